@@ -72,7 +72,7 @@ function engineSearch(): Search {
   view.apply({
     sequence: 1,
     time: 1n,
-    piece: { kind: 'rows', partition: 1, rows: { count: documents.length, columns } },
+    batch: { kind: 'rows', partition: 1, rows: { count: documents.length, columns } },
   })
   const bm25 = { k1: 1.2, b: 0.75, input, statistics: null }
   return (query) => {

@@ -83,7 +83,7 @@ export class BackupWorkload {
     const random = this.random.fork(`job ${this.nowMs}`)
     const store = this.#crashInjector.wrap(this.#connect())
     const disk = this.#crashInjector.wrap(this.disk.disk())
-    return { store, disk, clock: this.#clock(), random, codec, pieceBytes: PIECE_BYTES }
+    return { store, disk, clock: this.#clock(), random, codec, chunkBytes: PIECE_BYTES }
   }
 
   async backup(request: Partial<BackupRequest> = {}, laterMs = HOUR_MS): Promise<BackupOutcome> {
@@ -177,7 +177,7 @@ export class BackupWorkload {
       keepMs: null,
       freeze: async () => this.freeze(),
       assertSound: async () => undefined,
-      giveWay: async () => undefined,
+      yieldLoop: async () => undefined,
       onProgress: () => undefined,
     }
   }

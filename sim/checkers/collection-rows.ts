@@ -9,9 +9,14 @@ import { shardOfIndexFile } from '../../src/server/vector/collections/view/index
 import type { ViewRequest } from '../../src/server/vector/collections/view-messages.ts'
 import { COLLECTIONS_KEY, decodeCollections } from '../../src/vector/catalog/collections.ts'
 import type { Rows } from '../../src/vector/column.ts'
-import { decodeStoredPiece, type PlainPiece, plainPieces, takeOutPiece } from '../../src/vector/piece.ts'
+import {
+  decodeStoredBatch,
+  extractBatch,
+  type PlainBatch,
+  plainBatches,
+} from '../../src/vector/record-batch.ts'
 import { FIRST_FIELD_ID } from '../../src/vector/schema.ts'
-import { parseShardId, sequenceOfPiece } from '../../src/vector/shard/shard-records.ts'
+import { parseShardId, sequenceOfBatch } from '../../src/vector/shard/shard-records.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Held } from './engine-records.ts'
 
@@ -86,26 +91,26 @@ function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
   return new Set(collections.map(({ id }) => id))
 }
 
-function batchesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString, readonly PlainPiece[]> {
+function batchesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString, readonly PlainBatch[]> {
   const shards = new Map<ByteString, Map<number, ByteString>>()
   for (const [key, value] of records) {
     const shard = key.slice(SHARD_HEAD_BYTES - SHARD_ID_BYTES, SHARD_HEAD_BYTES)
     if (shard.length < SHARD_ID_BYTES || !key.startsWith(shardPrefix(shard))) continue
-    const sequence = sequenceOfPiece(key.slice(SHARD_HEAD_BYTES))
+    const sequence = sequenceOfBatch(key.slice(SHARD_HEAD_BYTES))
     if (sequence === null) continue
     const batches = shards.get(shard) ?? new Map<number, ByteString>()
     batches.set(sequence, value)
     shards.set(shard, batches)
   }
-  const inOrder = (batches: ReadonlyMap<number, ByteString>): readonly PlainPiece[] =>
+  const inOrder = (batches: ReadonlyMap<number, ByteString>): readonly PlainBatch[] =>
     [...batches]
       .sort(([left], [right]) => left - right)
-      .flatMap(([sequence, record]) => plainPieces(decodeStoredPiece(takeOutPiece(sequence, record)).piece))
+      .flatMap(([sequence, record]) => plainBatches(decodeStoredBatch(extractBatch(sequence, record)).batch))
   return new Map([...shards].map(([shard, batches]) => [shard, inOrder(batches)]))
 }
 
 /** Serial numbers are unique among all rows ever written, and a merge keeps each row at most once. */
-function foldBatches(shard: ByteString, batches: readonly PlainPiece[]): string {
+function foldBatches(shard: ByteString, batches: readonly PlainBatch[]): string {
   const rows = new Map<bigint, { readonly serial: bigint; readonly partition: number }>()
   const written = new Set<bigint>()
   for (const batch of batches) {

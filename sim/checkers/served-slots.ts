@@ -4,7 +4,7 @@
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
 import { shareSlots } from '../../src/cluster/catalog.ts'
-import { scopeFoundedWith, scopeOf } from '../../src/kv/slots/scope.ts'
+import { bootstrapScope, scopeOf } from '../../src/kv/slots/scope.ts'
 import type { Held } from './engine-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
@@ -28,7 +28,7 @@ export function checkServedSlots(
     const held = newest.get(`group-${group}`)
     // The group was removed while the nodes stopped. Any slots that it had count as unserved.
     if (held === undefined) continue
-    const scope = scopeOf(held.applied.scope) ?? scopeFoundedWith(slots)
+    const scope = scopeOf(held.applied.scope) ?? bootstrapScope(slots)
     checkNoStrayRecords(group, scope, held.records)
     const { serves, ranges } = scope
     for (const range of ranges) {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { slotOf } from '../../src/kv/slot.ts'
-import { scopeFoundedWith } from '../../src/kv/slots/scope.ts'
+import { bootstrapScope } from '../../src/kv/slots/scope.ts'
 import { createKvClient } from '../../test/support/kv-client.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 const SLOT = slotOf('key')
-const OWNER = scopeFoundedWith([[SLOT, SLOT]])
+const OWNER = bootstrapScope([[SLOT, SLOT]])
 
 /** The records of an expiring key and of a session with a long reply, filtered by key. */
 function recordsLike(wanted: RegExp): ReadonlyMap<string, string> {
@@ -24,7 +24,7 @@ test('records that the state machine writes are not stray', () => {
 test('every kind of record is reported in a group that does not own its slot', () => {
   for (const kind of [/^d/, /^x/, /^\0s/, /^\0r/, /^\0t/])
     assert.throws(
-      () => checkNoStrayRecords(1, scopeFoundedWith([]), recordsLike(kind)),
+      () => checkNoStrayRecords(1, bootstrapScope([]), recordsLike(kind)),
       /does not own/,
       String(kind),
     )

@@ -7,14 +7,14 @@ import type { ByteString } from '../../src/base/bytes.ts'
 import { SLOT_COUNT } from '../../src/base/ids.ts'
 import { META_PARTITION } from '../../src/base/machine.ts'
 import {
-  isSessionRecord,
+  isDedupRecord,
   parseSessionIdleKey,
   partitionOf,
   sessionIdleKeyOf,
   sessionReplyKey,
   slotOfMovingRecord,
 } from '../../src/kv/record-keys.ts'
-import { parseSession } from '../../src/kv/session-record.ts'
+import { parseDedupSession } from '../../src/kv/session-record.ts'
 import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
 
 /** docs/internals/formats/keyspace.md, "Sessions". */
@@ -38,7 +38,7 @@ export function checkNoStrayRecords(
     if (state === undefined) report(`keeps a record of slot ${slot}, which it does not own`, key)
     // The records of a moving slot are copied and deleted incrementally.
     if (state === 'leaving' || state === 'receiving') continue
-    if (isSessionRecord(key)) for (const part of partsOfSession(key, value)) listed.add(part)
+    if (isDedupRecord(key)) for (const part of partsOfSession(key, value)) listed.add(part)
     else if (key.startsWith(REPLY_PREFIX) || key.startsWith(IDLE_PREFIX)) found.push(key)
   }
   for (const key of found) if (!listed.delete(key)) report('keeps a record that belongs to no session', key)
@@ -54,7 +54,7 @@ function slotOfRecord(key: ByteString): number | null {
 
 /** The keys of a session's expiry index entry, and of the replies that are too long to store inline. */
 function partsOfSession(key: ByteString, value: ByteString): readonly ByteString[] {
-  const { indexedMs, runs } = parseSession(value)
+  const { indexedMs, runs } = parseDedupSession(value)
   const idleKey = sessionIdleKeyOf(indexedMs, key)
   const { slot, id } = parseSessionIdleKey(idleKey)
   const replies = runs

@@ -41,14 +41,14 @@ export class SimIndexes {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
     const files = new VectorFiles(faultyVectorFiles(random.fork('vector files')), logger)
     const host = new ViewHost(indexes, null, files)
-    const look = (): void => {
+    const poll = (): void => {
       clock.setTimer(POLL_INTERVAL_MS, () => {
-        indexes.look()
+        indexes.poll()
         host.retryWrites()
-        look()
+        poll()
       })
     }
-    look()
+    poll()
     return createLocalViews(indexes, host)
   }
 

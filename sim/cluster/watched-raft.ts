@@ -13,11 +13,11 @@ import type {
   Conflict,
   ProposeResult,
   Raft,
+  RaftSnapshotPosition,
   RaftState,
   RaftStatus,
   Ready,
   Role,
-  SnapshotPosition,
   WrittenState,
 } from '../../src/raft/raft.ts'
 import type { RaftChecker } from '../raft/raft-checker.ts'
@@ -125,7 +125,7 @@ class WatchedRaft implements Raft {
     return this.#raft.hasReady()
   }
 
-  compactionPoint(upTo: LogIndex, keepBytes: number): SnapshotPosition | null {
+  compactionPoint(upTo: LogIndex, keepBytes: number): RaftSnapshotPosition | null {
     return this.#raft.compactionPoint(upTo, keepBytes)
   }
 
@@ -184,8 +184,8 @@ class WatchedRaft implements Raft {
     this.#observed(this.#raft.peerRestarted(peer))
   }
 
-  peerHeard(peer: ReplicaId): void {
-    this.#observed(this.#raft.peerHeard(peer))
+  peerActive(peer: ReplicaId): void {
+    this.#observed(this.#raft.peerActive(peer))
   }
 
   peerClosed(peer: ReplicaId): void {
@@ -220,7 +220,7 @@ class WatchedRaft implements Raft {
     this.#observed(this.#raft.compact(index))
   }
 
-  offerSnapshot(snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean {
+  offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean {
     return this.#observed(this.#raft.offerSnapshot(snapshot, from, term))
   }
 

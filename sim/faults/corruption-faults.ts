@@ -13,8 +13,8 @@ const MISDIRECTED_SECTORS_MAX = 64
 export const CORRUPTION_FAULTS: Injectors = {
   corruptLog: (context) => {
     // If the process is running, the next scrub or the next start finds the corruption.
-    const isAtRest = context.random.chance(0.5)
-    return corrupt(isAtRest, (node) => {
+    const isQuiescent = context.random.chance(0.5)
+    return corrupt(isQuiescent, (node) => {
       context.atlas.recordLoss(node, true)
       context.note(node, 'has a corrupt WAL', { corruption: corruptLog(node.disk, context.random) })
     })(context)
@@ -93,11 +93,11 @@ function atRest(applyFault: (context: FaultContext, node: SimNode) => void): Inj
   return (context) => corrupt(true, (node) => applyFault(context, node))(context)
 }
 
-function corrupt(isAtRest: boolean, applyFault: (node: SimNode) => void): Injector {
+function corrupt(isQuiescent: boolean, applyFault: (node: SimNode) => void): Injector {
   return (context) => {
     const node = context.random.pick(context.cluster.nodes)
     if (!context.atlas.permits(node)) return false
-    if (isAtRest && node.isUp) context.crash(node, context.random.chance(0.5), context.downMs())
+    if (isQuiescent && node.isUp) context.crash(node, context.random.chance(0.5), context.downMs())
     applyFault(node)
     return true
   }

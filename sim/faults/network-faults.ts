@@ -179,16 +179,16 @@ function flap(
   pairs: readonly Pair[],
   everyMs: number,
   endMs: number,
-  isCut: boolean,
+  isTruncated: boolean,
 ): void {
   const { network, scheduler } = context.cluster
   for (const [from, to] of pairs) {
-    if (isCut) network.block(from, to)
+    if (isTruncated) network.block(from, to)
     else network.unblock(from, to)
   }
-  if (scheduler.nowMs > endMs && !isCut) return
+  if (scheduler.nowMs > endMs && !isTruncated) return
   context.undoAfter(everyMs * (0.5 + context.random.next()), () =>
-    flap(context, pairs, everyMs, endMs, !isCut),
+    flap(context, pairs, everyMs, endMs, !isTruncated),
   )
 }
 

@@ -83,8 +83,8 @@ export function assertSame(
 ): void {
   const extra = expected.base.index - recovered.base.index
   assert(extra >= 0)
-  const isCut = extra > 0
-  const found = isCut
+  const isTruncated = extra > 0
+  const found = isTruncated
     ? {
         ...recovered,
         base: expected.base,
@@ -92,7 +92,7 @@ export function assertSame(
         membership: Buffer.from(expected.membership),
       }
     : recovered
-  if (isCut && extra <= recovered.entries.length)
+  if (isTruncated && extra <= recovered.entries.length)
     assert.equal(recovered.entries[extra - 1]?.term, expected.base.term)
   assert.equal(modelText(recoveredModel([found])), modelText(new Map([[group, expected]])))
 }
@@ -107,12 +107,12 @@ export function checkRecovery(built: Built, log: SharedLog, found: readonly Reco
       corruptGroups++
       continue
     }
-    if (recovered.damage === null) {
+    if (recovered.corruption === null) {
       assertSame(recovered, group, expected)
       continue
     }
     corruptGroups++
-    assert(recovered.damage.detail.length > 0 && recovered.damage.path.startsWith('log/'))
+    assert(recovered.corruption.detail.length > 0 && recovered.corruption.path.startsWith('log/'))
     assert(recovered.hardState.commit <= recovered.base.index + recovered.entries.length)
     for (const [at, entry] of recovered.entries.entries()) {
       assert.equal(entry.index, recovered.base.index + 1 + at)
@@ -142,7 +142,7 @@ export async function corruptAndCheck(
     const again = await openLogOn(copy)
     const text = (groups: readonly RecoveredGroup[]): string =>
       groups
-        .map((one) => `${one.damage !== null} ${modelText(recoveredModel([one]))}`)
+        .map((one) => `${one.corruption !== null} ${modelText(recoveredModel([one]))}`)
         .sort()
         .join('\n')
     assert.equal(text(again.takeRecovered()), text(found), 'the same after a restart')

@@ -128,7 +128,7 @@ async function crashDuringRepair(run: LogRun, random: SimRandom): Promise<void> 
       recovered !== undefined || log.losses.length > 0,
       `group ${group} is missing and no loss was reported`,
     )
-    if (recovered?.damage === null) assertSame(recovered, group, expected)
+    if (recovered?.corruption === null) assertSame(recovered, group, expected)
     else assert(!isRepaired, `group ${group} is corrupt after its repair`)
   }
 }

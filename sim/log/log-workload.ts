@@ -344,7 +344,7 @@ export class LogRun {
 
   #adopt(groups: readonly RecoveredGroup[], candidates: readonly LogModel[]): void {
     for (const group of groups)
-      assert.equal(group.damage, null, `group ${group.group} is corrupt: ${group.damage?.detail}`)
+      assert.equal(group.corruption, null, `group ${group.group} is corrupt: ${group.corruption?.detail}`)
     const found = modelText(recoveredModel(groups))
     const match = candidates.findLast((state) => modelText(state) === found)
     if (match === undefined) {

@@ -12,7 +12,7 @@ import { createKvMachine } from '../../src/kv/machine.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { Applier, type LocalEntry } from '../../src/replica/applier.ts'
 import { encodePayload } from '../../src/replica/entry-payload.ts'
-import { NO_MARKS } from '../../src/replica/forwarding/proposal-mark.ts'
+import { NO_MARKERS } from '../../src/replica/forwarding/proposal-marker.ts'
 import { emptyApplied } from '../../src/replica/open-group.ts'
 import { StateStore } from '../../src/replica/state/state-store.ts'
 import { StoredHash } from '../../src/replica/state/stored-hash.ts'
@@ -79,7 +79,7 @@ export class IdealReplica implements MoveSource {
     const { entries, term } = this.#group
     const index = makeLogIndex(entries.length + 1)
     const timeMs = this.#clock.wallMs()
-    const payload = { kind: 'commands', timeMs, seed: index, commands: [command], marks: NO_MARKS } as const
+    const payload = { kind: 'commands', timeMs, seed: index, commands: [command], marks: NO_MARKERS } as const
     entries.push({ index, term, kind: EntryKind.command, payload: encodePayload(MACHINE, payload) })
     this.#proposed.set(index, {
       payload,

@@ -12,7 +12,7 @@ import { endMove } from '../../src/cluster/placement.ts'
 import type { KvCommand } from '../../src/kv/command.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { outOfScope } from '../../src/kv/slots/out-of-scope.ts'
-import { type Scope, scopeFoundedWith, scopeOf } from '../../src/kv/slots/scope.ts'
+import { bootstrapScope, type Scope, scopeOf } from '../../src/kv/slots/scope.ts'
 import { MoveService } from '../../src/server/moves/move-service.ts'
 import type { OperationResponder } from '../../src/server/routing/operation.ts'
 import { createMemoryEngineStore } from '../../src/storage/memory-engine.ts'
@@ -78,7 +78,7 @@ export class MoveWorld {
     for (const { group, slots } of this.catalog.groups) {
       const log = new IdealGroup()
       const newest = new IdealReplica(log, await engines.open(`group-${group}`), this.clock)
-      this.#groups.set(group, { log, newest, initialScope: scopeFoundedWith(slots) })
+      this.#groups.set(group, { log, newest, initialScope: bootstrapScope(slots) })
     }
     for (let number = 1; number <= NODES; number++) {
       const node: Node = {

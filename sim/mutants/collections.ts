@@ -25,13 +25,13 @@ const BUGS: readonly Mutant[] = [
       ),
       edit(
         'src/vector/view/shard-view.ts',
-        '      this.#delete(piece.rows)\n',
-        '      this.#delete(piece.rows)\n      this.#deleted.push(piece.rows)\n',
+        '      this.#delete(batch.rows)\n',
+        '      this.#delete(batch.rows)\n      this.#deleted.push(batch.rows)\n',
       ),
       edit(
         'src/vector/view/shard-view.ts',
-        "    if (piece.kind === 'rows') this.#insert(piece.rows, piece.partition)\n",
-        "    if (piece.kind === 'rows') {\n      this.#insert(piece.rows, piece.partition)\n      for (const rows of this.#deleted.splice(0)) this.#delete(rows)\n    }\n",
+        "    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)\n",
+        "    if (batch.kind === 'rows') {\n      this.#insert(batch.rows, batch.partition)\n      for (const rows of this.#deleted.splice(0)) this.#delete(rows)\n    }\n",
       ),
     ],
   },
@@ -46,8 +46,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/collections/shard-feed.ts',
-        'const from = this.#prefix + pieceKey(this.#next)\n',
-        'const from = this.#prefix + pieceKey(this.#next === 1 ? 1 : this.#next + 1)\n',
+        'const from = this.#prefix + batchKey(this.#next)\n',
+        'const from = this.#prefix + batchKey(this.#next === 1 ? 1 : this.#next + 1)\n',
       ),
     ],
   },
@@ -92,8 +92,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/collections/shard-writer.ts',
-        '    const { shard, pieces } = write\n',
-        "    for (const piece of write.pieces.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodePiece(piece)], true)\n    write = { ...write, pieces: write.pieces.slice(0, 1) }\n    const { shard, pieces } = write\n",
+        '    const { shard, batches } = write\n',
+        "    for (const batch of write.batches.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodeRecordBatch(batch)], true)\n    write = { ...write, batches: write.batches.slice(0, 1) }\n    const { shard, batches } = write\n",
       ),
     ],
   },
@@ -103,8 +103,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/collections/dropped-collections.ts',
-        '      if (removed < STEP_PIECES) return true\n',
-        '      if (removed <= STEP_PIECES) return true\n',
+        '      if (removed < STEP_BATCHES) return true\n',
+        '      if (removed <= STEP_BATCHES) return true\n',
       ),
     ],
   },
@@ -191,8 +191,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/vector/shard/written-keys.ts',
-        "piece.kind === 'expiry'",
-        "piece.kind === 'expiry' || piece.kind === 'deletion'",
+        "batch.kind === 'expiry'",
+        "batch.kind === 'expiry' || batch.kind === 'deletion'",
       ),
     ],
   },
@@ -200,7 +200,11 @@ const BUGS: readonly Mutant[] = [
     name: 'retried-write-is-applied-again',
     source: 'a shard recognises a retry and still appends its record batches',
     edits: [
-      edit('src/vector/shard/guarded-write.ts', 'earlier === null && pieces.length > 0', 'pieces.length > 0'),
+      edit(
+        'src/vector/shard/guarded-write.ts',
+        'earlier === null && batches.length > 0',
+        'batches.length > 0',
+      ),
     ],
   },
   {

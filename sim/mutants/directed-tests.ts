@@ -69,7 +69,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a WAL rewrite includes the entries',
   },
   'loss-during-opening-untold': {
-    file: 'src/replica/recovery/troubled-repair.test.ts',
+    file: 'src/replica/recovery/repair-faults.test.ts',
     title: 'a replica is notified of a WAL loss that was found while it was being opened',
   },
   'lost-log-accepted': {

@@ -196,7 +196,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'repair-without-hearing-the-voters',
     source: 'docs/internals/design/voting-after-corruption.md: a replica that lost its vote votes twice',
     edits: [
-      edit('src/raft/repair.ts', '    if (votersToHear(core, core.lostVote).length > 0) return\n', ''),
+      edit('src/raft/repair.ts', '    if (awaitedVoters(core, core.lostVote).length > 0) return\n', ''),
       edit('src/raft/repair.ts', '    core.vote ??= core.id\n', ''),
     ],
   },

@@ -22,7 +22,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/open-group.ts',
-        'if (found.damage === null) return null',
+        'if (found.corruption === null) return null',
         'if (found !== null) return null',
       ),
     ],
@@ -190,8 +190,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/group.ts',
-        'if (this.#leadership.takeNews()) {\n',
-        "if (this.#leadership.takeNews()) {\n      if (!this.isLeader) this.#proposer.failInflight({ kind: 'notCommitted' })\n",
+        'if (this.#leadership.takeChange()) {\n',
+        "if (this.#leadership.takeChange()) {\n      if (!this.isLeader) this.#proposer.failInflight({ kind: 'notCommitted' })\n",
       ),
     ],
   },

@@ -8,15 +8,15 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/recovery/log-repair.ts',
-        'this.#loss ??= damage',
-        'if (!this.#isDamageKnown) this.#loss ??= damage',
+        'this.#loss ??= corruption',
+        'if (!this.#isCorruptionKnown) this.#loss ??= corruption',
       ),
     ],
   },
   {
     name: 'loss-during-opening-untold',
     source: 'Holdfast: a replica appended after entries that the WAL had lost while its engine was opening',
-    edits: [edit('src/replica/group-host.ts', 'if (damage !== null) group.resumeLog(damage)', '')],
+    edits: [edit('src/replica/group-host.ts', 'if (corruption !== null) group.resumeLog(corruption)', '')],
   },
 ]
 

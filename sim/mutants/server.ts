@@ -15,8 +15,8 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
       ),
       edit(
         'src/server/node-parts.ts',
-        'if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)',
-        'if (founding === null && this.isStopping) throw lostLog(this.#node.identity)',
+        'if (initial === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)',
+        'if (initial === null && this.isStopping) throw lostLog(this.#node.identity)',
       ),
       edit(
         'src/replica/group-host.ts',
@@ -48,8 +48,8 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/routing/routers.ts',
-        'return session.hasRoom ? { ...command, session: session.open() } : null',
-        'return session.hasRoom ? command : null',
+        'return session.hasCapacity ? { ...command, session: session.open() } : null',
+        'return session.hasCapacity ? command : null',
       ),
     ],
   },

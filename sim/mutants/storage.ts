@@ -43,8 +43,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/storage/log/log-recovery.ts',
-        '    info.isDamaged = true\n    this.#recordLoss(region.groups, { path: segment.path, offset: region.offset, detail: region.detail })',
-        '    info.isDamaged = region.offset < 0 && segment === null',
+        '    info.isCorrupt = true\n    this.#recordLoss(region.groups, { path: segment.path, offset: region.offset, detail: region.detail })',
+        '    info.isCorrupt = region.offset < 0 && segment === null',
       ),
     ],
   },
@@ -137,7 +137,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     source: 'Protocol-Aware Recovery, FAST 2018: a repair forgets what the replica acknowledged',
     edits: [
       edit(
-        'src/storage/log/group-book.ts',
+        'src/storage/log/group-tracker.ts',
         '    this.#putHardState(writer, segment, group, hardState)',
         '    assert(hardState.term >= 0)',
       ),

@@ -39,7 +39,7 @@ export class FlakyService implements ObjectDriver {
     this.faultRate = faultRate
   }
 
-  put(key: string, bytes: Buffer, { condition, mark }: PutOptions): Promise<ObjectInfo> {
+  put(key: string, bytes: Buffer, { condition, writeId }: PutOptions): Promise<ObjectInfo> {
     return this.#request(() => {
       const present = this.#objects.get(key)
       const isRefused =
@@ -52,7 +52,7 @@ export class FlakyService implements ObjectDriver {
         version: String(++this.#versions),
         modifiedMs: this.#clock.wallMs(),
       }
-      this.#objects.set(key, { info, mark, bytes })
+      this.#objects.set(key, { info, writeId, bytes })
       this.history.push(bytes.toString())
       return info
     })

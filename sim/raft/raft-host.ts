@@ -13,7 +13,14 @@ import { INDEX_ZERO, TERM_ZERO } from '../../src/base/log-entry.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
 import type { Membership } from '../../src/raft/membership.ts'
 import type { Message } from '../../src/raft/message.ts'
-import type { Raft, RaftOptions, RaftState, ReadGrant, Ready, SnapshotRequest } from '../../src/raft/raft.ts'
+import type {
+  Raft,
+  RaftOptions,
+  RaftSnapshotRequest,
+  RaftState,
+  ReadGrant,
+  Ready,
+} from '../../src/raft/raft.ts'
 import type { RaftChecker } from './raft-checker.ts'
 
 const READYS_IN_A_ROW_MAX = 10_000
@@ -320,7 +327,7 @@ export class RaftHost {
     this.#events.granted?.(this.id, grant)
   }
 
-  #sendSnapshot(request: SnapshotRequest): void {
+  #sendSnapshot(request: RaftSnapshotRequest): void {
     const checkpoint = this.#state
     assert(checkpoint.position.index >= request.minIndex)
     this.#events.send({ kind: 'snapshot', from: this.id, to: request.to, term: this.raft.term, checkpoint })

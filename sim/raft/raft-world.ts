@@ -262,11 +262,11 @@ export class RaftWorld {
     const from = senderOf(packet)
     const to = receiverOf(packet)
     const receiver = this.hosts.find((host) => host.id === to)
-    const isCut =
+    const isTruncated =
       to === this.deaf ||
       this.#isUnconnected(packet) ||
       (this.side !== null && this.side.get(from) !== this.side.get(to))
-    if (receiver === undefined || !receiver.isRunning || isCut) return this.#lose(packet)
+    if (receiver === undefined || !receiver.isRunning || isTruncated) return this.#lose(packet)
     receiver.deliver(packet)
     if (packet.kind === 'snapshot') this.#report(from, to, packet.checkpoint.position.index)
   }

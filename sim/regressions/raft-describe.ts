@@ -72,7 +72,7 @@ function describeBody(message: Message): string {
     case 'termRequest':
       return ` number ${message.number}`
     case 'termReply':
-      return ` number ${message.number}${message.isSure ? '' : ' unsure'}`
+      return ` number ${message.number}${message.isCertain ? '' : ' unsure'}`
     default:
       return unreachable(message)
   }
@@ -113,9 +113,9 @@ export function describeProgress(raft: Raft): string[] {
 export function describeRepair(raft: Raft): string[] {
   const { repair } = raft.status()
   if (repair === null) return ['whole']
-  const { goal, isGoalKnown, waitsFor, damagedPeers } = repair
+  const { goal, isGoalKnown, waitsFor, corruptPeers } = repair
   const lines = [`${isGoalKnown ? 'must reach' : 'must reach at least'} ${goal}`]
   if (waitsFor.length > 0) lines.push(`waits for the terms of ${waitsFor.join(' ')}`)
-  if (damagedPeers.length > 0) lines.push(`which ${damagedPeers.join(' ')} lost`)
+  if (corruptPeers.length > 0) lines.push(`which ${corruptPeers.join(' ')} lost`)
   return lines
 }

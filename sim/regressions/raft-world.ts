@@ -209,11 +209,11 @@ export class RaftWorld {
 
   #send(packet: Packet): void {
     const { from, to } = ends(packet)
-    if (!this.#isCut(from, to)) this.#packets.push(packet)
+    if (!this.#isTruncated(from, to)) this.#packets.push(packet)
     else if (packet.kind === 'snapshot') this.#hosts.get(from)?.raft.reportSnapshot(to, null)
   }
 
-  #isCut(from: ReplicaId, to: ReplicaId): boolean {
+  #isTruncated(from: ReplicaId, to: ReplicaId): boolean {
     if (this.#sides.length === 0) return false
     return !this.#sides.some((side) => side.includes(`${from}`) && side.includes(`${to}`))
   }
@@ -221,7 +221,7 @@ export class RaftWorld {
   #cut(args: readonly string[]): void {
     const sides = args.join(' ').split('|')
     this.#sides = args.length === 0 ? [] : sides.map((side) => side.trim().split(' '))
-    this.#packets = this.#packets.filter((packet) => !this.#isCut(ends(packet).from, ends(packet).to))
+    this.#packets = this.#packets.filter((packet) => !this.#isTruncated(ends(packet).from, ends(packet).to))
   }
 
   #deliver(args: readonly string[]): void {

@@ -410,7 +410,7 @@ class SeedRun {
       this.#clients.push(new KeyClient(number, world, workload, random.fork(`client-${number}`)))
     }
     if (random.fork('types').chance(TYPES_SHARE)) {
-      this.#types = new TypeClients(this.#cluster, this.#plan.groupOptions.store?.trips !== undefined)
+      this.#types = new TypeClients(this.#cluster, this.#plan.groupOptions.store?.ioBatches !== undefined)
       this.#movedKeys.push(TYPE_STEP_KEY)
     }
     if (this.#plan.faults.weights.has('rollingUpgrade'))
@@ -435,14 +435,14 @@ class SeedRun {
     }
     // Fetches of one record at a time would make each of these commands take minutes.
     if (
-      this.#plan.groupOptions.store?.trips === undefined &&
+      this.#plan.groupOptions.store?.ioBatches === undefined &&
       random.fork('large').chance(LARGE_COMMANDS_SHARE)
     ) {
       this.#verifiedClients.push(new LargeCommandClients(world, random.fork('large-commands')))
       this.#movedKeys.push(LARGE_COMMAND_KEY)
     }
     if (random.fork('fields').chance(FIELD_EXPIRY_SHARE)) {
-      const hasSmallFetches = this.#plan.groupOptions.store?.trips !== undefined
+      const hasSmallFetches = this.#plan.groupOptions.store?.ioBatches !== undefined
       this.#verifiedClients.push(new FieldExpiryClients(world, random.fork('field-expiry'), hasSmallFetches))
       this.#movedKeys.push(FIELD_EXPIRY_KEY)
     }

@@ -243,8 +243,8 @@ function drawCollections(random: SimRandom, isWanted: boolean | undefined): Coll
 }
 
 /** In some seeds each I/O batch fetches only a record or two, as happens with large values. */
-function drawFetchLimits(random: SimRandom): Pick<GroupOptions['store'], 'trips'> {
-  return random.chance(0.25) ? { trips: { firstReads: random.pick([1, 4]), bytesMax: 0 } } : {}
+function drawFetchLimits(random: SimRandom): Pick<GroupOptions['store'], 'ioBatches'> {
+  return random.chance(0.25) ? { ioBatches: { firstReads: random.pick([1, 4]), bytesMax: 0 } } : {}
 }
 
 /** Limits so small that snapshots, log compactions, flushes and fetches happen constantly. */

@@ -48,11 +48,11 @@ export type KeyRange = {
   readonly bytesMax?: number
 }
 export type KeyValue = { readonly key: ByteString; readonly value: ByteString }
-/** `isCut` means that the last record took the total above `bytesMax`, and more records may follow. */
+/** `isTruncated` means that the last record took the total above `bytesMax`, and more records may follow. */
 export type RangePart = {
   readonly records: readonly KeyValue[]
   readonly bytes: number
-  readonly isCut: boolean
+  readonly isTruncated: boolean
 }
 
 /**
@@ -66,9 +66,9 @@ export function partOf(records: readonly KeyValue[], { limit, bytesMax }: KeyRan
     const { key, value } = records[at] as KeyValue
     bytes += key.length + value.length
     if (bytesMax !== undefined && bytes > bytesMax && at + 1 < limit)
-      return { records: records.slice(0, at + 1), bytes, isCut: true }
+      return { records: records.slice(0, at + 1), bytes, isTruncated: true }
   }
-  return { records: end === records.length ? records : records.slice(0, end), bytes, isCut: false }
+  return { records: end === records.length ? records : records.slice(0, end), bytes, isTruncated: false }
 }
 
 export interface MachineView {

@@ -17,7 +17,7 @@ export type PlainValue =
 export type PlainRecord = { readonly [key: string]: PlainValue }
 
 export const REDACTED = '[redacted]'
-const CUT = '[cut]'
+const TRUNCATED = '[cut]'
 
 const DEPTH_MAX = 4
 const STRING_CHARS_MAX = 1024
@@ -65,12 +65,12 @@ function redactValue(value: unknown, depth: number): PlainValue {
     case 'object':
       return value === null ? null : redactObject(value, depth)
     default:
-      return CUT
+      return TRUNCATED
   }
 }
 
 function redactObject(value: object, depth: number): PlainValue {
-  if (depth >= DEPTH_MAX) return CUT
+  if (depth >= DEPTH_MAX) return TRUNCATED
   if (value instanceof Error) return redactText(`${value.name}: ${value.message}`)
   if (ArrayBuffer.isView(value)) return `[${value.byteLength} bytes]`
   if (Array.isArray(value)) {

@@ -211,17 +211,17 @@ function balance(placement: Placement): BalancePlan {
   if (change !== undefined) return { kind: 'moving', reason: 'a membership change is in progress' }
   const leaderless = placement.groups.find((group) => !view.groups.has(group))
   if (leaderless !== undefined) return waiting(`group ${leaderless} has no leader`)
-  const relief = ({ move }: RatedMove): number => placement.load(move.from) - placement.load(move.to)
+  const sourceLoad = ({ move }: RatedMove): number => placement.load(move.from) - placement.load(move.to)
   const leads = ({ move }: RatedMove): number => Number(view.groups.get(move.group)?.leader === move.from)
   const [best] = placement.groups
     .flatMap((group) => placement.replicas(group).flatMap((from) => placement.bestMove(group, from) ?? []))
     .filter(
       (one) =>
-        one.zoneGain > 0 || (one.zoneGain === 0 && one.move.group !== CONTROL_GROUP && relief(one) >= 2),
+        one.zoneGain > 0 || (one.zoneGain === 0 && one.move.group !== CONTROL_GROUP && sourceLoad(one) >= 2),
     )
     .sort(
       (left, right) =>
-        right.zoneGain - left.zoneGain || relief(right) - relief(left) || leads(left) - leads(right),
+        right.zoneGain - left.zoneGain || sourceLoad(right) - sourceLoad(left) || leads(left) - leads(right),
     )
   if (best === undefined) return unusableTarget(placement) ?? { kind: 'balanced' }
   const { move, zoneGain } = best

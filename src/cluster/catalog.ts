@@ -54,7 +54,7 @@ export type GroupRecord = {
   /** The nodes that hold its replicas, ascending (replicas.ts). */
   readonly replicas: readonly ReplicaId[]
   /** Non-null while the group is being bootstrapped and has no slots. */
-  readonly founding: Founding | null
+  readonly founding: GroupBootstrap | null
   /** The group is being removed: it hands over its slots and is then deleted. */
   readonly isLeaving: boolean
   /** The ID of the request that added it, which makes a retry idempotent; 0 for the initial groups. */
@@ -75,7 +75,7 @@ export type Retiring = {
  * Only the node `by` may create the group. Once it has (`isMade`), other replicas may join, and when all
  * have, the group can take slots.
  */
-export type Founding = { readonly by: ReplicaId; readonly isMade: boolean }
+export type GroupBootstrap = { readonly by: ReplicaId; readonly isMade: boolean }
 
 /** A slot range that is moving between groups (docs/internals/formats/moving-slots.md). */
 export type SlotMove = {
@@ -215,18 +215,18 @@ export function soleGroup({ groups }: Catalog): GroupId | null {
  * The initial catalog of a restored cluster: the same groups and slots on a single node, which announces its
  * addresses when it starts.
  */
-export function refoundCatalog(catalog: Catalog, clusterId: string, founder: NodeRecord): Catalog {
+export function rebootstrapCatalog(catalog: Catalog, clusterId: string, bootstrapNode: NodeRecord): Catalog {
   const plain = withoutReplicaMoves(catalog)
   return {
     ...plain,
     clusterId,
-    nextReplicaId: founder.replicaId + 1,
-    nodes: [founder],
+    nextReplicaId: bootstrapNode.replicaId + 1,
+    nodes: [bootstrapNode],
     displacedTokens: [],
     // Groups that were still being bootstrapped had no slots, and are not in the backup.
     groups: plain.groups
       .filter(({ founding }) => founding === null)
-      .map((group) => ({ ...group, replicas: [founder.replicaId] })),
+      .map((group) => ({ ...group, replicas: [bootstrapNode.replicaId] })),
   }
 }
 

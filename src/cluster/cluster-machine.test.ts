@@ -154,8 +154,12 @@ test('a member can announce new addresses, but a node with another join token ca
   const moved = host.run({ kind: 'announce', replicaId: makeReplicaId(1), node: { ...facts('n1', 77) } })
   assert.ok(moved.kind === 'catalog')
   assert.equal(moved.catalog.nodes[0]?.peer.port, 77)
-  const stranger = host.run({ kind: 'announce', replicaId: makeReplicaId(1), node: facts('n1', 5, 'stolen') })
-  assert.equal(stranger.kind, 'refused')
+  const unknownPeer = host.run({
+    kind: 'announce',
+    replicaId: makeReplicaId(1),
+    node: facts('n1', 5, 'stolen'),
+  })
+  assert.equal(unknownPeer.kind, 'refused')
 })
 
 test('commands round-trip, and bytes that are not JSON are malformed', () => {

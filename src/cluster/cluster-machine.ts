@@ -22,8 +22,8 @@ import {
   type GroupRecord,
   type NodeFacts,
 } from './catalog.ts'
-import { addGroup, endGroup, groupFounded, groupMade, removeGroup } from './groups.ts'
-import { announce, found, join, leaveGroup, refound, removeNode, versionRefusal } from './members.ts'
+import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from './groups.ts'
+import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
 import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
 import {
   BALANCING_VERSION,
@@ -220,7 +220,7 @@ function decide(catalog: Catalog, command: Change): Decision {
     case 'announce':
       return announce(catalog, command.replicaId, command.node)
     case 'refound':
-      return { catalog: refound(catalog, command) }
+      return { catalog: rebootstrap(catalog, command) }
     case 'removeNode':
       return removeNode(catalog, command.nodeId, command.isForced, command.reachable)
     case 'leaveGroup':
@@ -230,7 +230,7 @@ function decide(catalog: Catalog, command: Change): Decision {
     case 'groupMade':
       return { catalog: groupMade(catalog, command.group) }
     case 'groupFounded':
-      return { catalog: groupFounded(catalog, command.group) }
+      return { catalog: groupBootstrapped(catalog, command.group) }
     case 'removeGroup':
       return removeGroup(catalog, command.group)
     case 'endGroup':

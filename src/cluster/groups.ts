@@ -8,9 +8,9 @@
  * Group numbers are never reused.
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, type ReplicaId } from '../base/ids.ts'
-import { type Catalog, type Decision, type Founding, withGroups } from './catalog.ts'
+import { type Catalog, type Decision, type GroupBootstrap, withGroups } from './catalog.ts'
 import { dropGroups } from './members.ts'
-import { emptyLeavingGroups, isTaker } from './placement.ts'
+import { acceptsSlots, emptyLeavingGroups } from './placement.ts'
 import { chooseReplicas } from './replicas.ts'
 
 /** Each group costs its nodes memory and heartbeats. */
@@ -35,28 +35,28 @@ export function addGroup(
   if (catalog.groups.length >= DATA_GROUPS_MAX)
     return { refusal: `the cluster has reached its limit of ${catalog.groups.length} data groups` }
   const replicas = chooseReplicas(catalog, reachable)
-  const founder = reachable.find((replica) => replicas.includes(replica)) ?? replicas[0]
-  if (founder === undefined) return { refusal: 'all nodes are being removed' }
+  const bootstrapNode = reachable.find((replica) => replicas.includes(replica)) ?? replicas[0]
+  if (bootstrapNode === undefined) return { refusal: 'all nodes are being removed' }
   const group = makeGroupId(number)
-  const founding = { by: founder, isMade: false }
+  const founding = { by: bootstrapNode, isMade: false }
   const record = { group, slots: [], replicas, founding, isLeaving: false, request }
   return { catalog: { ...withGroups(catalog, [...catalog.groups, record]), nextGroup: group + 1 } }
 }
 
 /** The bootstrap node has created the group, so other replicas may join. */
 export function groupMade(catalog: Catalog, group: GroupId): Catalog {
-  return withFounding(catalog, group, (founding) => ({ ...founding, isMade: true }))
+  return withBootstrap(catalog, group, (founding) => ({ ...founding, isMade: true }))
 }
 
 /** All assigned replicas have joined, so the group may get slots. */
-export function groupFounded(catalog: Catalog, group: GroupId): Catalog {
-  return withFounding(catalog, group, (founding) => (founding.isMade ? null : founding))
+export function groupBootstrapped(catalog: Catalog, group: GroupId): Catalog {
+  return withBootstrap(catalog, group, (founding) => (founding.isMade ? null : founding))
 }
 
-function withFounding(
+function withBootstrap(
   catalog: Catalog,
   group: GroupId,
-  change: (founding: Founding) => Founding | null,
+  change: (founding: GroupBootstrap) => GroupBootstrap | null,
 ): Catalog {
   const found = catalog.groups.find((one) => one.group === group)
   if (found === undefined || found.founding === null) return catalog
@@ -74,7 +74,7 @@ export function removeGroup(catalog: Catalog, group: GroupId): Decision {
   if (found.isLeaving) return { catalog }
   // A group that is still being bootstrapped holds no data.
   if (found.founding !== null) return { catalog: dropGroups(catalog, (one) => one === found) }
-  if (!catalog.groups.some((one) => one !== found && isTaker(one)))
+  if (!catalog.groups.some((one) => one !== found && acceptsSlots(one)))
     return { refusal: `group ${group} cannot be removed: no other group can take its keys` }
   const groups = catalog.groups.map((one) => (one === found ? { ...one, isLeaving: true } : one))
   return { catalog: emptyLeavingGroups({ ...catalog, groups }) }

@@ -18,7 +18,15 @@ import {
   groupOfSlot,
   type NodeFacts,
 } from './catalog.ts'
-import { addGroup, endGroup, groupFounded, groupMade, hasEnded, isEmptied, removeGroup } from './groups.ts'
+import {
+  addGroup,
+  endGroup,
+  groupBootstrapped,
+  groupMade,
+  hasEnded,
+  isEmptied,
+  removeGroup,
+} from './groups.ts'
 import { found, join, leaveGroup, removeNode } from './members.ts'
 import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
 import { stayingNodes } from './replicas.ts'
@@ -99,8 +107,8 @@ test('a new group gets slots only after its bootstrap, and is dropped if its boo
   assert.equal(done(rebalance(added)).moves.length, 0)
   const made = groupMade(added, makeGroupId(2))
   assert.equal(done(rebalance(made)).moves.length, 0, 'the group has only one replica so far')
-  assert.equal(groupFounded(added, makeGroupId(2)), added, 'the group must be created first')
-  const balanced = finishMoves(done(rebalance(groupFounded(made, makeGroupId(2)))))
+  assert.equal(groupBootstrapped(added, makeGroupId(2)), added, 'the group must be created first')
+  const balanced = finishMoves(done(rebalance(groupBootstrapped(made, makeGroupId(2)))))
   assert.equal(groupOfSlot(balanced, SLOT_COUNT - 1), 2)
   const replaced = joined(made, facts('n2', 'another directory'))
   assert.deepEqual(
@@ -140,7 +148,7 @@ test('a new group is placed on the least loaded nodes, and a removed node is rep
   // Node 4 is unreachable.
   const other = done(addGroup(six, ids(3, 1, 2, 5, 6), 1)).groups.at(-1)
   assert.deepEqual([other?.replicas, other?.founding?.by], [[1, 5, 6], 1])
-  const founded = groupFounded(groupMade(two, makeGroupId(2)), makeGroupId(2))
+  const founded = groupBootstrapped(groupMade(two, makeGroupId(2)), makeGroupId(2))
   const five = done(removeNode(founded, 'n5', false, []))
   assert.deepEqual(five.nodes[4]?.leaving, [CONTROL_GROUP, 2], 'group 1 never had a replica on it')
   assert.deepEqual(replicasOf(five), [
@@ -240,7 +248,7 @@ function apply(catalog: Catalog, kind: number, number: number, slot: number): Ca
   const move = catalog.moves[number % (catalog.moves.length + 1)]?.number ?? number
   const decisions: readonly (() => Decision)[] = [
     () => addGroup(catalog, ids(1 + (number % 6)), slot),
-    () => ({ catalog: number % 2 === 0 ? groupMade(catalog, group) : groupFounded(catalog, group) }),
+    () => ({ catalog: number % 2 === 0 ? groupMade(catalog, group) : groupBootstrapped(catalog, group) }),
     () => removeGroup(catalog, group),
     () => ({ catalog: endGroup(catalog, group) }),
     () => moveSlots(catalog, slot, Math.min(SLOT_COUNT - 1, slot + number * 50), group),

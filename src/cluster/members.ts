@@ -27,13 +27,13 @@ const NODES_MAX = 60
 const ID_GAP = 2 ** 20
 
 export function found(clusterId: string, node: NodeFacts, groups: readonly GroupId[]): Catalog {
-  const founder = makeReplicaId(1)
+  const bootstrapNode = makeReplicaId(1)
   return {
     clusterId,
     replicationFactor: REPLICATION_FACTOR,
     nextReplicaId: 2,
-    nodes: [record(founder, node)],
-    groups: shareSlots(groups, [founder]),
+    nodes: [record(bootstrapNode, node)],
+    groups: shareSlots(groups, [bootstrapNode]),
     nextGroup: Math.max(0, ...groups) + 1,
     configuration: 1,
     moves: [],
@@ -147,7 +147,7 @@ export function leaveGroup(catalog: Catalog, replicaId: ReplicaId, group: GroupI
   return { ...catalog, nodes: catalog.nodes.map((one) => (one === node ? { ...one, leaving } : one)) }
 }
 
-export type Refounding = {
+export type Rebootstrap = {
   readonly clusterId: string
   /** The surviving node, and the groups that it holds. */
   readonly replicaId: ReplicaId
@@ -159,7 +159,7 @@ export type Refounding = {
  * This catalog may lack the latest changes, so ID counters skip far ahead, and every group present on this
  * node is kept regardless of its recorded state.
  */
-export function refound(catalog: Catalog, { clusterId, replicaId, groups }: Refounding): Catalog {
+export function rebootstrap(catalog: Catalog, { clusterId, replicaId, groups }: Rebootstrap): Catalog {
   const gone = catalog.nodes.filter((one) => one.replicaId !== replicaId)
   const left = catalog.nodes.filter((one) => one.replicaId === replicaId)
   const displacedTokens = [...catalog.displacedTokens, ...gone.map(({ joinToken }) => joinToken)]
@@ -167,7 +167,7 @@ export function refound(catalog: Catalog, { clusterId, replicaId, groups }: Refo
   const present = plain.groups.map((one) =>
     groups.includes(one.group) ? { ...one, founding: null, replicas: [replicaId] } : one,
   )
-  const alone = {
+  const soleMember = {
     ...plain,
     clusterId,
     nodes: left.map((one) => ({ ...one, leaving: null })),
@@ -177,7 +177,7 @@ export function refound(catalog: Catalog, { clusterId, replicaId, groups }: Refo
     nextMove: catalog.nextMove + ID_GAP,
     displacedTokens: displacedTokens.slice(-DISPLACED_TOKENS_MAX),
   }
-  return dropGroups(alone, ({ founding }) => founding !== null)
+  return dropGroups(soleMember, ({ founding }) => founding !== null)
 }
 
 /** Deletes the node and blocks its join token, so that a delayed join from its data directory is rejected. */

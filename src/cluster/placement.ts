@@ -192,7 +192,7 @@ function stayingRanges(catalog: Catalog): readonly Owned[] {
 }
 
 /** Whether the group can receive slots. */
-export function isTaker({ isLeaving, founding }: GroupRecord): boolean {
+export function acceptsSlots({ isLeaving, founding }: GroupRecord): boolean {
   return !isLeaving && founding === null
 }
 
@@ -209,7 +209,7 @@ function surpluses({ groups, moves }: Catalog): Map<GroupId, number> {
     counts.set(to, countOf(to) + (last - first + 1))
   }
   const total = [...counts.values()].reduce((sum, count) => sum + count, 0)
-  const staying = groups.filter(isTaker).map(({ group }) => group)
+  const staying = groups.filter(acceptsSlots).map(({ group }) => group)
   const share = Math.floor(total / staying.length)
   const rest = total - share * staying.length
   const ranked = staying.sort((left, right) => countOf(right) - countOf(left) || left - right)

@@ -15,7 +15,7 @@ const TONES: Readonly<Record<BalancingView['state'], Tone>> = {
 }
 
 export function balancingCard({ balancing, replicaMoves, changes }: DashboardState): ComponentChildren {
-  const notes = [...(balancing?.unreachable ?? []).map(outlook), ...changes]
+  const notes = [...(balancing?.unreachable ?? []).map(forecastText), ...changes]
   return card(
     'Balancing',
     balancing?.mode === 'repair' ? 'repair only' : '',
@@ -37,7 +37,12 @@ export function balancingCard({ balancing, replicaMoves, changes }: DashboardSta
   )
 }
 
-function outlook({ nodeId, forMs, replicas, rebuildInMs }: BalancingView['unreachable'][number]): string {
+function forecastText({
+  nodeId,
+  forMs,
+  replicas,
+  rebuildInMs,
+}: BalancingView['unreachable'][number]): string {
   const lead = `${nodeId} has been unreachable for ${formatDuration(forMs)}`
   const held = replicas === 1 ? '1 replica' : `${replicas} replicas`
   if (replicas === 0) return `${lead} and holds no replicas.`

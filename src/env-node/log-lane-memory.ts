@@ -13,7 +13,7 @@
 export const SLOT_COUNT = 64
 export const ARENA_BYTES = 4 * 1024 * 1024
 /** A longer write is split into several batches, so that the arena always holds more than one. */
-export const MAX_PIECE_BYTES = 1024 * 1024
+export const MAX_CHUNK_BYTES = 1024 * 1024
 
 export const SUBMITTED = 0
 export const COMPLETED = 1

@@ -37,14 +37,14 @@ function serve(memory: LaneMemory): never {
       Atomics.wait(control, SUBMITTED, submitted)
       continue
     }
-    performTrip(memory, (completed & (SLOT_COUNT - 1)) * SLOT_FIELDS)
+    performIoBatch(memory, (completed & (SLOT_COUNT - 1)) * SLOT_FIELDS)
     completed = (completed + 1) | 0
     Atomics.store(control, COMPLETED, completed)
     Atomics.notify(control, COMPLETED)
   }
 }
 
-function performTrip(memory: LaneMemory, slot: number): void {
+function performIoBatch(memory: LaneMemory, slot: number): void {
   const { slots, arena } = memory
   const descriptor = slots[slot + FIELD_DESCRIPTOR] ?? -1
   const length = slots[slot + FIELD_LENGTH] ?? -1

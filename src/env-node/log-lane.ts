@@ -25,7 +25,7 @@ import {
   FIELD_SYNC_FAILED,
   FIELD_SYNCS,
   type LaneMemory,
-  MAX_PIECE_BYTES,
+  MAX_CHUNK_BYTES,
   SLOT_COUNT,
   SLOT_FIELDS,
   SUBMITTED,
@@ -56,20 +56,20 @@ export function createLogLane(): LogLane {
 type PendingJob = LaneJob & {
   readonly totalBytes: number
   submittedBytes: number
-  tripsInFlight: number
+  batchesInFlight: number
   isFullySubmitted: boolean
   readonly resolve: () => void
   readonly reject: (error: unknown) => void
 }
 
-type Trip = { readonly job: PendingJob; readonly arenaCharge: number }
+type IoBatch = { readonly job: PendingJob; readonly arenaCharge: number }
 
 class WorkerLane implements LogLane {
   readonly #memory: LaneMemory = allocateLaneMemory()
   readonly #worker: Worker
   readonly #waiting: PendingJob[] = []
   /** In the order of submission, which is the order of completion. */
-  readonly #trips: Trip[] = []
+  readonly #ioBatches: IoBatch[] = []
   #submitted = 0
   #completed = 0
   #arenaHead = 0
@@ -87,8 +87,8 @@ class WorkerLane implements LogLane {
       execArgv: [],
     })
     this.#worker.unref()
-    this.#worker.on('error', (error) => this.#die(error))
-    this.#worker.on('exit', (code) => this.#die(new Error(`WAL thread ended with code ${code}`)))
+    this.#worker.on('error', (error) => this.#fail(error))
+    this.#worker.on('exit', (code) => this.#fail(new Error(`WAL thread ended with code ${code}`)))
   }
 
   run(job: LaneJob): Promise<void> {
@@ -106,7 +106,7 @@ class WorkerLane implements LogLane {
         ...job,
         totalBytes,
         submittedBytes: 0,
-        tripsInFlight: 0,
+        batchesInFlight: 0,
         isFullySubmitted: false,
         resolve,
         reject,
@@ -122,7 +122,7 @@ class WorkerLane implements LogLane {
   }
 
   #isIdle(): boolean {
-    return this.#trips.length === 0 && this.#waiting.length === 0
+    return this.#ioBatches.length === 0 && this.#waiting.length === 0
   }
 
   // A job of several chunks submits the next only after the previous one succeeded, so that nothing is
@@ -131,8 +131,8 @@ class WorkerLane implements LogLane {
     let isAnySubmitted = false
     for (;;) {
       const job = this.#waiting[0]
-      if (job === undefined || job.tripsInFlight > 0 || this.#trips.length === SLOT_COUNT) break
-      if (!this.#submitPiece(job)) break
+      if (job === undefined || job.batchesInFlight > 0 || this.#ioBatches.length === SLOT_COUNT) break
+      if (!this.#submitChunk(job)) break
       isAnySubmitted = true
       if (job.isFullySubmitted) this.#waiting.shift()
     }
@@ -142,22 +142,22 @@ class WorkerLane implements LogLane {
     this.#watch()
   }
 
-  #submitPiece(job: PendingJob): boolean {
-    const length = Math.min(job.totalBytes - job.submittedBytes, MAX_PIECE_BYTES)
-    const piece = this.#allocate(length)
-    if (piece === null) return false
-    copyPiece(job.chunks, job.submittedBytes, length, this.#memory.arena, piece.start)
+  #submitChunk(job: PendingJob): boolean {
+    const length = Math.min(job.totalBytes - job.submittedBytes, MAX_CHUNK_BYTES)
+    const chunk = this.#allocate(length)
+    if (chunk === null) return false
+    copyChunk(job.chunks, job.submittedBytes, length, this.#memory.arena, chunk.start)
     job.isFullySubmitted = job.submittedBytes + length === job.totalBytes
     const { slots } = this.#memory
     const slot = (this.#submitted & (SLOT_COUNT - 1)) * SLOT_FIELDS
     slots[slot + FIELD_SYNCS] = job.syncs && job.isFullySubmitted ? 1 : 0
     slots[slot + FIELD_DESCRIPTOR] = job.descriptor
     slots[slot + FIELD_OFFSET] = job.offset + job.submittedBytes
-    slots[slot + FIELD_START] = piece.start
+    slots[slot + FIELD_START] = chunk.start
     slots[slot + FIELD_LENGTH] = length
-    this.#trips.push({ job, arenaCharge: piece.charge })
+    this.#ioBatches.push({ job, arenaCharge: chunk.charge })
     job.submittedBytes += length
-    job.tripsInFlight++
+    job.batchesInFlight++
     this.#submitted = (this.#submitted + 1) | 0
     return true
   }
@@ -165,7 +165,7 @@ class WorkerLane implements LogLane {
   // A ring allocator of contiguous regions, freed in FIFO order. A tail too short for a region is charged to
   // that region.
   #allocate(length: number): { start: number; charge: number } | null {
-    assert(length <= MAX_PIECE_BYTES)
+    assert(length <= MAX_CHUNK_BYTES)
     if (this.#arenaUsed === 0) this.#arenaHead = 0
     let start = this.#arenaHead
     let charge = length
@@ -196,17 +196,17 @@ class WorkerLane implements LogLane {
       this.#completed = (this.#completed + 1) | 0
     }
     this.#submitWaiting()
-    if (this.#trips.length > 0) this.#watch()
+    if (this.#ioBatches.length > 0) this.#watch()
     else if (this.#isIdle()) this.#becomeIdle()
   }
 
   #settleOldest(slot: number): void {
-    const trip = this.#trips.shift()
-    assert(trip !== undefined, 'the log lane completed an I/O batch that was not submitted')
-    this.#arenaUsed -= trip.arenaCharge
+    const ioBatch = this.#ioBatches.shift()
+    assert(ioBatch !== undefined, 'the log lane completed an I/O batch that was not submitted')
+    this.#arenaUsed -= ioBatch.arenaCharge
     assert(this.#arenaUsed >= 0)
-    const { job } = trip
-    job.tripsInFlight--
+    const { job } = ioBatch
+    job.batchesInFlight--
     const errno = this.#memory.slots[slot + FIELD_ERRNO] ?? 0
     if (errno !== 0) {
       if (!job.isFullySubmitted) assert(this.#waiting.shift() === job)
@@ -222,11 +222,11 @@ class WorkerLane implements LogLane {
     for (const resolve of this.#whenIdle.splice(0)) resolve()
   }
 
-  #die(cause: unknown): void {
+  #fail(cause: unknown): void {
     if (this.#death !== null) return
     this.#death = cause
-    const jobs = new Set([...this.#trips.map((trip) => trip.job), ...this.#waiting])
-    this.#trips.length = 0
+    const jobs = new Set([...this.#ioBatches.map((ioBatch) => ioBatch.job), ...this.#waiting])
+    this.#ioBatches.length = 0
     this.#waiting.length = 0
     for (const job of jobs) job.reject(this.#deathFault(job))
     this.#becomeIdle()
@@ -239,7 +239,7 @@ class WorkerLane implements LogLane {
 }
 
 /** Copies bytes [from, from + length) of the joined `chunks` to `target` at `start`. */
-function copyPiece(
+function copyChunk(
   chunks: readonly Uint8Array[],
   from: number,
   length: number,

@@ -138,16 +138,16 @@ describe('the log lane', () => {
   test('copies the bytes before the call settles, also when they exceed its shared memory', () =>
     withDisk(async (disk, directory) => {
       const file = await disk.open('log', 'create', { dedicated: true })
-      const piece = 900_000
+      const chunk = 900_000
       const writes = Array.from({ length: 40 }, (_, index) =>
-        file.write([Buffer.alloc(piece, index + 1)], index * piece),
+        file.write([Buffer.alloc(chunk, index + 1)], index * chunk),
       )
       await Promise.all(writes)
       const bytes = await readFile(join(directory, 'log'))
-      assert.equal(bytes.length, 40 * piece)
+      assert.equal(bytes.length, 40 * chunk)
       for (let index = 0; index < 40; index++) {
-        assert.equal(bytes[index * piece], index + 1)
-        assert.equal(bytes[(index + 1) * piece - 1], index + 1)
+        assert.equal(bytes[index * chunk], index + 1)
+        assert.equal(bytes[(index + 1) * chunk - 1], index + 1)
       }
       await file.close()
     }))

@@ -151,7 +151,7 @@ class NodeFile implements DiskFile {
   readonly #lane: LogLane | null
   readonly #progress: DedicatedProgress | null
   /** Settles after all batches submitted so far, because the lane is FIFO. */
-  #lastTrip: Promise<void> = Promise.resolve()
+  #lastIoBatch: Promise<void> = Promise.resolve()
   #isClosed = false
 
   constructor(path: string, handle: fs.FileHandle, lane: LogLane | null, progress: DedicatedProgress | null) {
@@ -162,18 +162,18 @@ class NodeFile implements DiskFile {
   }
 
   async write(chunks: readonly Uint8Array[], offset: number): Promise<void> {
-    if (this.#lane !== null) return this.#ride(this.#lane, chunks, offset, false)
+    if (this.#lane !== null) return this.#submitToLane(this.#lane, chunks, offset, false)
     assert(Number.isSafeInteger(offset) && offset >= 0)
     await attempt('write', this.path, () => writeFully(this.#handle, chunks, offset))
   }
 
   async datasync(): Promise<void> {
-    if (this.#lane !== null) return this.#ride(this.#lane, [], 0, true)
+    if (this.#lane !== null) return this.#submitToLane(this.#lane, [], 0, true)
     await attempt('datasync', this.path, () => this.#handle.datasync())
   }
 
   async writeAndSync(chunks: readonly Uint8Array[], offset: number): Promise<void> {
-    if (this.#lane !== null) return this.#ride(this.#lane, chunks, offset, true)
+    if (this.#lane !== null) return this.#submitToLane(this.#lane, chunks, offset, true)
     await this.write(chunks, offset)
     await this.datasync()
   }
@@ -207,20 +207,20 @@ class NodeFile implements DiskFile {
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
-    await this.#lastTrip
+    await this.#lastIoBatch
     await attempt('close', this.path, () => this.#handle.close())
   }
 
-  #ride(lane: LogLane, chunks: readonly Uint8Array[], offset: number, syncs: boolean): Promise<void> {
+  #submitToLane(lane: LogLane, chunks: readonly Uint8Array[], offset: number, syncs: boolean): Promise<void> {
     if (this.#isClosed) {
       return Promise.reject(new DiskFault(chunks.length > 0 ? 'write' : 'datasync', this.path, 'EBADF'))
     }
     const finished = (): void => this.#progress?.logFinished()
     this.#progress?.logBegun()
-    const trip = lane.run({ descriptor: this.#handle.fd, path: this.path, chunks, offset, syncs })
+    const ioBatch = lane.run({ descriptor: this.#handle.fd, path: this.path, chunks, offset, syncs })
     // The caller receives the failure; `close` only needs to know that the batch has finished.
-    this.#lastTrip = trip.then(finished, finished)
-    return trip
+    this.#lastIoBatch = ioBatch.then(finished, finished)
+    return ioBatch
   }
 }
 

@@ -42,17 +42,17 @@ test('a peer without a certificate from the same CA is rejected', async () => {
     assert.fail('the peer was accepted'),
   )
   const { port } = listener.address
-  const unsuspecting = { port, host: '127.0.0.1', rejectUnauthorized: false }
-  const strangers = [
+  const insecureOptions = { port, host: '127.0.0.1', rejectUnauthorized: false }
+  const unknownPeers = [
     () => openSocket({ port, host: '127.0.0.1' }),
-    () => openTlsSocket(unsuspecting),
-    () => openTlsSocket({ ...unsuspecting, ...certificatesOf('stranger').read() }),
+    () => openTlsSocket(insecureOptions),
+    () => openTlsSocket({ ...insecureOptions, ...certificatesOf('stranger').read() }),
   ]
-  for (const open of strangers) {
-    const stranger = open()
-    stranger.on('error', () => {})
-    stranger.write('hello')
-    await new Promise((resolve) => stranger.resume().once('close', resolve))
+  for (const open of unknownPeers) {
+    const unknownPeer = open()
+    unknownPeer.on('error', () => {})
+    unknownPeer.write('hello')
+    await new Promise((resolve) => unknownPeer.resume().once('close', resolve))
   }
   await listener.close()
   assert.equal(faults.length, 3)

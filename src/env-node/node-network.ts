@@ -176,10 +176,10 @@ class SocketConnection implements Connection {
   readonly limits: SocketLimits | undefined
   readonly #socket: Socket
   #handler: ConnectionHandler | null = null
-  /** Byte strings queued after `#pieces`. */
+  /** Byte strings queued after `#chunks`. */
   #text = ''
-  #pieces: (Buffer | Uint8Array)[] = []
-  #pieceBytes = 0
+  #chunks: (Buffer | Uint8Array)[] = []
+  #chunkBytes = 0
   #isFlushScheduled = false
   #isAwaitingDrain = false
   #isClosed = false
@@ -232,7 +232,7 @@ class SocketConnection implements Connection {
   }
 
   get bufferedBytes(): number {
-    return this.#text.length + this.#pieceBytes + this.#socket.writableLength
+    return this.#text.length + this.#chunkBytes + this.#socket.writableLength
   }
 
   write(bytes: Uint8Array | ByteString): void {
@@ -241,8 +241,8 @@ class SocketConnection implements Connection {
       this.#text += bytes
     } else {
       this.#sealText()
-      this.#pieces.push(bytes)
-      this.#pieceBytes += bytes.length
+      this.#chunks.push(bytes)
+      this.#chunkBytes += bytes.length
     }
     this.#scheduleFlush()
   }
@@ -298,16 +298,16 @@ class SocketConnection implements Connection {
 
   #sealText(): void {
     if (this.#text === '') return
-    const piece = Buffer.from(this.#text, 'latin1')
-    this.#pieces.push(piece)
-    this.#pieceBytes += piece.length
+    const chunk = Buffer.from(this.#text, 'latin1')
+    this.#chunks.push(chunk)
+    this.#chunkBytes += chunk.length
     this.#text = ''
   }
 
   #dropQueued(): void {
     this.#text = ''
-    this.#pieces = []
-    this.#pieceBytes = 0
+    this.#chunks = []
+    this.#chunkBytes = 0
   }
 
   /**
@@ -322,30 +322,30 @@ class SocketConnection implements Connection {
 
   #flush(): void {
     if (this.#isClosed || this.#isEnded) return
-    if (this.#text === '' && this.#pieces.length === 0) return
+    if (this.#text === '' && this.#chunks.length === 0) return
     const buffered = this.bufferedBytes
     if (buffered >= HIGH_WATER_BYTES) this.#isAwaitingDrain = true
     const onWritten = buffered * 2 >= HIGH_WATER_BYTES ? this.#onWritten : undefined
-    if (this.#pieces.length > 0) return this.#writePieces(onWritten)
+    if (this.#chunks.length > 0) return this.#writeChunks(onWritten)
     const text = this.#text
     this.#text = ''
     this.#socket.write(text, 'latin1', onWritten)
   }
 
-  #writePieces(onWritten: ((error?: Error | null) => void) | undefined): void {
+  #writeChunks(onWritten: ((error?: Error | null) => void) | undefined): void {
     this.#sealText()
-    const pieces = this.#pieces
-    const totalBytes = this.#pieceBytes
-    this.#pieces = []
-    this.#pieceBytes = 0
-    const last = pieces.at(-1)
+    const chunks = this.#chunks
+    const totalBytes = this.#chunkBytes
+    this.#chunks = []
+    this.#chunkBytes = 0
+    const last = chunks.at(-1)
     assert(last !== undefined && totalBytes > 0)
-    if (pieces.length > 1 && totalBytes <= MAX_JOINED_BYTES) {
-      this.#socket.write(Buffer.concat(pieces, totalBytes), onWritten)
+    if (chunks.length > 1 && totalBytes <= MAX_JOINED_BYTES) {
+      this.#socket.write(Buffer.concat(chunks, totalBytes), onWritten)
       return
     }
     this.#socket.cork()
-    for (const piece of pieces) this.#socket.write(piece, piece === last ? onWritten : undefined)
+    for (const chunk of chunks) this.#socket.write(chunk, chunk === last ? onWritten : undefined)
     this.#socket.uncork()
   }
 

@@ -1,5 +1,5 @@
 /** The interface between the watchdog's two threads: shared counters, the worker's options and its startup message. */
-import type { ProgressLimits } from './progress-judge.ts'
+import type { ProgressLimits } from './progress-monitor.ts'
 
 /** The order of the shared Int32 counters. */
 export const BEATS = 0

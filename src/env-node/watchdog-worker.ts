@@ -13,7 +13,7 @@ import { parentPort, workerData } from 'node:worker_threads'
 import type { KeepaliveUpdate } from './keepalive/keepalive-contract.ts'
 import type { KeepaliveSender } from './keepalive/keepalive-sender.ts'
 import { formatPrettyLine } from './pretty-line.ts'
-import { createProgressJudge, type Verdict } from './progress-judge.ts'
+import { createProgressMonitor, type Verdict } from './progress-monitor.ts'
 import {
   BEATS,
   LOG_BEGUN,
@@ -40,10 +40,10 @@ parentPort?.on('message', (update: KeepaliveUpdate) => {
 
 function serve(data: WatchdogWorkerData): void {
   const counters = new Int32Array(data.shared)
-  const judge = createProgressJudge(data.limits)
+  const evaluate = createProgressMonitor(data.limits)
   setInterval(() => {
     const before = verdict
-    verdict = judge.judge({
+    verdict = evaluate.evaluate({
       nowMs: performance.now(),
       beats: Atomics.load(counters, BEATS),
       // Read the finished count first, so that a write that starts between the two reads does not appear finished.
@@ -52,7 +52,7 @@ function serve(data: WatchdogWorkerData): void {
     })
     if (before.kind !== verdict.kind) report(before, verdict, data.isPretty)
   }, SAMPLE_INTERVAL_MS)
-  if (data.listen === null) return tell({ kind: 'ready', host: '', port: 0 })
+  if (data.listen === null) return post({ kind: 'ready', host: '', port: 0 })
   listen(data.listen)
 }
 
@@ -65,11 +65,11 @@ function listen(address: { readonly host: string; readonly port: number }): void
     const [oldest] = sockets
     if (sockets.size > MAX_CONNECTIONS && oldest !== undefined) sockets.delete(oldest.destroy())
   })
-  server.once('error', (error: NodeJS.ErrnoException) => tell({ kind: 'failed', errno: error.code ?? 'EIO' }))
+  server.once('error', (error: NodeJS.ErrnoException) => post({ kind: 'failed', errno: error.code ?? 'EIO' }))
   server.listen(address.port, address.host, () => {
     const bound = server.address()
     assert(bound !== null && typeof bound === 'object')
-    tell({ kind: 'ready', host: bound.address, port: bound.port })
+    post({ kind: 'ready', host: bound.address, port: bound.port })
   })
 }
 
@@ -95,10 +95,10 @@ function reasonOf(about: Verdict & { readonly kind: 'wedged' }): string {
 }
 
 function report(before: Verdict, after: Verdict, isPretty: boolean): void {
-  const isWedged = after.kind === 'wedged'
-  const part = isWedged ? after.part : before.kind === 'wedged' ? before.part : 'main loop'
-  const message = isWedged ? reasonOf(after) : `the ${part === 'log' ? 'WAL' : 'event loop'} has resumed`
-  const level = isWedged ? 'error' : 'warning'
+  const isStalled = after.kind === 'wedged'
+  const part = isStalled ? after.part : before.kind === 'wedged' ? before.part : 'main loop'
+  const message = isStalled ? reasonOf(after) : `the ${part === 'log' ? 'WAL' : 'event loop'} has resumed`
+  const level = isStalled ? 'error' : 'warning'
   const line = `${JSON.stringify({ level, time: new Date().toISOString(), component: 'watchdog', message })}\n`
   try {
     writeSync(STANDARD_ERROR, isPretty ? formatPrettyLine(line) : line)
@@ -107,7 +107,7 @@ function report(before: Verdict, after: Verdict, isPretty: boolean): void {
   }
 }
 
-function tell(message: WatchdogWorkerMessage): void {
+function post(message: WatchdogWorkerMessage): void {
   assert(parentPort !== null)
   parentPort.postMessage(message)
 }

@@ -65,9 +65,9 @@ describe('watchdog', () => {
     try {
       assert.deepEqual((await until(watched.port, (live) => live.status === 200)).body, { status: 'alive' })
       watched.child.send('block')
-      const wedged = await until(watched.port, (live) => live.status === 503)
-      assert.equal(wedged.body.part, 'main loop')
-      assert.match(wedged.body.reason ?? '', /blocked for \d+ ms/)
+      const stalled = await until(watched.port, (live) => live.status === 503)
+      assert.equal(stalled.body.part, 'main loop')
+      assert.match(stalled.body.reason ?? '', /blocked for \d+ ms/)
       // The event loop stays blocked until the program has read a byte.
       watched.child.stdin?.write('x')
       await until(watched.port, (live) => live.status === 200)
@@ -76,12 +76,12 @@ describe('watchdog', () => {
       assert.equal(stuck.body.part, 'log')
       watched.child.send('finish')
       await until(watched.port, (live) => live.status === 200)
-      const story = watched.stderr
+      const scenario = watched.stderr
         .trim()
         .split('\n')
         .map((line) => (JSON.parse(line) as { message: string }).message)
       assert.match(
-        story.join('; '),
+        scenario.join('; '),
         /event loop has been blocked .*; the event loop has resumed; .*WAL write has been pending .*; the WAL has resumed/,
       )
     } finally {

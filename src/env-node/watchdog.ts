@@ -86,7 +86,7 @@ class CountingWatchdog implements Watchdog {
   readonly address: Address | null
   readonly #worker: Worker
   readonly #counters: Int32Array
-  readonly #beating: NodeJS.Timeout
+  readonly #heartbeatTimer: NodeJS.Timeout
   #isStopped = false
 
   constructor(
@@ -98,8 +98,8 @@ class CountingWatchdog implements Watchdog {
     this.#worker = worker
     this.#counters = counters
     this.address = address
-    this.#beating = setInterval(() => this.beat(), BEAT_INTERVAL_MS)
-    this.#beating.unref()
+    this.#heartbeatTimer = setInterval(() => this.beat(), BEAT_INTERVAL_MS)
+    this.#heartbeatTimer.unref()
     let cause: unknown = null
     worker.on('error', (error) => {
       cause = error
@@ -127,7 +127,7 @@ class CountingWatchdog implements Watchdog {
 
   async stop(): Promise<void> {
     this.#isStopped = true
-    clearInterval(this.#beating)
+    clearInterval(this.#heartbeatTimer)
     await this.#worker.terminate()
   }
 }

@@ -21,9 +21,9 @@ import type { Reply } from './reply.ts'
 const RUNS = 30
 const ENTRIES = 80
 /** The largest ranges take hundreds of I/O batches. */
-const TRIPS_MAX = 300
+const IO_BATCHES_MAX = 300
 const START_MS = 1_700_000_000_000
-const LIMITS = { maxValueBytes: 1_024, readBytesMax: 4_096, pieceBytesMax: 512 }
+const LIMITS = { maxValueBytes: 1_024, readBytesMax: 4_096, batchBytesMax: 512 }
 
 type Draw = (random: SimRandom) => string
 
@@ -83,7 +83,7 @@ async function apply(
   context: Parameters<typeof machine.execute>[2],
 ): Promise<Reply> {
   const view = new ExecutionView(store)
-  for (let trips = 0; trips < TRIPS_MAX; trips++) {
+  for (let ioBatches = 0; ioBatches < IO_BATCHES_MAX; ioBatches++) {
     view.refresh()
     const outcome = machine.execute(view, command, context)
     if (outcome.kind === 'need') {
@@ -109,7 +109,7 @@ async function compare(seed: number): Promise<void> {
     flushBytes: random.pick([100, 3_000, 100_000]),
     overlayBytesMax: 10_000_000,
     cacheBytes: random.pick([0, 500, 4_000, 100_000]),
-    trips: { firstReads: random.between(1, 4), bytesMax: random.pick([1, 100, 1_000]) },
+    ioBatches: { firstReads: random.between(1, 4), bytesMax: random.pick([1, 100, 1_000]) },
   })
   let timeMs = START_MS
   for (let index = 1; index <= ENTRIES; index++) {

@@ -37,8 +37,8 @@ import { SHARD_ID_BYTES } from '../base/shard.ts'
 import type {
   AtomicPart,
   ClientCommand,
+  DedupTag,
   KvCommand,
-  SessionTag,
   ShardCommand,
   ShardStep,
   TransactionCommand,
@@ -285,7 +285,7 @@ function encodeTransaction({ watches, commands }: TransactionCommand, writer: By
   for (const args of commands) encodeArguments(args, writer)
 }
 
-function decodeTransaction(reader: ByteReader, session: SessionTag | null): TransactionCommand {
+function decodeTransaction(reader: ByteReader, session: DedupTag | null): TransactionCommand {
   const watchCount = reader.varint()
   if (watchCount > WATCHED_KEYS_MAX) throw new MalformedBytes(`transaction that watches ${watchCount} keys`)
   const watches: WatchedKey[] = []
@@ -297,13 +297,13 @@ function decodeTransaction(reader: ByteReader, session: SessionTag | null): Tran
   return { kind: 'transaction', watches, commands, session }
 }
 
-function decodeShardCommand(reader: ByteReader, session: SessionTag | null): ShardCommand {
+function decodeShardCommand(reader: ByteReader, session: DedupTag | null): ShardCommand {
   const shard = reader.byteString()
   if (shard.length !== SHARD_ID_BYTES) throw new MalformedBytes(`shard id of ${shard.length} bytes`)
   return { kind: 'shard', shard, args: decodeArguments(reader), session }
 }
 
-function encodeTag(tag: SessionTag, writer: ByteWriter): void {
+function encodeTag(tag: DedupTag, writer: ByteWriter): void {
   assert(tag.id.length === SESSION_ID_BYTES, 'a session id has 16 bytes')
   assert(tag.sequence >= 1 && tag.lowestUnacknowledged >= 1, 'sequences begin at 1')
   writer.byteString(tag.id)
@@ -312,7 +312,7 @@ function encodeTag(tag: SessionTag, writer: ByteWriter): void {
   writer.varint(tag.lowestUnacknowledged)
 }
 
-function decodeTag(reader: ByteReader): SessionTag {
+function decodeTag(reader: ByteReader): DedupTag {
   const id = reader.byteString()
   if (id.length !== SESSION_ID_BYTES) throw new MalformedBytes(`session id of ${id.length} bytes`)
   const startedMs = reader.varint()

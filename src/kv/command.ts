@@ -21,7 +21,7 @@ export type ClientCommand = {
   readonly args: readonly ByteString[]
   /** Absent: 0. */
   readonly database?: number
-  readonly session: SessionTag | null
+  readonly session: DedupTag | null
   /** The gateway's value size limit (value-limit.ts). */
   readonly maxValueBytes?: number
   readonly caller?: ScriptCaller
@@ -46,7 +46,7 @@ export type TransactionCommand = {
   readonly commands: readonly (readonly ByteString[])[]
   /** The database of each command. Absent: all use database 0. */
   readonly databases?: readonly number[]
-  readonly session: SessionTag | null
+  readonly session: DedupTag | null
   /** The gateway's value size limit (value-limit.ts). */
   readonly maxValueBytes?: number
   /** Present if `commands` are the effects of a script, or of a transaction that contains one. */
@@ -88,7 +88,7 @@ export type ShardCommand = {
   readonly kind: 'shard'
   readonly shard: ByteString
   readonly args: readonly ByteString[]
-  readonly session: SessionTag | null
+  readonly session: DedupTag | null
 }
 
 /** A key and the revision that `holdfast.revisions` or `holdfast.watch` returned for it. */
@@ -98,7 +98,7 @@ export type WatchedKey = { readonly key: ByteString; readonly revision: number; 
  * Exactly-once execution of retries (Raft §8). A gateway tags a command that it may send twice. The state
  * machine keeps the reply until `lowestUnacknowledged` passes `sequence`, and returns it for a duplicate.
  */
-export type SessionTag = {
+export type DedupTag = {
   /** 16 random bytes. The gateway generates a new id at least every 12 h. */
   readonly id: ByteString
   /**

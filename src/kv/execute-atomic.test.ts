@@ -6,7 +6,7 @@ import { ByteWriter } from '../base/byte-writer.ts'
 import type { Done } from '../base/machine.ts'
 import type { ShardExecutor } from '../base/shard.ts'
 import { ABSENT_REVISION, type AtomicOutcome, outcomeOfReply } from './atomic-outcome.ts'
-import type { AtomicCommand, SessionTag, ShardStep, WatchedKey } from './command.ts'
+import type { AtomicCommand, DedupTag, ShardStep, WatchedKey } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { PART_ELEMENTS } from './parts.ts'
@@ -18,7 +18,7 @@ import { encodeScope, NO_PEER } from './slots/scope.ts'
 import { SMALL_TRANSACTION_MAX } from './transaction-limits.ts'
 
 const [FIRST, SECOND] = ['shard-0001', 'shard-0002']
-const TAG: SessionTag = { id: 's'.repeat(16), startedMs: TEST_START_MS, sequence: 1, lowestUnacknowledged: 1 }
+const TAG: DedupTag = { id: 's'.repeat(16), startedMs: TEST_START_MS, sequence: 1, lowestUnacknowledged: 1 }
 
 /** `add N` appends N records, and `refuse` writes one and refuses. */
 const executor: ShardExecutor = (records, [step, count = '1']) => {
@@ -35,7 +35,7 @@ type Parts = {
   readonly checks?: readonly WatchedKey[]
   readonly shards?: readonly ShardStep[]
   readonly commands?: readonly (readonly string[])[]
-  readonly session?: SessionTag
+  readonly session?: DedupTag
   readonly reusesTag?: boolean
 }
 

@@ -8,7 +8,7 @@ import { ABSENT_REVISION, type AtomicOutcome, replyOfOutcome } from './atomic-ou
 import type { AtomicCommand, WatchedKey } from './command.ts'
 import { commandListOf, finish, isUntouched, joinNeeds, runCommands } from './execute-transaction.ts'
 import { type ErrorReply, isError, type Reply } from './reply.ts'
-import { beginSession, finishSession } from './session.ts'
+import { beginDedupSession, finishDedupSession } from './session.ts'
 import { executeShardSteps } from './shards.ts'
 import { type MissPolicy, StagedRun } from './staged-run.ts'
 import { type KvLimits, KvTransaction } from './transaction.ts'
@@ -25,7 +25,7 @@ export function* executeAtomic(
   const run = new StagedRun(view, commandListOf(command, context), context, limits, policy)
   for (;;) {
     const outer = new KvTransaction(view, context, context.timeMs, limits)
-    const verdict = session === null ? undefined : beginSession(outer, session, atomic.slot)
+    const verdict = session === null ? undefined : beginDedupSession(outer, session, atomic.slot)
     if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
     const failedChecks = findFailedChecks(outer, command.watches)
     const tooMuch = outer.accept(undefined)
@@ -50,7 +50,7 @@ export function* executeAtomic(
     }
     const reply = outcome.kind === 'error' ? outcome : replyOfOutcome(outcome)
     const isTagReused = outcome.kind === 'shardRefused' && atomic.reusesTag
-    if (verdict?.kind === 'execute' && !isTagReused) finishSession(outer, verdict.session, reply)
+    if (verdict?.kind === 'execute' && !isTagReused) finishDedupSession(outer, verdict.session, reply)
     if (outcome.kind !== 'committed') return finish(outer, reply, null)
     return { ...finish(outer, reply, run), undividedWrites: rowWrites.length }
   }

@@ -19,7 +19,7 @@ import { kvCommands } from './command-table.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { error, isError, NIL_ARRAY, type Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
-import { beginSession, finishSession, type SessionVerdict } from './session.ts'
+import { beginDedupSession, type DedupVerdict, finishDedupSession } from './session.ts'
 import { type CommandList, type MissPolicy, READ_LIMIT_EXCEEDED, StagedRun } from './staged-run.ts'
 import { type KeyEntry, type KvLimits, KvTransaction } from './transaction.ts'
 
@@ -60,7 +60,7 @@ export function* executeStaged(
     const hasRun = mayRun === true && !isError(reply)
     const answer =
       hasRun && command.kind === 'transaction' && command.script !== undefined ? command.script.reply : reply
-    if (verdict?.kind === 'execute') finishSession(outer, verdict.session, answer)
+    if (verdict?.kind === 'execute') finishDedupSession(outer, verdict.session, answer)
     return finish(outer, answer, hasRun ? run : null)
   }
 }
@@ -75,11 +75,11 @@ function openSession(
   outer: KvTransaction,
   command: StagedCommand,
   list: CommandList,
-): SessionVerdict | undefined {
+): DedupVerdict | undefined {
   if (command.session === null) return undefined
   const { script, watches = [] } = command.kind === 'transaction' ? command : {}
   const slot = script?.slot ?? transactionSlot(watches, list.commands, (name) => kvCommands.get(name)?.info)
-  return beginSession(outer, command.session, slot)
+  return beginDedupSession(outer, command.session, slot)
 }
 
 /** An error reply means that nothing may take effect. An atomic commit stops at its first command that fails. */

@@ -84,9 +84,9 @@ function deleteEach(transaction: KvTransaction): Reply | undefined {
   if (count > FLUSH_KEYS_MAX) return FLUSH_TOO_LARGE
   // The range also holds watch markers and the records of slots in migration.
   const range = keyRecordRange(0, SCAN_POSITION_END, 2 * FLUSH_KEYS_MAX, transaction.database)
-  const part = transaction.part({ ...range, bytesMax: transaction.limits.pieceBytesMax })
+  const part = transaction.part({ ...range, bytesMax: transaction.limits.batchBytesMax })
   if (part === undefined) return undefined
-  if (part.isCut || part.records.length === range.limit) return FLUSH_TOO_LARGE
+  if (part.isTruncated || part.records.length === range.limit) return FLUSH_TOO_LARGE
   const served = part.records.filter(({ key }) => transaction.isHere(partitionOf(key)))
   const entries = transaction.openAll(served.map(({ key }) => keyOfKeyRecord(key)))
   if (entries === undefined) return undefined

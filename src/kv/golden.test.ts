@@ -48,7 +48,7 @@ for (const name of scripts) {
 
 test('the scripts use every command of Redis that is in the table', () => {
   const used = new Set(scripts.flatMap(readScript).map((step) => wordsOf(step)[0]))
-  // Scripts need a leader: see server/scripts/script-stories.test.ts.
+  // Scripts need a leader: see server/scripts/script-scenarios.test.ts.
   const names = [...kvCommands].flatMap(([name, { info }]) => (info.docs.group === 'scripting' ? [] : [name]))
   const missing = names.filter((name) => !used.has(name) && !name.startsWith('holdfast.'))
   assert.deepEqual(missing, [])

@@ -6,7 +6,7 @@ import { TOO_MUCH_READ } from './errors.ts'
 import type { Reply } from './reply.ts'
 
 /** Scaled down, so that 60 kB stands for a value of 60 MB. */
-const LIMITS = { maxValueBytes: 64_000, readBytesMax: 256_000, pieceBytesMax: 32_000 }
+const LIMITS = { maxValueBytes: 64_000, readBytesMax: 256_000, batchBytesMax: 32_000 }
 
 function fill(
   client: KvClient,

@@ -283,7 +283,7 @@ test('a client error is a reply, and a host error is an exception', () => {
     text: "ERR wrong number of arguments for 'get' command",
   })
   const machine = createKvMachine()
-  const range = (): RangePart => ({ records: [], bytes: 0, isCut: false })
+  const range = (): RangePart => ({ records: [], bytes: 0, isTruncated: false })
   const view = { get: () => null, range }
   const set = { kind: 'client', args: ['set', 'k', 'v'], session: null } as const
   assert.throws(() => machine.execute(view, set, { ...context, machineVersion: 99 }), /machine version 99/)

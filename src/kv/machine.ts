@@ -52,12 +52,12 @@ export type KvMachineOptions = {
   /** For tests only, because it decides apply results. By default `COMMAND_READ_BYTES_MAX`. */
   readonly readBytesMax?: number
   /** For tests only, likewise. By default 32 MiB. */
-  readonly pieceBytesMax?: number
+  readonly batchBytesMax?: number
   /** Absent: the group has no shards. */
   readonly shards?: ShardExecutor
 }
 
-const PIECE_BYTES_MAX = 32 * 1024 * 1024
+const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
 
 /** A shorter transaction runs at once, unless one of its commands is large. */
 const STEPPED_COMMANDS_MIN = 128
@@ -69,7 +69,7 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   const limits: KvLimits = {
     maxValueBytes: options.maxValueBytes ?? VALUE_BYTES_MAX,
     readBytesMax: options.readBytesMax ?? COMMAND_READ_BYTES_MAX,
-    pieceBytesMax: options.pieceBytesMax ?? PIECE_BYTES_MAX,
+    batchBytesMax: options.batchBytesMax ?? READ_BATCH_BYTES_MAX,
   }
   assert(limits.maxValueBytes > 0 && limits.maxValueBytes <= VALUE_BYTES_MAX)
   const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }

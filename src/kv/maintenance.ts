@@ -9,7 +9,7 @@ import type { KeyRange } from '../base/machine.ts'
 import { unreachable } from '../base/unreachable.ts'
 import type { MaintenanceCommand } from './command.ts'
 import { expiryOf } from './key-entry.ts'
-import { readPiece } from './read-piece.ts'
+import { readBatch } from './read-batch.ts'
 import { NO_EXPIRY } from './record.ts'
 import {
   databaseOfExpiryIndex,
@@ -117,12 +117,12 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
   const found = transaction.whole(expiryIndexRange(transaction.timeMs, reach(transaction, limit)))
   if (found === undefined) return undefined
   const due = found.filter(({ key }) => transaction.isHere(partitionOf(key))).slice(0, limit)
-  const piece = readPiece(transaction, due, ({ key }) =>
+  const batch = readBatch(transaction, due, ({ key }) =>
     transaction.open(keyOfExpiryIndex(key), databaseOfExpiryIndex(key)),
   )
-  if (piece === undefined) return undefined
-  const hashes = piece.found.filter(({ live }) => live !== null)
-  for (const entry of piece.found) {
+  if (batch === undefined) return undefined
+  const hashes = batch.found.filter(({ live }) => live !== null)
+  for (const entry of batch.found) {
     const expireMs = expiryOf(entry)
     assert(
       expireMs !== NO_EXPIRY && expireMs <= transaction.timeMs,
@@ -133,11 +133,11 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
   }
   // Equal shares, so that a hash with a large backlog does not delay the others.
   const share = Math.ceil(limit / hashes.length)
-  const reclaimed = readPiece(transaction, hashes, (entry) => reclaimFields(transaction, entry, share))
+  const reclaimed = readBatch(transaction, hashes, (entry) => reclaimFields(transaction, entry, share))
   if (reclaimed === undefined) return undefined
-  const isAll = piece.isAll && reclaimed.isAll && !hashes.some((entry) => transaction.isDue(entry))
+  const isAll = batch.isAll && reclaimed.isAll && !hashes.some((entry) => transaction.isDue(entry))
   // The next call handles the remainder.
-  return isAll ? piece.found.length : limit
+  return isAll ? batch.found.length : limit
 }
 
 function collectGarbage(transaction: KvTransaction, limit: number): number | undefined {
@@ -151,26 +151,26 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
   const versions = garbage.filter(({ page }) => page === null)
   // Collects many small aggregates at once, or a large one over several calls, without reading 64 × `limit` records.
   const share = Math.max(SHARE_MIN, Math.ceil(limit / SHARES))
-  const bytesMax = transaction.limits.pieceBytesMax
-  const piece = readPiece(transaction, versions, ({ slot, version }) =>
+  const bytesMax = transaction.limits.batchBytesMax
+  const batch = readBatch(transaction, versions, ({ slot, version }) =>
     transaction.part({ ...memberRange(slot, version, share), bytesMax }),
   )
-  if (piece === undefined) return undefined
+  if (batch === undefined) return undefined
   let removed = 0
-  for (const [index, { records, isCut }] of piece.found.entries()) {
+  for (const [index, { records, isTruncated }] of batch.found.entries()) {
     const { garbageKey, slot } = versions[index] as (typeof versions)[number]
-    const room = limit - removed
-    if (room <= 0) break
-    for (const member of records.slice(0, room)) transaction.write(slot, member.key, null, member.value)
-    removed += Math.min(records.length, room)
+    const remaining = limit - removed
+    if (remaining <= 0) break
+    for (const member of records.slice(0, remaining)) transaction.write(slot, member.key, null, member.value)
+    removed += Math.min(records.length, remaining)
     // More members may remain if the read reached its count or byte limit.
-    const isEmptied = !isCut && records.length < share && records.length < room
+    const isEmptied = !isTruncated && records.length < share && records.length < remaining
     if (!isEmptied) continue
     transaction.write(slot, garbageKey, null, '')
     removed++
   }
-  const isAll = piece.isAll && versions.length === garbage.length
-  return isAll && !piece.found.some(({ isCut }) => isCut) ? removed : limit
+  const isAll = batch.isAll && versions.length === garbage.length
+  return isAll && !batch.found.some(({ isTruncated }) => isTruncated) ? removed : limit
 }
 
 /** Covers many aggregates at once: each capped list or stream may have only one garbage page. */

@@ -341,7 +341,7 @@ export function parseSessionIdleKey(key: ByteString): { readonly slot: number; r
 
 /** The idle index key of the session record `key`, indexed at `indexedMs`. */
 export function sessionIdleKeyOf(indexedMs: number, key: ByteString): ByteString {
-  assert(isSessionRecord(key))
+  assert(isDedupRecord(key))
   return sessionIdleKey(indexedMs, readU16(key, 2), key.slice(4))
 }
 
@@ -349,7 +349,7 @@ export function isKeyRecord(key: ByteString): boolean {
   return databaseOfKeyRecord(key) !== -1
 }
 
-export function isSessionRecord(key: ByteString): boolean {
+export function isDedupRecord(key: ByteString): boolean {
   return key.startsWith(SESSION_PREFIX)
 }
 

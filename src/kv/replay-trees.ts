@@ -21,7 +21,7 @@ export type StoredKey = { readonly name: ByteString; readonly database: number }
 
 const BATCH_ELEMENTS = 1_000
 const BATCH_BYTES = 1024 * 1024
-const LIMITS = { maxValueBytes: VALUE_BYTES_MAX, readBytesMax: COMMAND_READ_BYTES_MAX, pieceBytesMax: 0 }
+const LIMITS = { maxValueBytes: VALUE_BYTES_MAX, readBytesMax: COMMAND_READ_BYTES_MAX, batchBytesMax: 0 }
 /** Time 0, so that no key has expired. */
 const CONTEXT = { timeMs: 0, seed: 0, machineVersion: AGGREGATES_VERSION, scope: '' }
 

@@ -101,13 +101,13 @@ function firstLiveKey(transaction: KvTransaction, range: KeyRange): ByteString |
   for (let page = 0; page < RANDOM_PAGES_MAX; page++) {
     const part = transaction.part({ ...range, from, bytesMax: RANDOM_PAGE_BYTES })
     if (part === undefined) return undefined
-    const { records, isCut } = part
+    const { records, isTruncated } = part
     const live = records.find(
       (record) => transaction.isVisible(record.value) && transaction.isHere(partitionOf(record.key)),
     )
     if (live !== undefined) return keyOf(live)
     const last = records.at(-1)
-    if (last === undefined || (records.length < range.limit && !isCut)) return null
+    if (last === undefined || (records.length < range.limit && !isTruncated)) return null
     from = `${last.key}\x00`
   }
   return null
@@ -120,13 +120,13 @@ export function readPositions(
   positionOf: (recordKey: ByteString) => number,
   rangeOf: (limit: number) => KeyRange,
 ): { readonly records: readonly KeyValue[]; readonly next: number | null } | undefined {
-  let bytesMax = transaction.limits.pieceBytesMax
+  let bytesMax = transaction.limits.batchBytesMax
   for (let limit = count + 1; ; limit *= 2, bytesMax *= 2) {
     assert(limit <= SAME_HASH_MAX, 'too many keys have the same hash')
     const part = transaction.part({ ...rangeOf(limit), bytesMax })
     if (part === undefined) return undefined
-    const { records, isCut } = part
-    if (records.length < limit && !isCut) return { records, next: null }
+    const { records, isTruncated } = part
+    if (records.length < limit && !isTruncated) return { records, next: null }
     // The enclosing transaction has deleted every record that was read.
     if (records.length === 0) continue
     // The last position may continue beyond the limit, so leave it for the next call unless it is the only

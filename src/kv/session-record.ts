@@ -20,7 +20,7 @@ const TWO_TO_32 = 0x1_0000_0000
 /** The sequences first … first + length − 1 and their common reply. An empty reply means separate reply records. */
 export type Run = { readonly first: number; readonly length: number; readonly reply: ByteString }
 
-export type SessionRecord = {
+export type DedupSessionRecord = {
   readonly lowest: number
   readonly activeMs: number
   /** The time under which the idle index holds the session. */
@@ -81,7 +81,7 @@ export function withSequence(runs: readonly Run[], sequence: number, reply: Byte
   ]
 }
 
-export function formatSession(session: SessionRecord): ByteString {
+export function formatDedupSession(session: DedupSessionRecord): ByteString {
   assert(session.runs.length <= SESSION_REPLIES_MAX)
   let size = HEADER_BYTES
   for (const run of session.runs) size += RUN_HEADER_BYTES + run.reply.length
@@ -102,7 +102,7 @@ export function formatSession(session: SessionRecord): ByteString {
   return bytes.latin1Slice(0, size)
 }
 
-export function parseSession(bytes: ByteString): SessionRecord {
+export function parseDedupSession(bytes: ByteString): DedupSessionRecord {
   const count = readU16(bytes, 24)
   const runs: Run[] = []
   let at = HEADER_BYTES

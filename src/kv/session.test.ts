@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { createKvClient, type KvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
-import type { SessionTag } from './command.ts'
+import type { DedupTag } from './command.ts'
 import { isError, type Reply } from './reply.ts'
 import {
   SESSION_CLOCK_TOLERANCE_MS,
@@ -15,7 +15,7 @@ import { SESSION_REPLIES_MAX } from './session-record.ts'
 
 const HOUR_MS = 3_600_000
 
-function tag(sequence: number, lowestUnacknowledged: number, more: Partial<SessionTag> = {}): SessionTag {
+function tag(sequence: number, lowestUnacknowledged: number, more: Partial<DedupTag> = {}): DedupTag {
   return { id: 'session-12345678', startedMs: TEST_START_MS, sequence, lowestUnacknowledged, ...more }
 }
 
@@ -194,7 +194,7 @@ test('however commands are repeated, delayed and reordered, each takes effect at
     fc.boolean(),
     (deliveries, isCold) => {
       const client = createKvClient({ isCold })
-      const sent: { tag: SessionTag; args: readonly string[]; answers: Reply[] }[] = []
+      const sent: { tag: DedupTag; args: readonly string[]; answers: Reply[] }[] = []
       const answered = new Set<number>()
       const acknowledged = new Set<number>()
       for (const step of deliveries) {
@@ -235,7 +235,7 @@ function mark(sequence: number): string {
 
 function checkOnce(
   client: KvClient,
-  sent: readonly { readonly tag: SessionTag; readonly answers: readonly Reply[] }[],
+  sent: readonly { readonly tag: DedupTag; readonly answers: readonly Reply[] }[],
 ): void {
   let values = ''
   for (const index of [0, 1, 2]) {

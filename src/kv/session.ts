@@ -10,7 +10,7 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../base/bytes.ts'
 import { META_PARTITION } from '../base/machine.ts'
-import type { SessionTag } from './command.ts'
+import type { DedupTag } from './command.ts'
 import {
   parseSessionIdleKey,
   sessionIdleKey,
@@ -22,14 +22,14 @@ import { error, OK, type Reply } from './reply.ts'
 import { decodeReply, encodeReply } from './reply-codec.ts'
 import {
   countFrom,
+  type DedupSessionRecord,
   dropBelow,
   findRun,
   fitsInline,
-  formatSession,
-  parseSession,
+  formatDedupSession,
+  parseDedupSession,
   type Run,
   SESSION_REPLIES_MAX,
-  type SessionRecord,
   withSequence,
 } from './session-record.ts'
 import type { KvTransaction } from './transaction.ts'
@@ -58,40 +58,40 @@ const REPLY_BYTES_USUAL = 64
 /** The most common reply, as `encodeReply` writes it. */
 const STORED_OK: ByteString = '\x0f'
 
-/** The session of the running command. `finishSession` stores the reply. */
-export type OpenSession = {
-  readonly tag: SessionTag
+/** The session of the running command. `finishDedupSession` stores the reply. */
+export type OpenDedupSession = {
+  readonly tag: DedupTag
   readonly slot: number
-  readonly record: SessionRecord
+  readonly record: DedupSessionRecord
   readonly isNew: boolean
 }
 
-export type SessionVerdict =
-  | { readonly kind: 'execute'; readonly session: OpenSession }
+export type DedupVerdict =
+  | { readonly kind: 'execute'; readonly session: OpenDedupSession }
   | { readonly kind: 'answer'; readonly reply: Reply }
 
 /** Returns the reply of `execute`, or the stored reply for a duplicate. Undefined after a cache miss. */
 export function executeOnce(
   transaction: KvTransaction,
-  tag: SessionTag,
+  tag: DedupTag,
   slot: number,
   execute: () => Reply | undefined,
 ): Reply | undefined {
-  const verdict = beginSession(transaction, tag, slot)
+  const verdict = beginDedupSession(transaction, tag, slot)
   if (verdict?.kind === 'answer') return verdict.reply
   // Execute even if the session record missed, so that the same fetch loads what the command needs.
   const reply = execute()
   if (reply === undefined || verdict === undefined) return undefined
-  finishSession(transaction, verdict.session, reply)
+  finishDedupSession(transaction, verdict.session, reply)
   return reply
 }
 
 /** Decides whether the tagged command must run. Undefined after a cache miss. Writes nothing. */
-export function beginSession(
+export function beginDedupSession(
   transaction: KvTransaction,
-  tag: SessionTag,
+  tag: DedupTag,
   slot: number,
-): SessionVerdict | undefined {
+): DedupVerdict | undefined {
   assert(tag.sequence >= 1 && tag.lowestUnacknowledged >= 1)
   const stored = transaction.get(sessionKey(slot, tag.id))
   if (stored === undefined) return undefined
@@ -101,7 +101,7 @@ export function beginSession(
     if (tag.sequence < record.lowest) return { kind: 'answer', reply: SESSION_FORGOTTEN }
     return { kind: 'execute', session: { tag, slot, record, isNew: true } }
   }
-  const record = parseSession(stored)
+  const record = parseDedupSession(stored)
   if (tag.sequence < record.lowest) return { kind: 'answer', reply: SESSION_FORGOTTEN }
   const run = findRun(record.runs, tag.sequence)
   if (run !== null) {
@@ -119,7 +119,11 @@ export function beginSession(
 }
 
 /** Stores the reply and deletes the acknowledged ones. */
-export function finishSession(transaction: KvTransaction, session: OpenSession, reply: Reply): void {
+export function finishDedupSession(
+  transaction: KvTransaction,
+  session: OpenDedupSession,
+  reply: Reply,
+): void {
   const { tag, slot, record } = session
   const timeMs = transaction.timeMs
   const lowest = Math.max(record.lowest, tag.lowestUnacknowledged)
@@ -138,7 +142,7 @@ export function finishSession(transaction: KvTransaction, session: OpenSession, 
     transaction.write(META_PARTITION, sessionIdleKey(timeMs, slot, tag.id), '', null)
   }
   const after = { lowest, activeMs: timeMs, indexedMs: isIndexed ? record.indexedMs : timeMs, runs }
-  transaction.write(META_PARTITION, sessionKey(slot, tag.id), formatSession(after))
+  transaction.write(META_PARTITION, sessionKey(slot, tag.id), formatDedupSession(after))
 }
 
 /**
@@ -156,7 +160,7 @@ export function expireSessions(transaction: KvTransaction, limit: number): numbe
   for (const [index, { indexKey, slot, id }] of found.entries()) {
     const stored = records[index]
     assert(typeof stored === 'string', 'the idle index names a session that does not exist')
-    const { runs } = parseSession(stored)
+    const { runs } = parseDedupSession(stored)
     work += 2 + countFrom(runs, 0)
     if (expired > 0 && work > limit) break
     forgetReplies(transaction, slot, id, runs, Number.MAX_SAFE_INTEGER)
@@ -173,7 +177,7 @@ export function idleSessionsRange(timeMs: number, limit: number): ReturnType<typ
   return sessionIdleRange(Math.max(-1, timeMs - SESSION_IDLE_MAX_MS - IDLE_INDEX_LAG_MS), limit)
 }
 
-function mayOpen(tag: SessionTag, timeMs: number): boolean {
+function mayOpen(tag: DedupTag, timeMs: number): boolean {
   const latest = tag.startedMs + SESSION_IDLE_MAX_MS - SESSION_CLOCK_TOLERANCE_MS
   return timeMs < latest && tag.startedMs <= timeMs + SESSION_CLOCK_TOLERANCE_MS
 }

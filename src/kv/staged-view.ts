@@ -14,7 +14,7 @@ import {
 } from '../base/machine.ts'
 import { versionOfMemberKey } from './record-keys.ts'
 
-const NOTHING: RangePart = { records: [], bytes: 0, isCut: false }
+const NOTHING: RangePart = { records: [], bytes: 0, isTruncated: false }
 
 export class StagedView implements MachineView {
   readonly #below: MachineView
@@ -75,7 +75,7 @@ export class StagedView implements MachineView {
     const below = this.#hidesBelow(range.from) ? NOTHING : this.#below.range(this.belowRange(range))
     if (below === undefined) return undefined
     // The underlying records after the end of a truncated read are unknown.
-    const end = below.isCut ? `${below.records.at(-1)?.key ?? ''}\x00` : range.to
+    const end = below.isTruncated ? `${below.records.at(-1)?.key ?? ''}\x00` : range.to
     const staged = this.#stagedIn({ from: range.from, to: end })
     const merged: KeyValue[] = []
     let next = 0
@@ -92,7 +92,11 @@ export class StagedView implements MachineView {
     }
     takeStagedUpTo(null)
     const isWhole = merged.length >= range.limit
-    return { records: merged.slice(0, range.limit), bytes: below.bytes, isCut: below.isCut && !isWhole }
+    return {
+      records: merged.slice(0, range.limit),
+      bytes: below.bytes,
+      isTruncated: below.isTruncated && !isWhole,
+    }
   }
 
   /** The range to read from the underlying view. */

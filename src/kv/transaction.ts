@@ -82,7 +82,7 @@ export type KvLimits = {
   readonly maxValueBytes: number
   /** The bytes of values that one logged command may read, and that one maintenance batch reads. */
   readonly readBytesMax: number
-  readonly pieceBytesMax: number
+  readonly batchBytesMax: number
 }
 
 /** The lifetime of a tombstone, and so the time for which a WATCH of an absent key can succeed. */
@@ -175,7 +175,7 @@ export class KvTransaction {
   /** Reads user data. Also undefined if the range exceeds the read limit; `needsTooMuch` is then true. */
   range(range: KeyRange): readonly KeyValue[] | undefined {
     const part = this.part({ ...range, bytesMax: this.#readBytesMax })
-    this.#isRangeTooLarge ||= part?.isCut === true
+    this.#isRangeTooLarge ||= part?.isTruncated === true
     return this.needsTooMuch ? undefined : part?.records
   }
 

@@ -6,7 +6,7 @@ import { KvTransaction } from './transaction.ts'
 import { PAGES_MAX, readAll } from './whole-range.ts'
 
 const PAGE_RECORDS = 16
-const LIMITS = { maxValueBytes: 1, readBytesMax: 1_000_000, pieceBytesMax: 1_000 }
+const LIMITS = { maxValueBytes: 1, readBytesMax: 1_000_000, batchBytesMax: 1_000 }
 const RANGE = { from: 'a', to: 'b', limit: 1 }
 
 /** Serves ranges over `recordCount` records once they have been requested, and counts the fetch rounds. */

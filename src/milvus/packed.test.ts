@@ -22,9 +22,9 @@ test('packed numbers survive a round trip at any byte offset', () => {
       offset,
       (longs, ints, doubles, at) => {
         const moved = (bytes: Uint8Array): Uint8Array => {
-          const room = new Uint8Array(bytes.length + at)
-          room.set(bytes, at)
-          return room.subarray(at)
+          const remaining = new Uint8Array(bytes.length + at)
+          remaining.set(bytes, at)
+          return remaining.subarray(at)
         }
         assert.deepEqual(unpackLongs(moved(packLongs(longs))), longs)
         assert.deepEqual(unpackInts(moved(packInts(ints))), ints)

@@ -32,7 +32,7 @@ export type Ranker =
   /** The weighted sum of the scores, which are first mapped to 0…1 if `isNormalized`. */
   | { readonly kind: 'weighted'; readonly weights: readonly number[]; readonly isNormalized: boolean }
 
-type Wish = {
+type RankerRequest = {
   readonly strategy: string
   readonly k: unknown
   readonly weights: unknown
@@ -68,7 +68,7 @@ function parse(text: string | undefined): unknown {
 }
 
 function makeRanker(
-  { strategy, k = RRF_K_DEFAULT, weights, isNormalized }: Wish,
+  { strategy, k = RRF_K_DEFAULT, weights, isNormalized }: RankerRequest,
   searchCount: number,
 ): Ranker {
   if (strategy === 'rrf') {

@@ -73,9 +73,9 @@ function anyColumn(field: Field, length: number): Arbitrary<Column> {
         ? fc.float({ noDefaultInfinity: true, noNaN: true })
         : fc.integer({ min: -128, max: 127 })
       return all(value).map((values) => {
-        const room = makeNumbers(type, length)
-        room.set(values)
-        return { ...base, kind, values: room }
+        const remaining = makeNumbers(type, length)
+        remaining.set(values)
+        return { ...base, kind, values: remaining }
       })
     }
     case 'longs': {

@@ -14,7 +14,14 @@ import { isVoter } from './membership.ts'
 import { MembershipHistory } from './membership-history.ts'
 import type { Message, PreVote } from './message.ts'
 import type { Progress } from './progress.ts'
-import type { RaftOptions, RaftState, ReadGrant, Role, SnapshotPosition, SnapshotRequest } from './raft.ts'
+import type {
+  RaftOptions,
+  RaftSnapshotPosition,
+  RaftSnapshotRequest,
+  RaftState,
+  ReadGrant,
+  Role,
+} from './raft.ts'
 import { RaftLog } from './raft-log.ts'
 import { ForwardedReads, ReadQueue } from './read-queue.ts'
 
@@ -34,7 +41,7 @@ export type LostVote = {
   /** Voters that have reported their term. */
   readonly heard: Set<ReplicaId>
   /** Voters that cannot report it, because they lost their own hard state. */
-  readonly unsure: Set<ReplicaId>
+  readonly uncertain: Set<ReplicaId>
   ticksToNextRequest: number
 }
 
@@ -64,7 +71,7 @@ export type Core = {
   lostVote: LostVote | null
 
   electionElapsed: number
-  /** Ticks subtracted from `electionElapsed` since the leader's last message: see `peerHeard`. */
+  /** Ticks subtracted from `electionElapsed` since the leader's last message: see `peerActive`. */
   prolongedTicks: number
   electionTimeout: number
   heartbeatElapsed: number
@@ -104,7 +111,7 @@ export type Core = {
   readyNumber: number
   handedHardState: HardState
   /** An accepted snapshot that no Ready has returned yet. */
-  snapshot: SnapshotPosition | null
+  snapshot: RaftSnapshotPosition | null
   /**
    * An accepted snapshot that is not yet durable, and the number of the Ready that returned it (0 if none
    * yet).
@@ -114,7 +121,7 @@ export type Core = {
   messagesAfterPersist: Message[]
   grants: ReadGrant[]
   droppedReads: number[]
-  snapshotsToSend: SnapshotRequest[]
+  snapshotsToSend: RaftSnapshotRequest[]
 }
 
 export function makeCore(options: RaftOptions, state: RaftState): Core {
@@ -185,7 +192,7 @@ function makeLostVote(options: RaftOptions, state: RaftState): LostVote | null {
   assert(!state.isVoteLost || state.mayVoteFrom !== null, 'a lost vote implies a corrupt log')
   if (!state.isVoteLost) return null
   const number = Math.floor(options.random() * TERM_REQUEST_NUMBERS)
-  return { number, heard: new Set(), unsure: new Set(), ticksToNextRequest: 0 }
+  return { number, heard: new Set(), uncertain: new Set(), ticksToNextRequest: 0 }
 }
 
 /**

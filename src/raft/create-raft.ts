@@ -9,7 +9,7 @@ import { campaign, peerClosed, tickElection } from './election.ts'
 import { offerSnapshot } from './follower.ts'
 import { checkInvariants } from './invariants.ts'
 import {
-  peerHeard,
+  peerActive,
   peerRestarted,
   propose,
   proposeMembership,
@@ -27,11 +27,11 @@ import type {
   ProposeResult,
   Raft,
   RaftOptions,
+  RaftSnapshotPosition,
   RaftState,
   RaftStatus,
   Ready,
   Role,
-  SnapshotPosition,
   WrittenState,
 } from './raft.ts'
 import { askRead, expireForwardedReads, soleReadIndex } from './read-index.ts'
@@ -133,8 +133,8 @@ class Replica implements Raft {
     peerRestarted(this.#core, peer)
   }
 
-  peerHeard(peer: ReplicaId): void {
-    peerHeard(this.#core, peer)
+  peerActive(peer: ReplicaId): void {
+    peerActive(this.#core, peer)
   }
 
   campaign(): void {
@@ -197,7 +197,7 @@ class Replica implements Raft {
     applied(this.#core, index)
   }
 
-  compactionPoint(upTo: LogIndex, keepBytes: number): SnapshotPosition | null {
+  compactionPoint(upTo: LogIndex, keepBytes: number): RaftSnapshotPosition | null {
     return compactionPoint(this.#core, upTo, keepBytes)
   }
 
@@ -205,7 +205,7 @@ class Replica implements Raft {
     compact(this.#core, index)
   }
 
-  offerSnapshot(snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean {
+  offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean {
     return offerSnapshot(this.#core, snapshot, from, term)
   }
 

@@ -13,7 +13,7 @@ import { TERM_ZERO } from '../base/log-entry.ts'
 import type { Core } from './core.ts'
 import { appendEntry, commitTo, isRepairing, send, sendAfterPersist, truncateFrom } from './core.ts'
 import type { Append, Heartbeat } from './message.ts'
-import type { SnapshotPosition } from './raft.ts'
+import type { RaftSnapshotPosition } from './raft.ts'
 import { endRepair, learnRepairGoal } from './repair.ts'
 import { becomeFollower } from './roles.ts'
 
@@ -89,7 +89,12 @@ export function answerHeartbeat(
  * already holds the snapshot's position, the snapshot adds nothing and the log is kept. Otherwise the entire
  * log is discarded, because entries after a conflicting position are not the leader's.
  */
-export function offerSnapshot(core: Core, snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean {
+export function offerSnapshot(
+  core: Core,
+  snapshot: RaftSnapshotPosition,
+  from: ReplicaId,
+  term: Term,
+): boolean {
   if (term < core.term) return false
   if (term > core.term) becomeFollower(core, term, from)
   // A second leader of one term: see conflicts.ts.
@@ -151,7 +156,7 @@ function rejectAppend(core: Core, message: Append): void {
 }
 
 function answerAppend(core: Core, to: ReplicaId, index: LogIndex, conflict: LogPosition | null): void {
-  const isDamaged = isRepairing(core)
-  const reply = { from: core.id, to, term: core.term, index, conflict, isRepairing: isDamaged }
+  const isCorrupt = isRepairing(core)
+  const reply = { from: core.id, to, term: core.term, index, conflict, isRepairing: isCorrupt }
   sendAfterPersist(core, { kind: 'appendReply', ...reply })
 }

@@ -34,13 +34,13 @@ export class Inflights {
   }
 
   /** A message larger than the byte limit is allowed if nothing else is in flight. */
-  hasRoomFor(bytes: number): boolean {
+  hasCapacityFor(bytes: number): boolean {
     if (this.#count === 0) return true
     return this.#count < this.#maxMessages && this.#bytes + bytes <= this.#maxBytes
   }
 
   add(lastIndex: LogIndex, bytes: number): void {
-    assert(this.hasRoomFor(bytes), 'in-flight limit')
+    assert(this.hasCapacityFor(bytes), 'in-flight limit')
     assert(this.#count === 0 || lastIndex > this.#newest(), 'appends are sent in order')
     if (this.#count === this.#sizes.length) this.#grow()
     const slot = (this.#head + this.#count) % this.#sizes.length

@@ -138,7 +138,7 @@ const PROLONGED_TIMEOUTS_MAX = 60
  * The peer is alive, but a large message or a busy event loop delays its heartbeats and replies. Affects timers
  * only, never safety.
  */
-export function peerHeard(core: Core, id: ReplicaId): void {
+export function peerActive(core: Core, id: ReplicaId): void {
   if (core.role === 'leader') core.peerById.get(id)?.seenAlive()
   else if (core.leader === id && core.prolongedTicks < PROLONGED_TIMEOUTS_MAX * core.options.electionTicks) {
     core.prolongedTicks += core.electionElapsed
@@ -167,7 +167,7 @@ export function tickLeader(core: Core): void {
 /** Check-quorum (thesis §6.2): a leader that has not heard from a quorum steps down. */
 function isQuorumActive(core: Core): boolean {
   const heard = quorumValue(core.memberships.current, (id) =>
-    id === core.id || core.peerById.get(id)?.countsAsHeard(PROLONGED_TIMEOUTS_MAX) === true ? 1 : 0,
+    id === core.id || core.peerById.get(id)?.countsAsActive(PROLONGED_TIMEOUTS_MAX) === true ? 1 : 0,
   )
   for (const peer of core.peers) peer.beginPeriod()
   return heard === 1
@@ -214,7 +214,7 @@ export function resign(core: Core): void {
 /** Prefers the longer log, then the recently active peer. */
 function isBetterSuccessor(peer: Progress, than: Progress): boolean {
   if (peer.match !== than.match) return peer.match > than.match
-  return peer.wasHeardLately && !than.wasHeardLately
+  return peer.isResponsive && !than.isResponsive
 }
 
 function transferIfCaughtUp(core: Core): void {

@@ -60,7 +60,7 @@ const bodies = fc.oneof(
   fc.record({ kind: fc.constant('readIndexReply'), term: number, batch: number, index: number }),
   fc.record({ kind: fc.constant('timeoutNow'), term: number }),
   fc.record({ kind: fc.constant('termRequest'), term: number, number }),
-  fc.record({ kind: fc.constant('termReply'), term: number, number, isSure: fc.boolean() }),
+  fc.record({ kind: fc.constant('termReply'), term: number, number, isCertain: fc.boolean() }),
 )
 const messages = fc
   .tuple(bodies, id, id)

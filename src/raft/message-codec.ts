@@ -74,7 +74,7 @@ function writeBody(message: Message, writer: ByteWriter): void {
       return writer.varint(message.number)
     case 'termReply':
       writer.varint(message.number)
-      return writeBool(writer, message.isSure)
+      return writeBool(writer, message.isCertain)
     default:
       return unreachable(message)
   }
@@ -121,7 +121,7 @@ function readBody(kind: number, envelope: Envelope, reader: ByteReader): Message
     case Kind.termRequest:
       return { kind: 'termRequest', from, to, term, number: reader.varint() }
     case Kind.termReply:
-      return { kind: 'termReply', from, to, term, number: reader.varint(), isSure: readBool(reader) }
+      return { kind: 'termReply', from, to, term, number: reader.varint(), isCertain: readBool(reader) }
     default:
       throw new MalformedBytes(`unknown message kind ${kind}`)
   }

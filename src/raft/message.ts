@@ -70,8 +70,8 @@ export type ReadIndexReply = Envelope<'readIndexReply'> & { readonly batch: numb
  * receiver ignores `term`.
  */
 export type TermRequest = Envelope<'termRequest'> & { readonly number: number }
-/** `isSure` is false if the sender may itself have lost a later term than the one it reports. */
-export type TermReply = Envelope<'termReply'> & { readonly number: number; readonly isSure: boolean }
+/** `isCertain` is false if the sender may itself have lost a later term than the one it reports. */
+export type TermReply = Envelope<'termReply'> & { readonly number: number; readonly isCertain: boolean }
 
 /** Tells the target of a leadership transfer to campaign immediately. */
 export type TimeoutNow = Envelope<'timeoutNow'>

@@ -24,9 +24,9 @@ test('the in-flight window leaks no bytes under any sequence of operations', () 
       for (const each of steps) {
         const held = model.reduce((sum, one) => sum + one.bytes, 0)
         if (each.kind === 'add') {
-          const hasRoom = model.length === 0 || (model.length < maxMessages && held + each.bytes <= 100)
-          assert.equal(window.hasRoomFor(each.bytes), hasRoom)
-          if (!hasRoom) continue
+          const hasCapacity = model.length === 0 || (model.length < maxMessages && held + each.bytes <= 100)
+          assert.equal(window.hasCapacityFor(each.bytes), hasCapacity)
+          if (!hasCapacity) continue
           window.add(at(++last), each.bytes)
           model.push({ last, bytes: each.bytes })
         } else if (each.kind === 'free') {

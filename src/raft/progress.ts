@@ -59,7 +59,7 @@ export class Progress {
   }
 
   /** Covers the last two quorum check periods, because the current one may have only just begun. */
-  get wasHeardLately(): boolean {
+  get isResponsive(): boolean {
     return this.isRecentlyActive || this.#wasActive
   }
 
@@ -173,7 +173,7 @@ export class Progress {
    * The peer has replied, or has been alive without replying for fewer than `periodsMax` periods (a large
    * message).
    */
-  countsAsHeard(periodsMax: number): boolean {
+  countsAsActive(periodsMax: number): boolean {
     return this.isRecentlyActive || (this.#isSeenAlive && this.#periodsSeen < periodsMax)
   }
 
@@ -199,7 +199,7 @@ export class Progress {
       next: this.#next,
       inflightMessages: this.inflights.count,
       inflightBytes: this.inflights.bytes,
-      recentlyActive: this.wasHeardLately,
+      recentlyActive: this.isResponsive,
       isRepairing: this.isRepairing,
     }
   }

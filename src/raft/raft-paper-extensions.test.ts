@@ -259,8 +259,8 @@ test('a large message in transit extends the timeouts of leader and follower, up
   const pass = (timeouts: number): void => {
     for (let round = 0; round < 2 * timeouts; round++) {
       for (const harness of [follower, leader]) harness.tick(ELECTION_TICKS / 2)
-      for (const from of [2, 3]) follower.raft.peerHeard(id(from))
-      leader.raft.peerHeard(id(2))
+      for (const from of [2, 3]) follower.raft.peerActive(id(from))
+      leader.raft.peerActive(id(2))
     }
   }
   pass(55)

@@ -99,9 +99,9 @@ function requests(harness: RaftHarness): { to: number; number: number }[] {
   return find(harness.work(), 'termRequest').map(({ to, number }) => ({ to, number }))
 }
 
-function reportTerm(harness: RaftHarness, from: number, inTerm: number, isSure = true): void {
+function reportTerm(harness: RaftHarness, from: number, inTerm: number, isCertain = true): void {
   const number = requests(harness)[0]?.number ?? 0
-  harness.step('termReply', { from: id(from), term: term(inTerm), number, isSure })
+  harness.step('termReply', { from: id(from), term: term(inTerm), number, isCertain })
 }
 
 test('a replica that may have lost its vote waits for the term of every other voter, not just a majority', () => {
@@ -117,10 +117,10 @@ test('a replica that may have lost its vote waits for the term of every other vo
     goal: 2,
     isGoalKnown: true,
     waitsFor: [4],
-    damagedPeers: [],
+    corruptPeers: [],
   })
   reportTerm(harness, 4, 2, false)
-  assert.deepEqual(harness.raft.status().repair?.damagedPeers, [4])
+  assert.deepEqual(harness.raft.status().repair?.corruptPeers, [4])
   reportTerm(harness, 4, 2)
   assert.equal(harness.raft.status().repair, null)
   assert.deepEqual(requests(harness), [])
@@ -149,7 +149,7 @@ test('a repair goal from the leader of an earlier term does not end the repair i
     goal: 2,
     isGoalKnown: false,
     waitsFor: [],
-    damagedPeers: [],
+    corruptPeers: [],
   })
   harness.append(3, 5, position(2, 2), [entry(3, 5)], 3)
   assert.equal(harness.raft.status().repair, null)
@@ -160,7 +160,7 @@ test('a term reply to an earlier incarnation is ignored, and one with an earlier
   const harness = new RaftHarness({ ...LOST, term: 7, entries: logOf(1, 2) })
   const [first] = requests(harness)
   assert(first !== undefined)
-  const answer = { from: id(2), term: term(3), isSure: true }
+  const answer = { from: id(2), term: term(3), isCertain: true }
   harness.step('termReply', { ...answer, number: first.number + 1 })
   assert.deepEqual(harness.raft.status().repair?.waitsFor, [2, 3])
   harness.step('termReply', { ...answer, number: first.number })
@@ -170,10 +170,10 @@ test('a term reply to an earlier incarnation is ignored, and one with an earlier
 test('a replica that lost its vote reports its term as unsure, and a term request does not change the term', () => {
   const question = { from: id(2), term: term(9), number: 4 }
   const whole = new RaftHarness({ entries: logOf(1), term: 2 })
-  assert.deepEqual(find(whole.step('termRequest', question), 'termReply')[0]?.isSure, true)
+  assert.deepEqual(find(whole.step('termRequest', question), 'termReply')[0]?.isCertain, true)
   assert.equal(whole.raft.term, 2)
   const lost = new RaftHarness(LOST)
-  assert.deepEqual(find(lost.step('termRequest', question), 'termReply')[0]?.isSure, false)
+  assert.deepEqual(find(lost.step('termRequest', question), 'termReply')[0]?.isCertain, false)
 })
 
 test('acknowledgements from before a peer restarted do not count until the peer replies again', () => {

@@ -83,7 +83,7 @@ export type Ready = {
    * `entries` are appended. Calling `persisted` also confirms the installation, and the snapshot then counts
    * as applied.
    */
-  readonly snapshot: SnapshotPosition | null
+  readonly snapshot: RaftSnapshotPosition | null
   readonly messages: readonly Message[]
   readonly messagesAfterPersist: readonly Message[]
   /**
@@ -93,13 +93,13 @@ export type Ready = {
   readonly committed: readonly Entry[]
   readonly reads: readonly ReadGrant[]
   /** Peers that need compacted entries. Stream each a snapshot, then call `reportSnapshot`. */
-  readonly snapshotsToSend: readonly SnapshotRequest[]
+  readonly snapshotsToSend: readonly RaftSnapshotRequest[]
   /** Reads that can no longer be granted, for example after a leader change. The caller retries them. */
   readonly droppedReads: readonly number[]
 }
 
-export type SnapshotPosition = { readonly position: LogPosition; readonly membership: Membership }
-export type SnapshotRequest = { readonly to: ReplicaId; readonly minIndex: LogIndex }
+export type RaftSnapshotPosition = { readonly position: LogPosition; readonly membership: Membership }
+export type RaftSnapshotRequest = { readonly to: ReplicaId; readonly minIndex: LogIndex }
 
 /** The read requested with `context` may be served from any state at or after `index`. */
 export type ReadGrant = { readonly context: number; readonly index: LogIndex }
@@ -157,7 +157,7 @@ export type RepairStatus = {
   /** Voters that have not reported their term, because they are unreachable or lost their own hard state. */
   readonly waitsFor: readonly ReplicaId[]
   /** The members of `waitsFor` that reported losing their own hard state. */
-  readonly damagedPeers: readonly ReplicaId[]
+  readonly corruptPeers: readonly ReplicaId[]
 }
 
 export type PeerProgress = {
@@ -219,7 +219,7 @@ export interface Raft {
    */
   peerRestarted(peer: ReplicaId): void
   /** `peer` is alive, although no complete message has arrived: a large one is in transit to or from it. */
-  peerHeard(peer: ReplicaId): void
+  peerActive(peer: ReplicaId): void
   /** Starts an election now (after a pre-vote), as if the timeout had passed. */
   campaign(): void
   propose(payload: Uint8Array): ProposeResult
@@ -274,14 +274,14 @@ export interface Raft {
    * The highest index ≤ `upTo` (and ≤ applied) to which the log can be compacted while keeping at least
    * `keepBytes` of payload, with its term and membership. Null if that is not beyond the current base.
    */
-  compactionPoint(upTo: LogIndex, keepBytes: number): SnapshotPosition | null
+  compactionPoint(upTo: LogIndex, keepBytes: number): RaftSnapshotPosition | null
   /** Discards the entries up to `index`, which must be applied and durable in the engine. */
   compact(index: LogIndex): void
   /**
    * Offers a fully received and verified snapshot. Returns true if the core accepts it; the next Ready then
    * includes it.
    */
-  offerSnapshot(snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean
+  offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean
   /** Reports the end of a snapshot stream to `to`: the snapshot's index on success, or null on failure. */
   reportSnapshot(to: ReplicaId, index: LogIndex | null): void
   /** Messages to `to` are being dropped: probe instead of pipelining. */

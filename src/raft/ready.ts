@@ -4,7 +4,7 @@ import type { Entry, HardState, LogIndex } from '../base/log-entry.ts'
 import type { Core } from './core.ts'
 import { countOwnVote } from './election.ts'
 import type { Message } from './message.ts'
-import type { ReadGrant, Ready, SnapshotPosition, SnapshotRequest, WrittenState } from './raft.ts'
+import type { RaftSnapshotPosition, RaftSnapshotRequest, ReadGrant, Ready, WrittenState } from './raft.ts'
 import { forwardReads } from './read-index.ts'
 import { endRepair } from './repair.ts'
 import { advanceCommit, flushAppends } from './replication.ts'
@@ -13,7 +13,7 @@ const NO_ENTRIES: readonly Entry[] = []
 const NO_MESSAGES: readonly Message[] = []
 const NO_GRANTS: readonly ReadGrant[] = []
 const NO_CONTEXTS: readonly number[] = []
-const NO_REQUESTS: readonly SnapshotRequest[] = []
+const NO_REQUESTS: readonly RaftSnapshotRequest[] = []
 
 export function hasReady(core: Core): boolean {
   flush(core)
@@ -97,7 +97,7 @@ export function applied(core: Core, index: LogIndex): void {
  * The compaction point at or below `upTo` that leaves `keepBytes` for slow followers, or null if there is
  * none.
  */
-export function compactionPoint(core: Core, upTo: LogIndex, keepBytes: number): SnapshotPosition | null {
+export function compactionPoint(core: Core, upTo: LogIndex, keepBytes: number): RaftSnapshotPosition | null {
   const limit = compactableTo(core, upTo)
   if (limit <= core.log.base.index) return null
   const index = core.log.lastLeavingBytes(limit, keepBytes)
@@ -124,7 +124,7 @@ function flush(core: Core): void {
   else forwardReads(core)
 }
 
-function takeSnapshot(core: Core): SnapshotPosition | null {
+function takeSnapshot(core: Core): RaftSnapshotPosition | null {
   const { snapshot } = core
   if (snapshot === null) return null
   assert(core.installing !== null && core.installing.index === snapshot.position.index)

@@ -44,7 +44,7 @@ export function endRepair(core: Core): void {
   if (core.mayVoteFrom === null || !core.isRepairGoalKnown) return
   if (core.durability.persistedIndex < core.mayVoteFrom) return
   if (core.lostVote !== null) {
-    if (votersToHear(core, core.lostVote).length > 0) return
+    if (awaitedVoters(core, core.lostVote).length > 0) return
     // This term's vote may already have been cast. Recording a vote for itself blocks another and elects no
     // leader, because this replica only campaigns in later terms.
     core.vote ??= core.id
@@ -57,33 +57,33 @@ export function tickRepair(core: Core): void {
   const { lostVote } = core
   if (lostVote === null || --lostVote.ticksToNextRequest > 0) return
   lostVote.ticksToNextRequest = core.options.heartbeatTicks
-  for (const to of votersToHear(core, lostVote)) {
+  for (const to of awaitedVoters(core, lostVote)) {
     send(core, { kind: 'termRequest', from: core.id, to, term: core.term, number: lostVote.number })
   }
 }
 
 export function handleTermRequest(core: Core, message: TermRequest): void {
   const reply = { from: core.id, to: message.from, term: core.term, number: message.number }
-  send(core, { kind: 'termReply', ...reply, isSure: core.lostVote === null })
+  send(core, { kind: 'termReply', ...reply, isCertain: core.lostVote === null })
 }
 
 /** Accepts replies of any term. `step` has already advanced to a later one. */
 export function handleTermReply(core: Core, message: TermReply): void {
   const { lostVote } = core
   if (lostVote === null || message.number !== lostVote.number) return
-  if (message.isSure) {
+  if (message.isCertain) {
     lostVote.heard.add(message.from)
-    lostVote.unsure.delete(message.from)
+    lostVote.uncertain.delete(message.from)
     endRepair(core)
-  } else if (!lostVote.heard.has(message.from)) lostVote.unsure.add(message.from)
+  } else if (!lostVote.heard.has(message.from)) lostVote.uncertain.add(message.from)
 }
 
 export function describeRepair(core: Core): RepairStatus | null {
   const { mayVoteFrom, lostVote } = core
   if (mayVoteFrom === null) return null
-  const waitsFor = lostVote === null ? [] : votersToHear(core, lostVote)
-  const damagedPeers = waitsFor.filter((id) => lostVote?.unsure.has(id) === true)
-  return { goal: mayVoteFrom, isGoalKnown: core.isRepairGoalKnown, waitsFor, damagedPeers }
+  const waitsFor = lostVote === null ? [] : awaitedVoters(core, lostVote)
+  const corruptPeers = waitsFor.filter((id) => lostVote?.uncertain.has(id) === true)
+  return { goal: mayVoteFrom, isGoalKnown: core.isRepairGoalKnown, waitsFor, corruptPeers }
 }
 
 /**
@@ -91,6 +91,6 @@ export function describeRepair(core: Core): RepairStatus | null {
  * membership in force at the commit index and of every later one. A voter of only earlier memberships lacks a
  * committed entry, and cannot win an election.
  */
-function votersToHear(core: Core, { heard }: LostVote): ReplicaId[] {
+function awaitedVoters(core: Core, { heard }: LostVote): ReplicaId[] {
   return core.memberships.votersFrom(core.commit).filter((id) => id !== core.id && !heard.has(id))
 }

@@ -139,7 +139,7 @@ function lastToSend(core: Core, peer: Progress): LogIndex {
   const last = log.lastWithin(peer.next, end, options.maxMessageBytes)
   const bytes = log.bytesBetween(none, last)
   if (peer.state === 'probe' && bytes > PROBE_BYTES_MAX) return none
-  return peer.inflights.hasRoomFor(bytes) ? last : none
+  return peer.inflights.hasCapacityFor(bytes) ? last : none
 }
 
 /** Snapshots are expensive, so only recently active peers get one. */

@@ -37,8 +37,8 @@ class SlowGroup {
       random: () => random.next(),
     }
     const events = { send: (packet: Packet): void => void this.#packets.push(packet) }
-    const founders = bootstrapState({ ...EMPTY_MEMBERSHIP, voters: IDS })
-    this.#hosts = new Map(IDS.map((id) => [id, new RaftHost(id, founders, options, checker, events)]))
+    const initialState = bootstrapState({ ...EMPTY_MEMBERSHIP, voters: IDS })
+    this.#hosts = new Map(IDS.map((id) => [id, new RaftHost(id, initialState, options, checker, events)]))
   }
 
   host(number: number): RaftHost {

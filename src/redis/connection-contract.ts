@@ -71,9 +71,9 @@ export interface RedisConnection {
   /** True while the owner must not read from the client. */
   readonly wantsPause: boolean
   /** Requests without a reply yet. */
-  readonly owedReplies: number
+  readonly pendingReplies: number
   /** The number of requests answered since the connection opened. */
   readonly answeredRequests: number
   /** Every request that the connection could execute has been answered. */
-  readonly isAtRest: boolean
+  readonly isQuiescent: boolean
 }

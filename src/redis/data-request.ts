@@ -1,7 +1,7 @@
 /** The requests that a connection sends to the state machine. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { ClientCommand, ScriptCaller, SessionTag, WatchedKey } from '../kv/command.ts'
+import type { ClientCommand, DedupTag, ScriptCaller, WatchedKey } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { kvCommands } from '../kv/command-table.ts'
 
@@ -15,7 +15,7 @@ export type ParsedCommand = {
   /** Allows a stale read. */
   readonly mayBeStale: boolean
   /** The client's request id (HOLDFAST.ONCE). */
-  readonly tag?: SessionTag
+  readonly tag?: DedupTag
   readonly caller?: ScriptCaller
 }
 
@@ -25,7 +25,7 @@ export type ParsedTransaction = {
   readonly watches: readonly WatchedKey[]
   readonly commands: readonly ParsedCommand[]
   /** The client's request id (HOLDFAST.ONCE). */
-  readonly tag?: SessionTag
+  readonly tag?: DedupTag
   readonly caller?: ScriptCaller
 }
 

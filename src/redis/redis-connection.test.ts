@@ -47,7 +47,7 @@ describe('Redis connection: order of replies', () => {
   test('late replies are sent in request order, in one write per event loop turn', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b') + request('PING') + request('GET', 'c'))
-    assert.equal(client.connection.owedReplies, 4)
+    assert.equal(client.connection.pendingReplies, 4)
     calls[2]?.respond('C')
     calls[1]?.respond('B')
     client.endTurn()
@@ -56,7 +56,7 @@ describe('Redis connection: order of replies', () => {
     assert.deepEqual(client.writes, [])
     client.endTurn()
     assert.deepEqual(client.writes, ['$1\r\nA\r\n$1\r\nB\r\n+PONG\r\n$1\r\nC\r\n'])
-    assert.equal(client.connection.owedReplies, 0)
+    assert.equal(client.connection.pendingReplies, 0)
   })
 
   test('a reply uses the RESP version that was active at its request', () => {
@@ -95,7 +95,7 @@ describe('Redis connection: order of replies', () => {
         const client = connectStubbed(createStubServer(REDIS_COMMANDS), execute, { maxPipelined: 4 })
         const stream = steps.map((_step, index) => request('GET', String(index))).join('')
         let at = 0
-        while (at < stream.length || waiting.length > 0 || client.connection.owedReplies > 0) {
+        while (at < stream.length || waiting.length > 0 || client.connection.pendingReplies > 0) {
           const size = 1 + (steps[turn % steps.length]?.cut ?? 0)
           if (at < stream.length) client.receive(stream.slice(at, at + size))
           at += size
@@ -105,7 +105,7 @@ describe('Redis connection: order of replies', () => {
             late.respond(late.key)
           }
           client.endTurn()
-          assert.ok(client.connection.owedReplies <= 4)
+          assert.ok(client.connection.pendingReplies <= 4)
           assert.ok(turn < 10_000)
         }
         for (let rest = 0; rest < 100; rest++) client.endTurn()
@@ -195,7 +195,7 @@ describe('Redis connection: back-pressure', () => {
     client.bufferedBytes = 1212
     client.endTurn()
     assert.equal(client.take(), encodeReply(value, 2).repeat(2))
-    assert.equal(client.connection.owedReplies, 4)
+    assert.equal(client.connection.pendingReplies, 4)
     client.endTurn()
     assert.equal(client.take(), '')
     client.bufferedBytes = 0
@@ -229,9 +229,9 @@ describe('Redis connection: back-pressure', () => {
     client.receive(request('PING').repeat(2 * REQUESTS_PER_TURN + 1))
     for (const answers of [REQUESTS_PER_TURN, REQUESTS_PER_TURN, 1]) {
       assert.equal(client.take(), '+PONG\r\n'.repeat(answers))
-      assert.equal(client.connection.owedReplies, 0)
+      assert.equal(client.connection.pendingReplies, 0)
       assert.equal(
-        client.connection.isAtRest,
+        client.connection.isQuiescent,
         answers === 1,
         'the connection must stay open while buffered requests remain',
       )

@@ -14,7 +14,7 @@
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
-import type { SessionTag } from '../kv/command.ts'
+import type { DedupTag } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { type ErrorReply, error, isError, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
 import { authorize, authorizeQueue, reauthorize, withCaller } from './acl/authorization.ts'
@@ -95,10 +95,10 @@ class Connection implements RedisConnection {
   #isFull = false
   #isParsing = false
   /** Set while the command inside a HOLDFAST.ONCE is dispatched. */
-  #tag: SessionTag | null = null
+  #tag: DedupTag | null = null
   #isProceedScheduled = false
   /** Parsing is suspended, because the meaning of the next request depends on a pending reply. */
-  #isBarred = false
+  #isParsingSuspended = false
   /** The connection has yielded; the remaining input runs in a later event loop turn. */
   #hadItsTurn = false
   /** A parsed request that CLIENT PAUSE delays. */
@@ -121,7 +121,7 @@ class Connection implements RedisConnection {
         options.write(bytes)
       },
       laterTurn: options.laterTurn,
-      onPiece: () => this.#proceed(),
+      onChunk: () => this.#proceed(),
       maxOutputBytes: this.#maxOutputBytes,
     })
     this.#immediate = new ImmediateAnswers(options.immediateReads ?? (() => null))
@@ -142,7 +142,7 @@ class Connection implements RedisConnection {
     return this.#isPaused
   }
 
-  get owedReplies(): number {
+  get pendingReplies(): number {
     return this.#replies.owed
   }
 
@@ -150,8 +150,8 @@ class Connection implements RedisConnection {
     return this.#replies.answered
   }
 
-  get isAtRest(): boolean {
-    return this.owedReplies === 0 && !this.#hadItsTurn && !this.#isWaiting
+  get isQuiescent(): boolean {
+    return this.pendingReplies === 0 && !this.#hadItsTurn && !this.#isWaiting
   }
 
   /** A reply is due that has no place in the reply order yet. */
@@ -225,7 +225,7 @@ class Connection implements RedisConnection {
       for (let carriedOut = 0; this.#state === 'open' && !this.#isPaused; carriedOut++) {
         if (this.session.blocked !== null) break
         if (carriedOut >= (this.#parser.isRestricted ? REQUESTS_PER_TURN_RESTRICTED : REQUESTS_PER_TURN)) {
-          this.#giveWay()
+          this.#yieldLoop()
           break
         }
         this.#parser.isRestricted = needsAuthentication(this.session, this.#options.server)
@@ -246,7 +246,7 @@ class Connection implements RedisConnection {
     }
   }
 
-  #giveWay(): void {
+  #yieldLoop(): void {
     this.#hadItsTurn = true
     this.#updatePause()
     this.#options.laterTurn(() => {
@@ -260,9 +260,9 @@ class Connection implements RedisConnection {
     const { server, table } = this.#options
     if (!isDelayedByPause(server, table, args)) return false
     this.#postponed = args
-    this.#isBarred = true
+    this.#isParsingSuspended = true
     server.clientPause.wait(() => {
-      this.#isBarred = false
+      this.#isParsingSuspended = false
       this.#scheduleProceed()
     })
     this.#updatePause()
@@ -348,10 +348,10 @@ class Connection implements RedisConnection {
 
   #answerLate(request: number, command: ExecutedCommand | null, startedMs: number, late: LateReply): void {
     const form = this.#form
-    if (late.isBarrier) this.#isBarred = true
+    if (late.isBarrier) this.#isParsingSuspended = true
     void settle(late).then((reply) => {
       if (command !== null) this.#record(command, startedMs, reply)
-      if (late.isBarrier) this.#isBarred = false
+      if (late.isBarrier) this.#isParsingSuspended = false
       // A barrier may have changed the protocol.
       this.#answerHere(request, reply, late.isBarrier ? this.#form : form)
     })
@@ -483,10 +483,10 @@ class Connection implements RedisConnection {
       return
     }
     // They may change the meaning of the requests after EXEC, such as the client name or the protocol.
-    this.#isBarred = commands.length < queue.length
+    this.#isParsingSuspended = commands.length < queue.length
     const respond = withReceivers(commands, this.#options.server, (reply) => {
       if (this.#state === 'closed') return
-      this.#isBarred = false
+      this.#isParsingSuspended = false
       this.#record({ info, args: ['exec'] }, startedMs, reply)
       if (Array.isArray(reply)) finish(reply, form)
       else this.#answer(request, form, reply)
@@ -502,11 +502,11 @@ class Connection implements RedisConnection {
       this.#answer(request, form, 'kind' in added ? added : OK)
       return
     }
-    this.#isBarred = true
+    this.#isParsingSuspended = true
     this.#immediate.stop()
     watchKeys(added, database, this.#options.execute, (reply) => {
       if (this.#state === 'closed') return
-      this.#isBarred = false
+      this.#isParsingSuspended = false
       const isWatched = Array.isArray(reply)
       if (isWatched) transaction.watch(added, database, reply)
       this.#answer(request, form, isWatched ? OK : reply)
@@ -573,7 +573,7 @@ class Connection implements RedisConnection {
   }
 
   #isHeld(): boolean {
-    if (this.#isBarred || this.#hadItsTurn) return true
+    if (this.#isParsingSuspended || this.#hadItsTurn) return true
     return this.session.blocked !== null && this.#parser.heldBytes > BLOCKED_INPUT_BYTES_MAX
   }
 

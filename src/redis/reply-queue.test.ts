@@ -11,7 +11,7 @@ function makeQueue() {
       bufferedBytes: () => 0,
       write: (bytes) => void written.push(bytes),
       laterTurn: (run) => void later.push(run),
-      onPiece: () => undefined,
+      onChunk: () => undefined,
       maxOutputBytes: 1_000_000,
     }),
     turn(): void {

@@ -10,7 +10,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { Reply } from '../kv/reply.ts'
 import { estimateReplyBytes, replyBytes } from '../kv/reply-size.ts'
-import { appendReply, encodeScalar, isLarge, piecesOf, type RespVersion } from './resp-encoder.ts'
+import { appendReply, chunksOf, encodeScalar, isLarge, type RespVersion } from './resp-encoder.ts'
 
 /** Output is flushed early at this size, so that large replies never form one huge string. */
 const SPILL_BYTES = 256 * 1024
@@ -27,7 +27,7 @@ export type ReplyQueueOptions = {
   /** Runs `run` once, in a later event loop turn. */
   readonly laterTurn: (run: () => void) => void
   /** Called after a chunk of a large reply was encoded in a separate turn. */
-  readonly onPiece: () => void
+  readonly onChunk: () => void
   readonly maxOutputBytes: number
 }
 
@@ -142,7 +142,7 @@ export class ReplyQueue {
       return
     }
     if (form !== 0 && isLarge(reply)) {
-      this.#large = piecesOf(reply, form)
+      this.#large = chunksOf(reply, form)
       this.#largeBytes = estimateReplyBytes(reply)
       this.#scheduleLarge()
       return
@@ -151,7 +151,7 @@ export class ReplyQueue {
     if (form === 0) return
     const bytes = encodeScalar(reply, form)
     if (bytes !== null) this.#appendBytes(bytes)
-    else appendReply(reply, form, (piece) => this.#appendBytes(piece))
+    else appendReply(reply, form, (chunk) => this.#appendBytes(chunk))
   }
 
   #scheduleLarge(): void {
@@ -160,24 +160,24 @@ export class ReplyQueue {
     this.#options.laterTurn(() => {
       this.#isLargeScheduled = false
       this.#appendLarge()
-      this.#options.onPiece()
+      this.#options.onChunk()
     })
   }
 
   #appendLarge(): void {
     this.#bufferedBytes = this.#options.bufferedBytes()
     for (let bytes = 0; bytes < LARGE_BYTES_PER_TURN && !this.#isOverfull(); ) {
-      const piece = this.#large?.next()
-      if (piece === undefined) return
-      if (piece.done === true) {
+      const chunk = this.#large?.next()
+      if (chunk === undefined) return
+      if (chunk.done === true) {
         this.#large = null
         this.#head++
         // Continue in this turn: a turn can take long, and the next reply may be large too.
         this.#appendHeld()
         continue
       }
-      bytes += piece.value.length
-      this.#appendBytes(piece.value)
+      bytes += chunk.value.length
+      this.#appendBytes(chunk.value)
     }
   }
 

@@ -63,11 +63,11 @@ describe('RESP encoder', () => {
         [3, resp3],
       ] as const) {
         assert.equal(encodeReply(reply, protocol), expected)
-        let pieces = ''
-        appendReply(reply, protocol, (piece) => {
-          pieces += piece
+        let chunks = ''
+        appendReply(reply, protocol, (chunk) => {
+          chunks += chunk
         })
-        assert.equal(pieces, expected)
+        assert.equal(chunks, expected)
       }
     })
   }
@@ -85,9 +85,9 @@ describe('RESP encoder', () => {
     const value = 'v'.repeat(10_000)
     let largest = 0
     let total = 0
-    appendReply(new Array(100).fill(value), 2, (piece) => {
-      largest = Math.max(largest, piece.length)
-      total += piece.length
+    appendReply(new Array(100).fill(value), 2, (chunk) => {
+      largest = Math.max(largest, chunk.length)
+      total += chunk.length
     })
     assert.equal(total, '*100\r\n'.length + 100 * (value.length + '$10000\r\n\r\n'.length))
     assert.ok(largest < value.length + 20)

@@ -39,7 +39,7 @@ export const MAX_REPLY_DEPTH = 32
 
 /** A reply with this many elements or kilobytes is sent in chunks. */
 const LARGE_WEIGHT = 512
-const PIECE_BYTES = 32 * 1024
+const CHUNK_BYTES = 32 * 1024
 
 /** Receives chunks of output in order. */
 export type Append = (bytes: ByteString) => void
@@ -51,8 +51,8 @@ export function encodeReply(reply: Reply, protocol: RespVersion): ByteString {
   const scalar = encodeScalar(reply, protocol)
   if (scalar !== null) return scalar
   let bytes = ''
-  appendReply(reply, protocol, (piece) => {
-    bytes += piece
+  appendReply(reply, protocol, (chunk) => {
+    bytes += chunk
   })
   return bytes
 }
@@ -70,14 +70,14 @@ export function appendReply(reply: Reply, protocol: RespVersion, append: Append)
 }
 
 /** As `encodeReply`, but lazily yields chunks of a few kilobytes. For large replies. */
-export function* piecesOf(reply: Reply, protocol: RespVersion): Generator<ByteString, void> {
-  yield* nestedPieces(reply, protocol, 0)
+export function* chunksOf(reply: Reply, protocol: RespVersion): Generator<ByteString, void> {
+  yield* nestedChunks(reply, protocol, 0)
 }
 
 /** Whether a reply should be sent in chunks. Inspects only as much of it as needed to decide. */
 export function isLarge(reply: Reply): boolean {
   if (typeof reply === 'string') return reply.length >= LARGE_WEIGHT * 1_024
-  return reply !== null && typeof reply === 'object' && weigh(reply, LARGE_WEIGHT) >= LARGE_WEIGHT
+  return reply !== null && typeof reply === 'object' && estimateBytes(reply, LARGE_WEIGHT) >= LARGE_WEIGHT
 }
 
 /** The bytes of a reply that holds no other replies; null for arrays, maps and sets. */
@@ -139,11 +139,11 @@ function appendNested(reply: Reply, protocol: RespVersion, append: Append, depth
   }
 }
 
-function* nestedPieces(reply: Reply, protocol: RespVersion, depth: number): Generator<ByteString, void> {
+function* nestedChunks(reply: Reply, protocol: RespVersion, depth: number): Generator<ByteString, void> {
   assert(depth < MAX_REPLY_DEPTH, 'reply nested too deeply')
   if (typeof reply === 'string') {
     yield `$${reply.length}\r\n`
-    for (let at = 0; at < reply.length; at += PIECE_BYTES) yield reply.slice(at, at + PIECE_BYTES)
+    for (let at = 0; at < reply.length; at += CHUNK_BYTES) yield reply.slice(at, at + CHUNK_BYTES)
     yield '\r\n'
     return
   }
@@ -153,25 +153,25 @@ function* nestedPieces(reply: Reply, protocol: RespVersion, depth: number): Gene
     return
   }
   const members = membersOf(reply as NestedReply)
-  let piece = headerOf(reply as NestedReply, protocol)
+  let chunk = headerOf(reply as NestedReply, protocol)
   const isPaired = wrapsPairs(reply as NestedReply, protocol)
   const append = (bytes: ByteString): void => {
-    piece += bytes
+    chunk += bytes
   }
   let isFirst = true
   for (const member of members) {
-    if (isPaired && isFirst) piece += '*2\r\n'
+    if (isPaired && isFirst) chunk += '*2\r\n'
     isFirst = !isFirst
     if (isLarge(member)) {
-      yield piece
-      piece = ''
-      yield* nestedPieces(member, protocol, depth + 1)
+      yield chunk
+      chunk = ''
+      yield* nestedChunks(member, protocol, depth + 1)
     } else appendNested(member, protocol, append, depth + 1)
-    if (piece.length < PIECE_BYTES) continue
-    yield piece
-    piece = ''
+    if (chunk.length < CHUNK_BYTES) continue
+    yield chunk
+    chunk = ''
   }
-  yield piece
+  yield chunk
 }
 
 type NestedReply = readonly Reply[] | MapReply | NestedMapReply | PairsReply | SetReply
@@ -202,7 +202,7 @@ function* alternating(entries: readonly (readonly [Reply, Reply])[]): Generator<
 }
 
 /** Counts one per element and one per kilobyte, and stops at about `enough`. */
-function weigh(reply: Reply, enough: number): number {
+function estimateBytes(reply: Reply, enough: number): number {
   if (typeof reply === 'string') return 1 + reply.length / 1_024
   if (reply === null || typeof reply !== 'object') return 1
   if ('kind' in reply && !('entries' in reply) && reply.kind !== 'set') {
@@ -210,7 +210,7 @@ function weigh(reply: Reply, enough: number): number {
   }
   let weight = 1
   for (const member of membersOf(reply)) {
-    weight += weigh(member, enough - weight)
+    weight += estimateBytes(member, enough - weight)
     if (weight >= enough) break
   }
   return weight

@@ -142,8 +142,8 @@ describe('RESP parser', () => {
       const typeBytes = prefix.endsWith('*') || prefix.endsWith('$') ? 1 : 0
       const longest = '1'.repeat(MAX_LINE_BYTES - typeBytes)
       const failure = `ERR Protocol error: ${what}`
-      for (const cutAt of [1, 1000, 65_000, 100_000]) {
-        const cut = (bytes: string): string[] => [bytes.slice(0, cutAt), bytes.slice(cutAt)]
+      for (const splitAt of [1, 1000, 65_000, 100_000]) {
+        const cut = (bytes: string): string[] => [bytes.slice(0, splitAt), bytes.slice(splitAt)]
         assert.equal(parse(cut(`${prefix}${longest}`)).failure, null)
         assert.equal(parse(cut(`${prefix}${longest}1`)).failure, failure)
         assert.equal(parse(cut(`${prefix}${longest}1\r\n`)).failure, failure)

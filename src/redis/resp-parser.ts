@@ -69,7 +69,7 @@ const NO_CHUNK = Buffer.alloc(0)
  * Fragments are flattened after this many. A string concatenated byte by byte takes about 30 bytes per byte
  * until it is flattened, which a slow sender could exploit.
  */
-const PIECES_MAX = 64
+const FRAGMENTS_MAX = 64
 
 class Parser implements RespParser {
   isRestricted = false
@@ -85,7 +85,7 @@ class Parser implements RespParser {
 
   /** A header or inline line that began in an earlier chunk. */
   #line: ByteString = EMPTY_BYTES
-  #linePieces = 0
+  #lineFragments = 0
   /** The request being filled; null between requests. */
   #args: ByteString[] | null = null
   #argsWanted = 0
@@ -217,7 +217,7 @@ class Parser implements RespParser {
     this.#bulkRemaining -= takenBytes
     if (this.#bulkRemaining > 0) {
       // Bulks above the unauthenticated limit are not flattened, because joining them repeatedly would cost more.
-      if (this.#bulkParts.length >= PIECES_MAX && this.#bulkPartBytes <= MAX_BULK_BYTES_RESTRICTED)
+      if (this.#bulkParts.length >= FRAGMENTS_MAX && this.#bulkPartBytes <= MAX_BULK_BYTES_RESTRICTED)
         this.#bulkParts = [flat(this.#bulkParts.join(''))]
       return false
     }
@@ -323,10 +323,10 @@ class Parser implements RespParser {
   #keepRestAsLine(): void {
     this.#line += this.#chunk.latin1Slice(this.#at, this.#chunk.length)
     this.#at = this.#chunk.length
-    this.#linePieces += 1
-    if (this.#linePieces >= PIECES_MAX) {
+    this.#lineFragments += 1
+    if (this.#lineFragments >= FRAGMENTS_MAX) {
       this.#line = flat(this.#line)
-      this.#linePieces = 0
+      this.#lineFragments = 0
     }
     assert(this.#line.length <= MAX_LINE_BYTES + 1)
   }

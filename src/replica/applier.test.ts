@@ -17,7 +17,7 @@ import { type Engine, EngineFault } from '../env/engine.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'
 import { Applier, type LocalEntry } from './applier.ts'
 import { commandSeed, encodePayload } from './entry-payload.ts'
-import { NO_MARKS } from './forwarding/proposal-mark.ts'
+import { NO_MARKERS } from './forwarding/proposal-marker.ts'
 import { APPLIED_KEY, decodeApplied } from './state/engine-records.ts'
 import type { StateStore } from './state/state-store.ts'
 import { StoredHash } from './state/stored-hash.ts'
@@ -44,7 +44,7 @@ function makeWorld(
     /** Builds an entry as if this replica had proposed it. */
     propose(index: number, commands: readonly TinyCommand[], timeMs = index * 10): Entry {
       world.locals.set(index, {
-        payload: { kind: 'commands', timeMs, seed: index, commands, marks: NO_MARKS },
+        payload: { kind: 'commands', timeMs, seed: index, commands, marks: NO_MARKERS },
         onReply: (ordinal, reply) => world.replies.push(`${index}.${ordinal}: ${reply}`),
         onAbandoned: (ordinal) => world.replies.push(`${index}.${ordinal}…: abandoned`),
       })

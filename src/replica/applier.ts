@@ -17,7 +17,7 @@ import type { Context, Done, Machine, MachineEvent, Need } from '../base/machine
 import type { Clock } from '../env/clock.ts'
 import { commandSeed, decodePayload, type EntryPayload, isCheckPayload } from './entry-payload.ts'
 import { ExecutionView, needOf } from './execution.ts'
-import type { ProposalMark } from './forwarding/proposal-mark.ts'
+import type { ProposalMarker } from './forwarding/proposal-marker.ts'
 import type { Waiters } from './forwarding/sent-proposals.ts'
 import { AHEAD_KEYS_MIN, fewerKeys, keysAhead, nextKeysMax, type Upcoming } from './look-ahead.ts'
 import type { StateStore } from './state/state-store.ts'
@@ -57,7 +57,7 @@ export type ApplierCallbacks<Command, Reply> = {
   /** The entry at this position if it was proposed here, else null. Called once per applied entry, in order. */
   readonly takeLocal: (position: LogPosition) => LocalEntry<Command, Reply> | null
   /** The local callers that wait for commands that the leader appended for this node's gateway. */
-  readonly takeMarked: (position: LogPosition, marks: readonly ProposalMark[]) => Waiters<Reply> | null
+  readonly takeMarked: (position: LogPosition, marks: readonly ProposalMarker[]) => Waiters<Reply> | null
   /** Throws if this release does not support that state machine version. */
   readonly requireVersion: (machineVersion: number) => void
   readonly onApplied: (index: LogIndex) => void
@@ -329,7 +329,7 @@ export class Applier<Command, Reply> {
       () => {
         if (generation === this.#generation)
           this.#aheadKeysMax = nextKeysMax(this.#aheadKeysMax, this.#view.fetchedBytes)
-        this.#goOn(generation)
+        this.#continueApplying(generation)
       },
       (error) => {
         if (generation === this.#generation) this.#fail(error)
@@ -340,8 +340,8 @@ export class Applier<Command, Reply> {
   /** Adds the keys that later commands need, so that one fetch serves them too. */
   #withKeysAhead(needed: readonly ByteString[]): readonly ByteString[] {
     // A prefetched key was gone by the time its command ran, usually because a flush invalidated it.
-    const isInVain = needed.some((key) => this.#ahead.has(key))
-    if (isInVain) {
+    const wasPrefetchWasted = needed.some((key) => this.#ahead.has(key))
+    if (wasPrefetchWasted) {
       this.#aheadKeysMax = fewerKeys(this.#aheadKeysMax)
       this.#complete.clear()
     }
@@ -376,10 +376,10 @@ export class Applier<Command, Reply> {
   #yieldLoop(): void {
     this.#isBusy = true
     const generation = this.#generation
-    this.#clock.setTimer(0, () => this.#goOn(generation))
+    this.#clock.setTimer(0, () => this.#continueApplying(generation))
   }
 
-  #goOn(generation: number): void {
+  #continueApplying(generation: number): void {
     if (generation !== this.#generation) return
     this.#isBusy = false
     this.run()

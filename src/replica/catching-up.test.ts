@@ -30,9 +30,9 @@ test('a replica that receives a snapshot under heavy writes catches up without a
       void write(`meanwhile${at % 50}`)
       await cluster.wait(10)
     }
-    const isThere = (): boolean =>
+    const isPresent = (): boolean =>
       groupOf(leader)?.raft.status().progress?.get(behind.id)?.state === 'replicate'
-    await cluster.until('the replica catches up', isThere, 5_000)
+    await cluster.until('the replica catches up', isPresent, 5_000)
     const sent = cluster.log.lines.filter(({ message }) => message === 'sending a snapshot')
     assert.equal(sent.length, 1)
   })

@@ -28,13 +28,13 @@ export class DivergenceDetector {
     if (digests.size < majority) return null
     const counts = new Map<string, number>()
     for (const voter of voters) {
-      const said = digests.get(voter)
-      if (said !== undefined) counts.set(said, (counts.get(said) ?? 0) + 1)
+      const reported = digests.get(voter)
+      if (reported !== undefined) counts.set(reported, (counts.get(reported) ?? 0) + 1)
     }
     const winner = [...counts].find(([, count]) => count >= majority)?.[0]
     const isComplete = voters.every((voter) => digests.has(voter))
     if (winner === undefined) return isComplete ? { kind: 'undecidable', index } : null
-    const minority = [...digests].filter(([, said]) => said !== winner).map(([replica]) => replica)
+    const minority = [...digests].filter(([, reported]) => reported !== winner).map(([replica]) => replica)
     if (minority.length > 0) return { kind: 'diverged', index, minority: minority.sort((a, b) => a - b) }
     if (!isComplete) return null
     this.#checks.delete(index)

@@ -13,25 +13,25 @@ test('dropping a group is atomic across power loss and leaves other groups intac
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await cluster.execute({ kind: 'set', key: 'a', value: 'kept' })
-    const fates = new Set<string>()
-    for (let afterMs = 0; !fates.has('done'); afterMs += 0.1) {
+    const outcomes = new Set<string>()
+    for (let afterMs = 0; !outcomes.has('done'); afterMs += 0.1) {
       if (!node.groups.groups.has(REMOVED)) await node.groups.found(REMOVED, ALONE)
       let isDone = false
       void node.groups.drop(REMOVED).then(() => {
         isDone = true
       })
       await cluster.wait(afterMs)
-      fates.add(isDone ? 'done' : 'cut short')
+      outcomes.add(isDone ? 'done' : 'cut short')
       cluster.crash(node)
       await cluster.start(node)
-      const isThere = node.groups.groups.has(REMOVED)
-      fates.add(isThere ? 'there' : 'gone')
-      assert.ok(!isThere || !isDone)
-      const names = [groupEngineName(CLUSTER_GROUP), ...(isThere ? [groupEngineName(REMOVED)] : [])]
+      const isPresent = node.groups.groups.has(REMOVED)
+      outcomes.add(isPresent ? 'there' : 'gone')
+      assert.ok(!isPresent || !isDone)
+      const names = [groupEngineName(CLUSTER_GROUP), ...(isPresent ? [groupEngineName(REMOVED)] : [])]
       assert.deepEqual(await node.engines.list(), names)
       assert.equal(await query(await cluster.leader(), { kind: 'get', key: 'a' }), 'kept')
     }
-    assert.deepEqual([...fates].sort(), ['cut short', 'done', 'gone', 'there'])
+    assert.deepEqual([...outcomes].sort(), ['cut short', 'done', 'gone', 'there'])
   })
 })
 

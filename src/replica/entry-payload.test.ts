@@ -5,7 +5,7 @@ import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-mac
 import { MalformedBytes } from '../base/byte-reader.ts'
 import { makeReplicaId } from '../base/ids.ts'
 import { commandSeed, decodePayload, type EntryPayload, encodePayload } from './entry-payload.ts'
-import type { ProposalMark } from './forwarding/proposal-mark.ts'
+import type { ProposalMarker } from './forwarding/proposal-marker.ts'
 
 const SEED = 20260103
 const machine = createTinyMachine()
@@ -30,11 +30,11 @@ const run = fc.record({
   first: whole,
 })
 /** Builds as many marks as fit within the commands. */
-function marksIn(
+function markersIn(
   commands: number,
   runs: readonly (typeof run extends fc.Arbitrary<infer Run> ? Run : never)[],
 ) {
-  const marks: ProposalMark[] = []
+  const marks: ProposalMarker[] = []
   let end = 0
   for (const { gap, count, ...id } of runs) {
     if (end + gap + count > commands) break
@@ -53,7 +53,7 @@ const commands = fc
   .map(({ runs, ...rest }) => ({
     kind: 'commands' as const,
     ...rest,
-    marks: marksIn(rest.commands.length, runs),
+    marks: markersIn(rest.commands.length, runs),
   }))
 const payload: fc.Arbitrary<EntryPayload<TinyCommand>> = fc.oneof(
   { weight: 3, arbitrary: commands },
@@ -72,9 +72,9 @@ test('payloads round-trip through encoding', () => {
       if (before.kind !== 'commands') return assert.deepEqual(after, { ...before })
       assert(after.kind === 'commands')
       assert.deepEqual({ ...after, commands: [] }, { ...before, commands: [] })
-      const told = after.commands.map((one) => (one.kind === 'set' ? [one.key, one.value] : null))
+      const reported = after.commands.map((one) => (one.kind === 'set' ? [one.key, one.value] : null))
       assert.deepEqual(
-        told,
+        reported,
         before.commands.map((one) => (one.kind === 'set' ? [one.key, one.value] : null)),
       )
     }),
@@ -120,17 +120,17 @@ test('empty and out-of-range marks are rejected', () => {
   const good = encodePayload(machine, two)
   // The number of runs, then gap, length, gateway, incarnation, stream and first: one byte each.
   assert.deepEqual([...good.subarray(13, 21)], [2, 1, 1, 1, 3, 4, 5, 6])
-  const spoil = (at: number, value: number) => {
+  const corrupt = (at: number, value: number) => {
     const bad = Uint8Array.from(good)
     bad[at] = value
     return () => decodePayload(machine, bad)
   }
-  assert.throws(spoil(14, 0), /0 marks for 2 commands/)
-  assert.throws(spoil(14, 3), /3 marks for 2 commands/)
-  assert.throws(spoil(15, 2), /a mark of 1 commands from 2 on, of 2/)
-  assert.throws(spoil(16, 0), /a mark of 0 commands/)
-  assert.throws(spoil(16, 2), /a mark of 2 commands/)
-  assert.throws(spoil(20, 0), MalformedBytes)
+  assert.throws(corrupt(14, 0), /0 marks for 2 commands/)
+  assert.throws(corrupt(14, 3), /3 marks for 2 commands/)
+  assert.throws(corrupt(15, 2), /a mark of 1 commands from 2 on, of 2/)
+  assert.throws(corrupt(16, 0), /a mark of 0 commands/)
+  assert.throws(corrupt(16, 2), /a mark of 2 commands/)
+  assert.throws(corrupt(20, 0), MalformedBytes)
 })
 
 test('the layout matches the format page: kind, time, seed, count, commands', () => {

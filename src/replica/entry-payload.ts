@@ -10,7 +10,7 @@ import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { type Entry, EntryKind } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
-import { NO_MARKS, type ProposalMark, readMarks, writeMarks } from './forwarding/proposal-mark.ts'
+import { NO_MARKERS, type ProposalMarker, readMarkers, writeMarkers } from './forwarding/proposal-marker.ts'
 
 const KIND_COMMANDS = 1
 const KIND_CHECK = 2
@@ -27,7 +27,7 @@ export type EntryPayload<Command> =
       readonly seed: number
       readonly commands: readonly Command[]
       /** Identifies the commands that gateways on other nodes sent and are waiting for. */
-      readonly marks: readonly ProposalMark[]
+      readonly marks: readonly ProposalMarker[]
     }
   | { readonly kind: 'check'; readonly timeMs: number }
   | { readonly kind: 'version'; readonly timeMs: number; readonly machineVersion: number }
@@ -46,7 +46,7 @@ export function encodePayload<Command>(
       writer.u64(payload.timeMs)
       writer.u32(payload.seed)
       writer.varint(payload.commands.length)
-      if (payload.marks.length > 0) writeMarks(writer, payload.marks)
+      if (payload.marks.length > 0) writeMarkers(writer, payload.marks)
       for (const command of payload.commands) machine.encode(command, writer)
       break
     case 'check':
@@ -88,7 +88,7 @@ function decodeBody<Command>(
   // A command takes at least one byte, so a larger count is corrupt. Reject it before allocating.
   if (count === 0 || count > reader.remaining)
     throw new MalformedBytes(`${count} commands in ${reader.remaining} bytes`)
-  const marks = kind === KIND_MARKED ? readMarks(reader, count) : NO_MARKS
+  const marks = kind === KIND_MARKED ? readMarkers(reader, count) : NO_MARKERS
   const commands: Command[] = []
   for (let ordinal = 0; ordinal < count; ordinal++) commands.push(machine.decode(reader))
   return { kind: 'commands', timeMs, seed, commands, marks }

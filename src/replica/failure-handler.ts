@@ -13,13 +13,13 @@
 import type { GroupId } from '../base/ids.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { Fitness } from './fitness.ts'
 import { errorOf, type GroupCallbacks } from './group-contract.ts'
 import type { GroupParts } from './group-parts.ts'
-import { divergence, engineTrouble, type Trouble } from './trouble.ts'
+import { divergence, type ReplicaFault, toReplicaFault } from './replica-fault.ts'
+import type { ReplicaHealth } from './replica-health.ts'
 
 /** An unfit replica cannot compact its log. It stops once the log has grown by this multiple of its size limit. */
-const UNFIT_LOG_FACTOR = 8
+const DEGRADED_LOG_FACTOR = 8
 
 /** The part of the replica that the handler uses. */
 type Replica = {
@@ -33,7 +33,7 @@ type Replica = {
 }
 
 type Context<Command, Reply> = {
-  readonly fitness: Fitness
+  readonly replicaHealth: ReplicaHealth
   readonly parts: GroupParts<Command, Reply>
   readonly callbacks: GroupCallbacks
   readonly logger: Logger
@@ -46,12 +46,12 @@ export class FailureHandler<Command, Reply> {
   readonly #replica: Replica
   readonly #context: Context<Command, Reply>
   /** The size of the log when the replica became unfit. */
-  #unfitSinceBytes: number
+  #degradedSinceBytes: number
 
   constructor(replica: Replica, context: Context<Command, Reply>) {
     this.#replica = replica
     this.#context = context
-    this.#unfitSinceBytes = replica.raft.logBytes
+    this.#degradedSinceBytes = replica.raft.logBytes
   }
 
   onLogFailure(error: Error): void {
@@ -73,39 +73,40 @@ export class FailureHandler<Command, Reply> {
   }
 
   onError(what: string, error: unknown, hasStopped: boolean): void {
-    const trouble = engineTrouble(what, error)
-    if (trouble === null) this.#fail(`${what}: ${String(error)}`, error)
-    else this.#becomeUnfit(trouble, hasStopped)
+    const fault = toReplicaFault(what, error)
+    if (fault === null) this.#fail(`${what}: ${String(error)}`, error)
+    else this.#becomeDegraded(fault, hasStopped)
   }
 
   onDivergence(reason: string, isOurs: boolean): void {
-    if (isOurs) this.#becomeUnfit(divergence(reason), true)
+    if (isOurs) this.#becomeDegraded(divergence(reason), true)
     else this.#fail(reason, divergence(reason).error)
   }
 
   /** Stops an unfit replica whose log has grown too large. Returns whether it did. */
   stopIfLogOutgrown(): boolean {
-    const { fitness, logBytesMax } = this.#context
-    if (this.#replica.raft.logBytes - this.#unfitSinceBytes <= UNFIT_LOG_FACTOR * logBytesMax) return false
-    this.#fail(`the unapplied log exceeds its limit: ${fitness.reason}`)
+    const { replicaHealth, logBytesMax } = this.#context
+    if (this.#replica.raft.logBytes - this.#degradedSinceBytes <= DEGRADED_LOG_FACTOR * logBytesMax)
+      return false
+    this.#fail(`the unapplied log exceeds its limit: ${replicaHealth.reason}`)
     return true
   }
 
-  #becomeUnfit(trouble: Trouble, hasStopped: boolean): void {
+  #becomeDegraded(fault: ReplicaFault, hasStopped: boolean): void {
     const { id, raft, isRunning } = this.#replica
-    const { fitness, parts, callbacks, logger } = this.#context
+    const { replicaHealth, parts, callbacks, logger } = this.#context
     if (!isRunning) return
-    const wasWhole = fitness.isWhole
-    const news = fitness.suffer(trouble, hasStopped)
+    const wasWhole = replicaHealth.isWhole
+    const news = replicaHealth.recordFault(fault, hasStopped)
     if (news === null) return
-    if (wasWhole) this.#unfitSinceBytes = raft.logBytes
+    if (wasWhole) this.#degradedSinceBytes = raft.logBytes
     logger.error('the engine is unavailable; the replica rejects writes', {
       group: id,
-      error: errorOf(fitness.health),
+      error: errorOf(replicaHealth.health),
     })
     parts.proposer.failPending(parts.admission.unhealthy())
     if (news.stopsApplying) this.#stopApplying()
-    callbacks.onHealth(fitness.health)
+    callbacks.onHealth(replicaHealth.health)
     callbacks.onChange()
     this.#replica.handOver()
   }
@@ -121,13 +122,13 @@ export class FailureHandler<Command, Reply> {
   }
 
   #fail(reason: string, error?: unknown): void {
-    const { fitness, parts, callbacks, logger } = this.#context
+    const { replicaHealth, parts, callbacks, logger } = this.#context
     if (!this.#replica.isRunning) return
-    fitness.fail(reason, null)
+    replicaHealth.fail(reason, null)
     logger.error('a replica stopped', { group: this.#replica.id, reason, error })
     parts.applier.stop()
     parts.admission.failAll({ kind: 'unhealthy', reason })
-    callbacks.onHealth(fitness.health)
+    callbacks.onHealth(replicaHealth.health)
     callbacks.onChange()
   }
 }

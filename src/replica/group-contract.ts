@@ -15,11 +15,10 @@ import type { EventListener } from './applier.ts'
 import type { LogRetention } from './log-compactor.ts'
 
 import type { Preparer } from './preparation.ts'
-
+import type { ReplicaFault } from './replica-fault.ts'
 import type { SpaceGate } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
-import type { Trouble } from './trouble.ts'
 
 export type GroupWorld = {
   readonly clock: Clock
@@ -47,7 +46,7 @@ export type GroupHealth =
    * The engine is faulty but the WAL works. The replica takes part in consensus, serves the reads that it can, and
    * rejects writes until its host recovers it.
    */
-  | { readonly kind: 'unfit'; readonly reason: string; readonly trouble: Trouble }
+  | { readonly kind: 'unfit'; readonly reason: string; readonly fault: ReplicaFault }
   /** Closed and about to be reopened. Callers wait. */
   | { readonly kind: 'renewing'; readonly reason: string }
   /** With an `error`, reopening has failed so far. Without one, recovery would not help. */
@@ -55,7 +54,7 @@ export type GroupHealth =
 
 /** The error to report to clients. Null if the replica is healthy or needs an operator. */
 export function errorOf(health: GroupHealth): StorageError | null {
-  if (health.kind === 'unfit') return health.trouble.error
+  if (health.kind === 'unfit') return health.fault.error
   return health.kind === 'failed' ? health.error : null
 }
 
@@ -80,7 +79,7 @@ export type OpenedGroup<Command, Reply> = {
   readonly preparer?: Preparer<Command> | undefined
   readonly engine: Engine
   /** Set if the replica has no usable engine: see recovery/recovered-state.ts. */
-  readonly trouble?: Trouble
+  readonly fault?: ReplicaFault
   /** See replica-tombstone.ts. */
   readonly isReturning?: boolean
   /** Creates the store over the engine, with the group's callbacks. */

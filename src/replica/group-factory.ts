@@ -17,11 +17,11 @@ import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
 import type { LogRetention } from './log-compactor.ts'
 import { groupEngineName, type OpenedState } from './open-group.ts'
-import { hollowState } from './recovery/recovered-state.ts'
+import { placeholderState } from './recovery/recovered-state.ts'
+import type { ReplicaFault } from './replica-fault.ts'
 import type { SpaceGate } from './space-gate.ts'
 import { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
-import type { Trouble } from './trouble.ts'
 
 // oxlint-disable-next-line typescript/no-explicit-any -- groups of different machines stand side by side here; GroupMachine ties each to its own types
 export type AnyGroup = Group<any, any>
@@ -90,9 +90,9 @@ export class GroupFactory {
   }
 
   /** Opens a replica that has a log but no engine. It votes and acknowledges entries, and needs a peer's snapshot. */
-  async openHollow(found: RecoveredGroup, trouble: Trouble): Promise<AnyGroup> {
-    const { engine, state } = await hollowState(found)
-    return this.#make(found.group, engine, state, trouble)
+  async openStateless(found: RecoveredGroup, fault: ReplicaFault): Promise<AnyGroup> {
+    const { engine, state } = await placeholderState(found)
+    return this.#make(found.group, engine, state, fault)
   }
 
   #append(state: OpenedState): Promise<void> {
@@ -101,7 +101,7 @@ export class GroupFactory {
     })
   }
 
-  #make(id: GroupId, engine: Engine, state: OpenedState, trouble?: Trouble): AnyGroup {
+  #make(id: GroupId, engine: Engine, state: OpenedState, fault?: ReplicaFault): AnyGroup {
     const { machine, advanceTime, makesStateGrow, preparer } = this.#callbacks.machineOf(id)
     const groupOptions = shareOf(this.#options, this.#callbacks.dataGroups())
     const options: RaftOptions = { id: this.#self, ...groupOptions, random: () => this.#world.random.next() }
@@ -116,7 +116,7 @@ export class GroupFactory {
         preparer,
         engine,
         isReturning: state.isReturning === true,
-        ...(trouble === undefined ? {} : { trouble }),
+        ...(fault === undefined ? {} : { fault }),
         makeStore: (callbacks) => new StateStore(engine, state, groupOptions.store, callbacks),
       },
       { ...this.#world, nextStream: () => ++this.#lastStream, shortage: this.#callbacks.shortage },

@@ -23,8 +23,8 @@ import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
 import { bestSuccessor } from './leadership.ts'
 import {
-  createDoubtfulState,
   createGroupState,
+  createUnverifiedState,
   hasNoPeers,
   NO_MEMBERSHIP,
   type OpenedState,
@@ -32,19 +32,19 @@ import {
   recoverGroupState,
 } from './open-group.ts'
 import { LogConflicts, type OnStaleData } from './recovery/log-conflicts.ts'
-import { type DamageOf, LogReopener } from './recovery/log-reopener.ts'
-import { explainDamage, lostGroup, tidyEngines } from './recovery/lost-groups.ts'
+import { type CorruptionOf, LogReopener } from './recovery/log-reopener.ts'
+import { cleanUpEngines, explainCorruption, lostGroup } from './recovery/lost-groups.ts'
 import { type RecoveryContext, recoverReplica } from './recovery/recover-replica.ts'
 import { RecoveryScheduler, type RecoveryStatus } from './recovery/recovery-scheduler.ts'
 import type { StateTransfer } from './recovery/state-transfer.ts'
+import { toReplicaFault } from './replica-fault.ts'
 import { createReturningState, LOST_VOTE, readTombstone, writeTombstone } from './replica-tombstone.ts'
 import { NoticeKind } from './request-kinds.ts'
-import { routeSnapshots } from './snapshot/snapshot-routes.ts'
-import { engineTrouble } from './trouble.ts'
+import { routeRaftSnapshots } from './snapshot/snapshot-routes.ts'
 
 const HANDOVER_POLL_MS = 2
 /** The tick interval of an idle node without peers. */
-const REST_TICK_MS = 250
+const IDLE_TICK_MS = 250
 /** After an event loop stall, skip most of the missed ticks, or every timeout would fire at once. */
 const TICKS_CAUGHT_UP_MAX = 3
 /** Every start and every WAL failure opens a new segment, so segments accumulate even with few entries. */
@@ -107,7 +107,7 @@ export class GroupHost {
       shortage: () => this.#shortage,
       dataGroups: () => this.#dataGroups,
     })
-    routeSnapshots(world.transport, {
+    routeRaftSnapshots(world.transport, {
       receiving: (id) => (this.#isStopped ? null : (this.#refills.get(id) ?? this.#groups.get(id) ?? null)),
       hasSpace: (id) => world.space?.acceptsSnapshot(id) ?? true,
       sending: (id) => (this.#isStopped ? null : (this.#groups.get(id) ?? null)),
@@ -115,8 +115,8 @@ export class GroupHost {
     this.#conflicts = new LogConflicts(world, this.#groups, callbacks.onStaleData)
     this.#reopener = new LogReopener(world, options.renewal, {
       onLogHealth: callbacks.onLogHealth,
-      onReopened: (damageOf) => {
-        for (const [id, group] of this.#groups) group.resumeLog(damageOf(id))
+      onReopened: (corruptionOf) => {
+        for (const [id, group] of this.#groups) group.resumeLog(corruptionOf(id))
         // Replicas under recovery could not read the WAL until now.
         void this.#recoveryScheduler.tryNow()
       },
@@ -127,7 +127,7 @@ export class GroupHost {
   }
 
   #recoveryContext(): RecoveryContext {
-    const missed = this.#reopener.watchDamage()
+    const missed = this.#reopener.watchCorruption()
     return {
       ...this.#world,
       self: this.#self,
@@ -173,7 +173,7 @@ export class GroupHost {
    */
   async recover(): Promise<readonly RecoveredGroup[]> {
     const recovered = this.#world.log.takeRecovered()
-    const missed = this.#reopener.watchDamage()
+    const missed = this.#reopener.watchCorruption()
     const known = new Set(recovered.map((found) => found.group))
     this.expectDataGroups(recovered.length - 1)
     const { losses } = this.#world.log
@@ -183,21 +183,21 @@ export class GroupHost {
     for (const group of dropped)
       if ((await readTombstone(this.#world.disk, group)) === null) this.#dropped.add(group)
     const isAlone = recovered.some((found) => found.group === CONTROL_GROUP && hasNoPeers(found, this.#self))
-    await tidyEngines(this.#world.engines, known, losses, isAlone)
+    await cleanUpEngines(this.#world.engines, known, losses, isAlone)
     for (const found of recovered) {
       if (dropped.has(found.group)) continue
-      if (found.damage !== null && found.damage.detail !== RETURNING_DETAIL) {
+      if (found.corruption !== null && found.corruption.detail !== RETURNING_DETAIL) {
         this.#world.logger.error('WAL corruption detected; the replica will not vote until peers repair it', {
           group: found.group,
-          path: found.damage.path,
-          offset: found.damage.offset,
-          error: storageError('logDamaged', { message: found.damage.detail }),
+          path: found.corruption.path,
+          offset: found.corruption.offset,
+          error: storageError('logDamaged', { message: found.corruption.detail }),
         })
       }
       await this.#open(found.group, (engine) => this.#recoverState(engine, found), missed).catch(
         async (error: unknown) => {
-          this.#add(await this.#openDamaged(found, error), missed)
-          this.#recoveryScheduler.onTrouble(found.group)
+          this.#add(await this.#openCorrupt(found, error), missed)
+          this.#recoveryScheduler.onFault(found.group)
         },
       )
     }
@@ -215,21 +215,21 @@ export class GroupHost {
    * Handles corruption found while opening an engine. A peer can supply the state, and the log keeps this replica a
    * member meanwhile. Throws if there is no peer or the log is corrupt too: an operator must decide.
    */
-  #openDamaged(found: RecoveredGroup, error: unknown): Promise<AnyGroup> {
-    const trouble = engineTrouble('the engine cannot be opened', error)
-    if (trouble?.kind !== 'damaged' || found.damage !== null || hasNoPeers(found, this.#self))
-      throw explainDamage(found.group, error)
+  #openCorrupt(found: RecoveredGroup, error: unknown): Promise<AnyGroup> {
+    const fault = toReplicaFault('the engine cannot be opened', error)
+    if (fault?.kind !== 'damaged' || found.corruption !== null || hasNoPeers(found, this.#self))
+      throw explainCorruption(found.group, error)
     this.#world.logger.error('engine corruption detected; requesting a snapshot from a peer', {
       group: found.group,
-      error: trouble.error,
+      error: fault.error,
     })
-    return this.#factory.openHollow(found, trouble)
+    return this.#factory.openStateless(found, fault)
   }
 
   /** Reports a shortage of disk or memory, or its end (null). Offers leadership now, and repeatedly while it lasts. */
-  setShortage(trouble: StorageError | null): void {
-    const hasBegun = trouble !== null && this.#shortage === null
-    this.#shortage = trouble
+  setShortage(fault: StorageError | null): void {
+    const hasBegun = fault !== null && this.#shortage === null
+    this.#shortage = fault
     if (!hasBegun) return
     for (const group of this.#groups.values())
       if (this.#world.space?.isQuorumFull(group.id) !== true) group.handOver()
@@ -379,7 +379,7 @@ export class GroupHost {
   onNotice(kind: number, from: ReplicaId, body: ByteReader): void {
     if (kind === NoticeKind.receiving) {
       body.expectEnd()
-      this.#onHeard(from)
+      this.#onPeerActive(from)
       return
     }
     if (kind !== NoticeKind.stateDigest) throw new MalformedBytes(`unknown notice ${kind}`)
@@ -390,12 +390,12 @@ export class GroupHost {
 
   /** A large message from the peer is arriving. Its heartbeats queue behind it, so both sides note that the other is alive. */
   onReceiving(peer: ReplicaId): void {
-    this.#onHeard(peer)
+    this.#onPeerActive(peer)
     this.#world.transport.notify(NoticeKind.receiving, peer, () => {})
   }
 
-  #onHeard(peer: ReplicaId): void {
-    for (const group of this.#groups.values()) if (group.isRunning) group.raft.peerHeard(peer)
+  #onPeerActive(peer: ReplicaId): void {
+    for (const group of this.#groups.values()) if (group.isRunning) group.raft.peerActive(peer)
   }
 
   onPeerClosed(peer: ReplicaId): void {
@@ -434,7 +434,7 @@ export class GroupHost {
         })
       return loss === undefined
         ? createGroupState(engine, id, NO_MEMBERSHIP)
-        : createDoubtfulState(engine, id, loss)
+        : createUnverifiedState(engine, id, loss)
     }
     this.#open(id, create).catch((error: unknown) => {
       this.#world.logger.error('a replica could not be created', { group: id, error })
@@ -444,7 +444,7 @@ export class GroupHost {
   #open(
     id: GroupId,
     load: (engine: Engine) => Promise<OpenedState>,
-    missed = this.#reopener.watchDamage(),
+    missed = this.#reopener.watchCorruption(),
   ): Promise<void> {
     const opening = this.#factory
       .open(id, load)
@@ -455,17 +455,17 @@ export class GroupHost {
   }
 
   /** `missed`: what the WAL has lost since the replica was read from it. The replica must not append after that gap. */
-  #add(group: AnyGroup, missed: DamageOf): void {
+  #add(group: AnyGroup, missed: CorruptionOf): void {
     this.#groups.set(group.id, group)
-    const damage = missed(group.id)
-    if (damage !== null) group.resumeLog(damage)
+    const corruption = missed(group.id)
+    if (corruption !== null) group.resumeLog(corruption)
     group.schedule()
   }
 
   #callbacksOf(id: GroupId): GroupCallbacks {
     return {
       onHealth: (health) => {
-        if (health.kind === 'unfit' && !this.#dropped.has(id)) this.#recoveryScheduler.onTrouble(id)
+        if (health.kind === 'unfit' && !this.#dropped.has(id)) this.#recoveryScheduler.onFault(id)
       },
       onChange: () => this.#callbacks.onChange(id),
       onApplied: () => this.#callbacks.onApplied(id),
@@ -499,11 +499,12 @@ export class GroupHost {
   }
 
   #scheduleTick(): void {
-    const isAtRest = this.#groups.size > 0 && [...this.#groups.values()].every((group) => group.isAtRest)
-    const pauseMs = isAtRest ? Math.max(REST_TICK_MS, this.#options.tickMs) : this.#options.tickMs
+    const isQuiescent =
+      this.#groups.size > 0 && [...this.#groups.values()].every((group) => group.isQuiescent)
+    const pauseMs = isQuiescent ? Math.max(IDLE_TICK_MS, this.#options.tickMs) : this.#options.tickMs
     this.#tickTimer = this.#world.clock.setTimer(pauseMs, () => {
       // Do not catch up on the ticks that were skipped while idle.
-      if (isAtRest) this.#lastTickMs = this.#world.clock.monotonicMs() - this.#options.tickMs
+      if (isQuiescent) this.#lastTickMs = this.#world.clock.monotonicMs() - this.#options.tickMs
       this.#tick()
     })
   }

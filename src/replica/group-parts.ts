@@ -18,8 +18,8 @@ import type { PreparationHost } from './preparation.ts'
 import { Proposer } from './proposer.ts'
 import { Reader } from './read/reader.ts'
 import { ReadyRunner } from './ready-runner.ts'
-import { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
-import { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
+import { RaftSnapshotReceiver } from './snapshot/snapshot-receiver.ts'
 import { spaceFacts } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import { StateCheck } from './state-check.ts'
@@ -59,8 +59,8 @@ export type GroupParts<Command, Reply> = {
   readonly applier: Applier<Command, Reply>
   readonly reader: Reader<Command, Reply>
   readonly admission: Admission<Command, Reply>
-  readonly receiver: SnapshotReceiver
-  readonly snapshots: SnapshotDispatch
+  readonly receiver: RaftSnapshotReceiver
+  readonly snapshots: RaftSnapshotDispatch
   readonly stateCheck: StateCheck
   readonly compactor: LogCompactor
   readonly runner: ReadyRunner<Command, Reply>
@@ -156,8 +156,8 @@ function makeReceiver<Command, Reply>(
   store: StateStore,
   world: GroupWorld,
   hooks: GroupHooks,
-): SnapshotReceiver {
-  return new SnapshotReceiver({
+): RaftSnapshotReceiver {
+  return new RaftSnapshotReceiver({
     store,
     partitionOf: (key) => machine.partitionOf(key),
     requireVersion: hooks.requireVersion,
@@ -177,8 +177,8 @@ function makeDispatch<Command, Reply>(
   store: StateStore,
   world: GroupWorld,
   hooks: GroupHooks,
-): SnapshotDispatch {
-  return new SnapshotDispatch(id, raft, store, world, {
+): RaftSnapshotDispatch {
+  return new RaftSnapshotDispatch(id, raft, store, world, {
     maySend: hooks.maySendState,
     onEnd: hooks.onSnapshotSent,
     onEngineFault: (error) => hooks.onError('reading the engine for a snapshot failed', error, false),

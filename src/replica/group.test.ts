@@ -49,7 +49,7 @@ function makeCore(isRepairing: boolean) {
     written: () =>
       core.isInstalling ? null : { base: {}, membership: core.membershipAt(), entries: [], hardState: {} },
     proposals: 0,
-    cuts: 0,
+    compactions: 0,
     tick: () => {
       core.ticks += 1
     },
@@ -79,7 +79,7 @@ function makeCore(isRepairing: boolean) {
     },
     compactionPoint: (_upTo: number, keepBytes: number) => {
       // A compaction that frees nothing calls this a second time, with no tail to keep.
-      if (keepBytes > 0) core.cuts += 1
+      if (keepBytes > 0) core.compactions += 1
       return null
     },
   }
@@ -142,32 +142,32 @@ test('a tick that changes nothing schedules no work', async () => {
   assert.equal(core.isReady, false)
 })
 
-const ROTTEN = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
+const CORRUPTION = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
 
 test('any corruption in a reopened WAL makes a replica rewrite its log, even during a repair', async () => {
   const cases = [
-    { isRepairing: true, damage: ROTTEN, records: ['whole', 'damaged'] },
-    { isRepairing: false, damage: ROTTEN, records: ['whole', 'repaired'] },
-    { isRepairing: false, damage: null, records: [] },
+    { isRepairing: true, corruption: CORRUPTION, records: ['whole', 'damaged'] },
+    { isRepairing: false, corruption: CORRUPTION, records: ['whole', 'repaired'] },
+    { isRepairing: false, corruption: null, records: [] },
   ]
-  for (const { isRepairing, damage, records } of cases) {
+  for (const { isRepairing, corruption, records } of cases) {
     const { group, logged } = await makeGroup(isRepairing)
-    group.resumeLog(damage)
-    assert.deepEqual(logged, records, JSON.stringify({ isRepairing, damage }))
+    group.resumeLog(corruption)
+    assert.deepEqual(logged, records, JSON.stringify({ isRepairing, damage: corruption }))
   }
 })
 
 test('an empty replica under repair rewrites its corruption record if the reopened WAL lost it', async () => {
   const { group, core, logged } = await makeGroup(true)
   core.lastIndex = makeLogIndex(0)
-  group.resumeLog(ROTTEN)
+  group.resumeLog(CORRUPTION)
   assert.deepEqual(logged, ['whole', 'damaged'])
 })
 
 test('a log whose rewrite waits for a snapshot install is not marked repaired meanwhile', async () => {
   const { group, core, clock, logged } = await makeGroup(true)
   core.isInstalling = true
-  group.resumeLog(ROTTEN)
+  group.resumeLog(CORRUPTION)
   core.isRepairing = false
   clock.endTurn()
   assert.deepEqual([...logged], [])
@@ -218,16 +218,16 @@ test('an oversized log is compacted after the compaction pause, even if the grou
   group.tick()
   clock.endTurn()
   await settled()
-  assert.equal(core.cuts, 1)
+  assert.equal(core.compactions, 1)
   group.tick()
   clock.endTurn()
   await settled()
-  assert.equal(core.cuts, 1)
+  assert.equal(core.compactions, 1)
   clock.monotonic += 1_000
   group.tick()
   clock.endTurn()
   await settled()
-  assert.equal(core.cuts, 2)
+  assert.equal(core.compactions, 2)
 })
 
 test('a stale read needs neither a Raft step nor a quorum round', async () => {
@@ -255,16 +255,16 @@ test('a stalled engine holds writes and triggers a transfer; stepping down fails
   core.logBytes = 3_000
   group.schedule()
   clock.endTurn()
-  const told: string[] = []
-  const responder = { reply: () => undefined, fail: ({ kind }: { kind: string }) => told.push(kind) }
+  const reported: string[] = []
+  const responder = { reply: () => undefined, fail: ({ kind }: { kind: string }) => reported.push(kind) }
   group.propose({ kind: 'count' }, 10, responder)
   clock.endTurn()
   assert.equal(core.proposals, 0)
   for (let count = 0; count < 102; count++) group.tick()
   clock.endTurn()
-  assert.deepEqual([core.offeredTo, core.proposals, told], [[2], 0, []])
+  assert.deepEqual([core.offeredTo, core.proposals, reported], [[2], 0, []])
   core.role = 'follower'
   group.tick()
   clock.endTurn()
-  assert.deepEqual(told, ['notLeader'])
+  assert.deepEqual(reported, ['notLeader'])
 })

@@ -16,11 +16,10 @@ import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'
 import { isVoter } from '../raft/membership.ts'
 import type { Message } from '../raft/message.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { LogDamage } from '../storage/log/shared-log.ts'
+import type { LogCorruption } from '../storage/log/shared-log.ts'
 import type { Admission } from './admission.ts'
 import type { Applier } from './applier.ts'
 import { FailureHandler } from './failure-handler.ts'
-import { Fitness } from './fitness.ts'
 import { FollowPace } from './forwarding/follow-pace.ts'
 import type { SizedCommand, StreamId, Taken } from './forwarding/proposal-streams.ts'
 import type { SentProposals } from './forwarding/sent-proposals.ts'
@@ -33,9 +32,9 @@ import {
   isOnlyVoter,
   isOvertaken,
   isStaying,
+  LeadershipTransfer,
   LeadershipWatch,
   quorumNeedsSnapshot,
-  Succession,
 } from './leadership.ts'
 import type { LogCompactor } from './log-compactor.ts'
 import type { Responder } from './outcome.ts'
@@ -46,16 +45,17 @@ import type { Reader } from './read/reader.ts'
 import type { ReadyRunner } from './ready-runner.ts'
 import { copyEngine } from './recovery/copy-engine.ts'
 import { LogRepair } from './recovery/log-repair.ts'
-import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
-import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
-import { isShortAlone } from './space-gate.ts'
+import type { ReplicaFault } from './replica-fault.ts'
+import { ReplicaHealth } from './replica-health.ts'
+import type { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
+import type { RaftSnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import { isOnlyNodeLow } from './space-gate.ts'
 import { Stalls } from './stall.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { StateCheck } from './state-check.ts'
-import type { Trouble } from './trouble.ts'
 
 /** Once its leader is silent, an unfit follower ticks slower by this factor, so that others campaign first. */
-const UNFIT_TICKS = 4
+const DEGRADED_TICKS = 4
 /** A larger log is compacted before it is rewritten, if possible, because the rewrite delays all groups' writes. */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
@@ -63,7 +63,7 @@ export class Group<Command, Reply> {
   readonly id: GroupId
   readonly raft: Raft
   readonly store: StateStore
-  readonly receiver: SnapshotReceiver
+  readonly receiver: RaftSnapshotReceiver
   readonly #engine: Engine
   readonly #world: GroupWorld
   readonly #callbacks: GroupCallbacks
@@ -80,17 +80,17 @@ export class Group<Command, Reply> {
   readonly #compactor: LogCompactor
   readonly #stalls: Stalls
   readonly #leadership: LeadershipWatch
-  readonly #succession: Succession
+  readonly #leadershipTransfer: LeadershipTransfer
   readonly #stateCheck: StateCheck
   readonly #runner: ReadyRunner<Command, Reply>
-  readonly #snapshots: SnapshotDispatch
+  readonly #snapshots: RaftSnapshotDispatch
   readonly #electionTicks: number
-  readonly #fitness: Fitness
+  readonly #replicaHealth: ReplicaHealth
   readonly #failures: FailureHandler<Command, Reply>
   #isPumpScheduled = false
   #isStopped = false
   #ticks = 0
-  #isAtRest = false
+  #isQuiescent = false
   /** The last log index at the previous tick. */
   #tickedIndex: LogIndex | null = null
   /** The tick of the last message from the leader. */
@@ -111,9 +111,9 @@ export class Group<Command, Reply> {
     // An earlier instance of this replica may have acknowledged any entry up to here.
     const before = raft.lastIndex
     const isNewest = (): boolean => isOnlyMember(raft) && this.store.applied.position.index >= before
-    this.#fitness = new Fitness(opened.trouble ?? null, isNewest)
+    this.#replicaHealth = new ReplicaHealth(opened.fault ?? null, isNewest)
     const parts = makeGroupParts(opened, world, options, this.#hooks())
-    if (opened.trouble !== undefined) parts.applier.stop()
+    if (opened.fault !== undefined) parts.applier.stop()
     this.store = parts.store
     this.receiver = parts.receiver
     this.sent = parts.sent
@@ -127,12 +127,12 @@ export class Group<Command, Reply> {
     this.#stateCheck = parts.stateCheck
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
-    const isUnfit = (): boolean => this.health.kind === 'unfit'
-    const isShort = (): boolean => isShortAlone(world, id)
-    const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isUnfit, isShort }
+    const isDegraded = (): boolean => this.health.kind === 'unfit'
+    const isShort = (): boolean => isOnlyNodeLow(world, id)
+    const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isDegraded, isShort }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#failures = new FailureHandler(this, {
-      fitness: this.#fitness,
+      replicaHealth: this.#replicaHealth,
       parts,
       callbacks,
       logger: world.logger,
@@ -141,7 +141,7 @@ export class Group<Command, Reply> {
     this.#electionTicks = options.electionTicks
     this.pace = new FollowPace(raft, options, this.#stalls)
     this.#leadership = new LeadershipWatch(raft)
-    this.#succession = new Succession(raft, 2 * options.electionTicks)
+    this.#leadershipTransfer = new LeadershipTransfer(raft, 2 * options.electionTicks)
     this.logRepair = new LogRepair(id, raft, parts.persister, world, opened.isReturning)
   }
 
@@ -167,12 +167,12 @@ export class Group<Command, Reply> {
   }
 
   get health(): GroupHealth {
-    return this.#fitness.health
+    return this.#replicaHealth.health
   }
 
   /** The worst known engine fault. */
-  get trouble(): Trouble | null {
-    return this.#fitness.trouble
+  get fault(): ReplicaFault | null {
+    return this.#replicaHealth.fault
   }
 
   get isLeader(): boolean {
@@ -181,11 +181,11 @@ export class Group<Command, Reply> {
 
   /** The replica takes part in consensus, so its view of the leader is current. */
   get isRunning(): boolean {
-    return !this.#isStopped && this.#fitness.hasVoice
+    return !this.#isStopped && this.#replicaHealth.canVote
   }
 
   get servesReads(): boolean {
-    return !this.#isStopped && this.#fitness.servesReads
+    return !this.#isStopped && this.#replicaHealth.servesReads
   }
 
   get isSoleVoter(): boolean {
@@ -217,7 +217,7 @@ export class Group<Command, Reply> {
   }
 
   get #isFit(): boolean {
-    return !this.#isStopped && this.#fitness.isWhole
+    return !this.#isStopped && this.#replicaHealth.isWhole
   }
 
   /** `bytes`: the command's approximate size in the log. */
@@ -298,7 +298,7 @@ export class Group<Command, Reply> {
     this.#ticks += 1
     // Slow down only after the election timeout: until then, this follower refuses to vote for others.
     const isSlow = !this.#isFit && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
-    if (!isSlow || this.#ticks % UNFIT_TICKS === 0) this.raft.tick()
+    if (!isSlow || this.#ticks % DEGRADED_TICKS === 0) this.raft.tick()
     if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
     this.#stalls.tick(this.isLeader)
     this.pace.tick()
@@ -307,13 +307,13 @@ export class Group<Command, Reply> {
     if (!this.#isPumpScheduled && hasWork) this.schedule()
     const { lastIndex } = this.raft
     const isAlone = this.isLeader && this.#isFit && this.isSoleVoter && isOnlyMember(this.raft)
-    this.#isAtRest = isAlone && !hasWork && lastIndex === this.#tickedIndex
+    this.#isQuiescent = isAlone && !hasWork && lastIndex === this.#tickedIndex
     this.#tickedIndex = lastIndex
   }
 
   /** The group needs no ticks: it has no other member, and nothing was written since the last tick. */
-  get isAtRest(): boolean {
-    return this.#isAtRest
+  get isQuiescent(): boolean {
+    return this.#isQuiescent
   }
 
   /** Whether a tick produced work; most do not. Other events schedule their own work. */
@@ -322,7 +322,7 @@ export class Group<Command, Reply> {
       this.raft.hasReady() ||
       // Proposals may have been refused during a leadership transfer, which a tick ends.
       this.#proposer.pendingCommands > 0 ||
-      this.#leadership.isNews ||
+      this.#leadership.hasChanged ||
       // No event signals the end of the pause between compactions.
       this.#compactor.isDue
     )
@@ -357,7 +357,7 @@ export class Group<Command, Reply> {
 
   /** Proposes a version entry if this replica leads. The caller has checked that every member supports the version. */
   raiseVersion(machineVersion: number): void {
-    if (!this.isLeader || this.#persister.hasFailed || this.#world.transport.isTimeInDoubt) return
+    if (!this.isLeader || this.#persister.hasFailed || this.#world.transport.isTimeUncertain) return
     this.#proposer.proposeVersion(machineVersion)
     this.schedule()
   }
@@ -386,7 +386,7 @@ export class Group<Command, Reply> {
   /** Offers leadership to the best successor. Returns false if there is none, or no quorum to elect it. */
   handOver(): boolean {
     if (!this.isLeader || this.#isIrreplaceable) return false
-    const successor = this.#succession.next(this.#ticks)
+    const successor = this.#leadershipTransfer.next(this.#ticks)
     const isOffered = successor !== null && this.raft.transferLeadership(successor)
     this.schedule()
     return isOffered
@@ -412,9 +412,9 @@ export class Group<Command, Reply> {
   }
 
   /** Call after the WAL was reopened, with the corruption that it found in this group's records. */
-  resumeLog(damage: LogDamage | null): void {
+  resumeLog(corruption: LogCorruption | null): void {
     if (!this.isRunning) return
-    this.logRepair.resume(damage)
+    this.logRepair.resume(corruption)
     this.schedule()
   }
 
@@ -425,7 +425,7 @@ export class Group<Command, Reply> {
    */
   async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
-    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.cutNow()
+    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.compactNow()
     if (this.isRunning) this.#runner.run()
     // A replacement replica may have read the WAL meanwhile and continued from there.
     else if (wasRunning) return false
@@ -436,7 +436,8 @@ export class Group<Command, Reply> {
   /** Copies the whole engine, durably. Fails if any part is unreadable. */
   async copyState(to: Engine): Promise<void> {
     // An empty copy would replace the only existing state.
-    if (this.#fitness.isHollow) throw new EngineFault('corruption', `group-${this.id}`, 'it cannot be opened')
+    if (this.#replicaHealth.isStateless)
+      throw new EngineFault('corruption', `group-${this.id}`, 'it cannot be opened')
     await copyEngine(this.#engine, to)
   }
 
@@ -472,7 +473,7 @@ export class Group<Command, Reply> {
 
   /** Like `stop`, for a replica that is about to be reopened. Waiting callers get a retryable failure. */
   async retire(): Promise<void> {
-    this.#fitness.renew()
+    this.#replicaHealth.renew()
     if (this.#isStopped) return
     this.#isStopped = true
     this.#applier.stop()
@@ -486,13 +487,13 @@ export class Group<Command, Reply> {
   /** Call on a closed replica after its engine has been replaced. */
   engineReplaced(): void {
     assert(this.#isStopped)
-    this.#fitness.forgetTrouble()
+    this.#replicaHealth.clearFault()
   }
 
   /** Records that an attempt to reopen the replica failed. */
   failRenewal(error: StorageError): void {
     assert(this.#isStopped)
-    this.#fitness.fail(error.message, error)
+    this.#replicaHealth.fail(error.message, error)
     this.#callbacks.onChange()
   }
 
@@ -518,13 +519,13 @@ export class Group<Command, Reply> {
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
     // Only a leader holds proposals back for compaction or clock doubt. A former leader must fail them at once.
-    const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeInDoubt)
+    const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeUncertain)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
     this.logRepair.afterRun()
     if (this.#isFit) this.#compactor.consider()
-    if (this.#leadership.takeNews()) {
+    if (this.#leadership.takeChange()) {
       this.receiver.termChanged()
       this.#callbacks.onChange()
     }

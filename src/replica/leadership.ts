@@ -15,15 +15,15 @@ export class LeadershipWatch {
     this.#raft = raft
   }
 
-  /** The role, term or leader has changed since the last `takeNews`. */
-  get isNews(): boolean {
+  /** The role, term or leader has changed since the last `takeChange`. */
+  get hasChanged(): boolean {
     const { role, term, leader } = this.#raft
     return role !== this.#role || term !== this.#term || leader !== this.#leader
   }
 
   /** Returns whether there was a change, and marks it as seen. */
-  takeNews(): boolean {
-    if (!this.isNews) return false
+  takeChange(): boolean {
+    if (!this.hasChanged) return false
     const { role, term, leader } = this.#raft
     this.#role = role
     this.#term = term
@@ -33,20 +33,20 @@ export class LeadershipWatch {
 }
 
 /** Chooses the target of a leadership transfer. Moves on if a target does not take over, for example if it is unfit. */
-export class Succession {
+export class LeadershipTransfer {
   readonly #raft: Raft
-  readonly #patienceTicks: number
+  readonly #timeoutTicks: number
   #asked: { readonly id: ReplicaId; readonly sinceTick: number } | null = null
   #refused: ReplicaId | null = null
 
-  constructor(raft: Raft, patienceTicks: number) {
+  constructor(raft: Raft, timeoutTicks: number) {
     this.#raft = raft
-    this.#patienceTicks = patienceTicks
+    this.#timeoutTicks = timeoutTicks
   }
 
   /** May be called at any rate. Returns null if there is no candidate. */
   next(tick: number): ReplicaId | null {
-    if (this.#asked !== null && tick - this.#asked.sinceTick >= this.#patienceTicks) {
+    if (this.#asked !== null && tick - this.#asked.sinceTick >= this.#timeoutTicks) {
       this.#refused = this.#asked.id
       this.#asked = null
     }

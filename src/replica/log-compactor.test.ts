@@ -20,7 +20,7 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
   const store = emptyStore(gated.engine, {}, { onFailure: () => events.push('store failed') })
   const world = {
     logBytes: 1_000,
-    canCut: true,
+    canCompact: true,
     isFirstOversized: false,
     ends: 0,
     neededAfter: null as LogIndex | null,
@@ -35,7 +35,9 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
           ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP }
           : null
       events.push(`cuttable to ${upTo}, keeping ${keepBytes}`)
-      return world.canCut ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP } : null
+      return world.canCompact
+        ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP }
+        : null
     },
     status: () => ({ firstIndex: 1 }) as RaftStatus,
     compact: (index) => events.push(`forget ${index}`),
@@ -91,7 +93,7 @@ test('the log is compacted only up to the persisted index, not the applied index
 
 test('compactions run one at a time with a pause between, even if the log stays too large', async () => {
   const { compactor, store, events, world, clock } = await makeWorld()
-  world.canCut = false
+  world.canCompact = false
   apply(store)
   for (let turn = 0; turn < 5; turn++) {
     compactor.consider()
@@ -124,7 +126,7 @@ test('entries that a snapshot recipient needs are retained, up to a limit', asyn
   await settled()
   assert.deepEqual(events, ['cuttable to 2, keeping 100', 'base 2', 'forget 2'])
   world.logBytes = 4_001
-  await compactor.cutNow()
+  await compactor.compactNow()
   assert.deepEqual(events.slice(3), ['cuttable to 5, keeping 100', 'base 5', 'forget 5'])
 })
 
@@ -158,9 +160,9 @@ test('if the engine cannot persist, nothing is compacted and the store fails', a
 
 test('an entry larger than the log limit is compacted, and the entries after it are retained', async () => {
   const { compactor, store, events, world } = await makeWorld()
-  Object.assign(world, { canCut: false, isFirstOversized: true })
+  Object.assign(world, { canCompact: false, isFirstOversized: true })
   apply(store)
   apply(store)
-  await compactor.cutNow()
+  await compactor.compactNow()
   assert.deepEqual(events, ['cuttable to 2, keeping 100', 'base 1', 'forget 1'])
 })

@@ -7,10 +7,10 @@ import type { LogIndex } from '../base/log-entry.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
-import type { Raft, SnapshotPosition } from '../raft/raft.ts'
+import type { Raft, RaftSnapshotPosition } from '../raft/raft.ts'
 import type { GroupOptions } from './group-options.ts'
 import type { Persister } from './persister.ts'
-import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
+import type { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /**
@@ -41,10 +41,10 @@ export class LogCompactor {
   readonly #persister: Persister
   #options: Pick<GroupOptions, 'logBytesMax' | 'logKeepBytes'>
   readonly #world: LogCompactorWorld
-  readonly #snapshots: Pick<SnapshotDispatch, 'neededAfter'>
+  readonly #snapshots: Pick<RaftSnapshotDispatch, 'neededAfter'>
   readonly #onEnd: () => void
-  #cutting: Promise<void> | null = null
-  #cuts = 0
+  #compaction: Promise<void> | null = null
+  #compactions = 0
   #lastEndMs = Number.NEGATIVE_INFINITY
   #bytesAfterLast = 0
 
@@ -52,7 +52,7 @@ export class LogCompactor {
     raft: Raft,
     store: StateStore,
     persister: Persister,
-    snapshots: Pick<SnapshotDispatch, 'neededAfter'>,
+    snapshots: Pick<RaftSnapshotDispatch, 'neededAfter'>,
     options: Pick<GroupOptions, 'logBytesMax' | 'logKeepBytes'>,
     world: LogCompactorWorld,
     onEnd: () => void,
@@ -78,7 +78,7 @@ export class LogCompactor {
   /** Proposals must wait for the running compaction. Never true without one, so an uncompactable log blocks nothing. */
   get isFull(): boolean {
     return (
-      this.#cutting !== null &&
+      this.#compaction !== null &&
       this.#unheldBytes >= this.#bytesMax + (FULL_FACTOR - 1) * this.#options.logBytesMax
     )
   }
@@ -98,8 +98,8 @@ export class LogCompactor {
   }
 
   /** The number of compactions started. */
-  get cuts(): number {
-    return this.#cuts
+  get compactions(): number {
+    return this.#compactions
   }
 
   /** Starts a compaction if one is due and none is running. */
@@ -119,14 +119,14 @@ export class LogCompactor {
 
   #start(isUrgent = false, keepBytes: number = this.#options.logKeepBytes): void {
     const { clock, logger } = this.#world
-    if (this.#cutting !== null) return
+    if (this.#compaction !== null) return
     const hasGrown = this.#raft.logBytes >= this.#bytesAfterLast + this.#options.logBytesMax
     if (!isUrgent && !hasGrown && clock.monotonicMs() - this.#lastEndMs < PAUSE_MS) return
-    this.#cuts += 1
-    this.#cutting = this.cut(keepBytes)
+    this.#compactions += 1
+    this.#compaction = this.cut(keepBytes)
       .catch((error: unknown) => logger.error('log compaction failed', { error }))
       .finally(() => {
-        this.#cutting = null
+        this.#compaction = null
         this.#lastEndMs = clock.monotonicMs()
         this.#bytesAfterLast = this.#raft.logBytes
         this.#onEnd()
@@ -134,10 +134,10 @@ export class LogCompactor {
   }
 
   /** Waits for any running compaction, then runs another. */
-  async cutNow(): Promise<void> {
-    await this.#cutting
+  async compactNow(): Promise<void> {
+    await this.#compaction
     this.#start(true)
-    await this.#cutting
+    await this.#compaction
   }
 
   async cut(keepBytes: number = this.#options.logKeepBytes): Promise<void> {
@@ -152,12 +152,12 @@ export class LogCompactor {
   }
 
   /** An entry that alone exceeds the log's limit is not retained for followers: compaction would stay due for ever. */
-  #pastOversizedEntry(upTo: LogIndex): SnapshotPosition | null {
+  #pastOversizedEntry(upTo: LogIndex): RaftSnapshotPosition | null {
     if (!this.isDue) return null
     return this.#raft.compactionPoint(Math.min(upTo, this.#raft.status().firstIndex) as LogIndex, 0)
   }
 
   async stop(): Promise<void> {
-    await this.#cutting
+    await this.#compaction
   }
 }

@@ -72,9 +72,9 @@ test('the key limit shrinks for large values and grows for small ones', () => {
   const commands = Array.from({ length: 100 }, (_value, at) => ({ from: `k${at}`, to: 'x' }))
   assert.equal(lookAhead(new Set(), commands, 5).length, 5)
   let keysMax = AHEAD_KEYS_MIN
-  for (let trip = 0; trip < 20; trip++) keysMax = nextKeysMax(keysMax, 1_000)
+  for (let ioBatch = 0; ioBatch < 20; ioBatch++) keysMax = nextKeysMax(keysMax, 1_000)
   assert.equal(keysMax, 512)
-  for (let trip = 0; trip < 20; trip++) keysMax = nextKeysMax(keysMax, 100_000_000)
+  for (let ioBatch = 0; ioBatch < 20; ioBatch++) keysMax = nextKeysMax(keysMax, 100_000_000)
   assert.equal(keysMax, 1)
   assert.equal(nextKeysMax(keysMax, 0), 2)
 })

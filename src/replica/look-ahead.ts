@@ -18,7 +18,7 @@ const AHEAD_COMMANDS_MAX = 256
 export const AHEAD_KEYS_MIN = 8
 const AHEAD_KEYS_MAX = 512
 /** The target size limit of one fetch. A single large value can exceed it. */
-const TRIP_BYTES_MAX = 4 * 1024 * 1024
+const IO_BATCH_BYTES_MAX = 4 * 1024 * 1024
 
 /** Exceeds the number of commands in an entry, and its product with a log index is still a safe integer. */
 const PLACES_PER_ENTRY = 2 ** 20
@@ -85,7 +85,7 @@ function wantedBy(
 /** The key limit after a fetch of `bytes`: doubled, or quartered if the fetch was too large. */
 export function nextKeysMax(keysMax: number, bytes: number): number {
   assert(bytes >= 0)
-  return bytes > TRIP_BYTES_MAX ? fewerKeys(keysMax) : Math.min(AHEAD_KEYS_MAX, keysMax * 2)
+  return bytes > IO_BATCH_BYTES_MAX ? fewerKeys(keysMax) : Math.min(AHEAD_KEYS_MAX, keysMax * 2)
 }
 
 /** Quarters the limit. Look-ahead costs as much as execution, so it backs off quickly when it does not help. */

@@ -17,12 +17,12 @@ import { createRaft } from '../raft/create-raft.ts'
 import type { Membership } from '../raft/membership.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
-import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
+import type { LogCorruption, RecoveredGroup } from '../storage/log/shared-log.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'
 import { DEFAULT_GROUP_OPTIONS } from './group-options.ts'
 import {
-  createDoubtfulState,
   createGroupState,
+  createUnverifiedState,
   groupEngineName,
   groupOfEngine,
   type OpenedState,
@@ -56,18 +56,24 @@ function entriesOf(from: number, to: number, term = 1): Entry[] {
 function found(
   base: LogPosition,
   entries: readonly Entry[],
-  more: { hardState?: Partial<HardState>; damage?: Partial<LogDamage>; membership?: Uint8Array } = {},
+  more: { hardState?: Partial<HardState>; corruption?: Partial<LogCorruption>; membership?: Uint8Array } = {},
 ): RecoveredGroup {
   const hardState = { term: makeTerm(7), vote: SELF, commit: makeLogIndex(0), ...more.hardState }
-  const rot = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'rot' }
-  const damage = { ...rot, ...more.damage }
+  const injectCorruption = {
+    path: 'log/1',
+    offset: 0,
+    lastSyncedIndex: null,
+    isVoteLost: true,
+    detail: 'rot',
+  }
+  const corruption = { ...injectCorruption, ...more.corruption }
   return {
     group: GROUP,
     hardState,
     base,
     membership: more.membership ?? encodeMembership(THREE),
     entries,
-    damage: more.damage === undefined ? null : damage,
+    corruption: more.corruption === undefined ? null : corruption,
   }
 }
 
@@ -137,7 +143,7 @@ test('a new group starts empty, even if its engine holds old data', async () => 
 
 test('a new group does not vote at once if the WAL has lost records of unknown groups', async () => {
   const loss = { path: 'log/3', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'it is gone' }
-  const state = await createDoubtfulState(await engineWith(appliedAt(50)), GROUP, loss)
+  const state = await createUnverifiedState(await engineWith(appliedAt(50)), GROUP, loss)
   assert.deepEqual(
     state.logRepair.map((record) => record.kind),
     ['base', 'hardState', 'damaged'],
@@ -217,10 +223,10 @@ for (const [what, applied] of [
     assert.equal(state.raft.mayVoteFrom, Math.max(20, applied.position.index))
     assert.equal(state.raft.isVoteLost, true)
     assert.equal(start(state).isRepairing, true)
-    const [base, damaged, ...rest] = state.logRepair
+    const [base, corrupt, ...rest] = state.logRepair
     assert(base?.kind === 'base' && base.position.index === applied.position.index)
     assert(
-      damaged?.kind === 'damaged' && damaged.damage.isVoteLost,
+      corrupt?.kind === 'damaged' && corrupt.corruption.isVoteLost,
       'the loss is still reported at later starts',
     )
     assert.deepEqual(rest, [])
@@ -276,30 +282,36 @@ test('the last membership in the log decides on peers; a new learner counts as a
 test("a partly applied entry is abandoned only if the state's membership has no peer either", async () => {
   const aheadWith = async (membership: Membership): Promise<number> => {
     const applied = { ...appliedAt(30), commandsAhead: 2, membership: encodeMembership(membership) }
-    const early = found(at(10), entriesOf(11, 20), { damage: {}, membership: encodeMembership(ALONE) })
+    const early = found(at(10), entriesOf(11, 20), { corruption: {}, membership: encodeMembership(ALONE) })
     return (await recover(await engineWith(applied), early)).applied.commandsAhead
   }
   assert.deepEqual([await aheadWith(ALONE), await aheadWith(THREE)], [0, 2])
 })
 
 test('a corrupt log puts the replica under repair and keeps its remaining data', async () => {
-  const damage = { lastSyncedIndex: makeLogIndex(25) }
-  const covered = await recover(await engineWith(appliedAt(12)), found(at(10), entriesOf(11, 20), { damage }))
+  const corruption = { lastSyncedIndex: makeLogIndex(25) }
+  const covered = await recover(
+    await engineWith(appliedAt(12)),
+    found(at(10), entriesOf(11, 20), { corruption }),
+  )
   assert.equal(covered.raft.mayVoteFrom, 25)
   assert.equal(start(covered).isRepairing, true)
-  const beyond = await recover(await engineWith(appliedAt(30)), found(at(10), entriesOf(11, 20), { damage }))
+  const beyond = await recover(
+    await engineWith(appliedAt(30)),
+    found(at(10), entriesOf(11, 20), { corruption }),
+  )
   assert.equal(beyond.raft.mayVoteFrom, 30)
   assert.deepEqual(beyond.raft.base, at(30))
   assert.equal(start(beyond).isRepairing, true)
   const unknown = await recover(
     await engineWith(appliedAt(12)),
-    found(at(10), entriesOf(11, 20), { damage: {} }),
+    found(at(10), entriesOf(11, 20), { corruption: {} }),
   )
   assert.equal(unknown.raft.mayVoteFrom, 21, 'the replica may vote only after the last remaining term')
 })
 
 test('a log without a base restarts at the applied index, or empty if there is no state', async () => {
-  const lost = found(at(0, 0), [], { damage: {}, membership: new Uint8Array(0) })
+  const lost = found(at(0, 0), [], { corruption: {}, membership: new Uint8Array(0) })
   const withState = await recover(await engineWith(appliedAt(12)), lost)
   assert.deepEqual(withState.raft.base, at(12))
   assert.equal(start(withState).isRepairing, true)
@@ -336,9 +348,9 @@ test('earlier WAL corruption does not affect a group bootstrapped after it (seed
   const [loss] = log.losses
   assert(loss !== undefined)
   const founded = await createGroupState(await engineWith(null), GROUP, ALONE)
-  const doubtful = await createDoubtfulState(await engineWith(null), makeGroupId(4), loss)
-  log.append([...founded.logRepair, ...doubtful.logRepair], assert.ifError)
+  const unverified = await createUnverifiedState(await engineWith(null), makeGroupId(4), loss)
+  log.append([...founded.logRepair, ...unverified.logRepair], assert.ifError)
   await log.close()
-  const [whole, damaged] = (await open()).takeRecovered()
-  assert.deepEqual([whole?.damage, damaged?.damage?.isVoteLost], [null, true])
+  const [whole, corrupt] = (await open()).takeRecovered()
+  assert.deepEqual([whole?.corruption, corrupt?.corruption?.isVoteLost], [null, true])
 })

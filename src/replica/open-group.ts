@@ -27,7 +27,7 @@ import { allVoters, type Membership } from '../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../raft/membership-codec.ts'
 import type { RaftState } from '../raft/raft.ts'
 import {
-  type LogDamage,
+  type LogCorruption,
   type LogRecord,
   RETURNING_DETAIL,
   type RecoveredGroup,
@@ -89,16 +89,16 @@ export async function createGroupState(
  * Like `createGroupState`, for a node whose WAL has lost records of unknown groups. This group may have existed and
  * voted here, with no sign left if its engine was moved away. The replica consults its peers before it votes.
  */
-export async function createDoubtfulState(
+export async function createUnverifiedState(
   engine: Engine,
   group: GroupId,
-  loss: LogDamage,
+  loss: LogCorruption,
 ): Promise<OpenedState> {
   const { raft, logRepair, ...empty } = await createGroupState(engine, group, NO_MEMBERSHIP)
   return {
     ...empty,
     raft: { ...raft, mayVoteFrom: INDEX_ZERO, isVoteLost: true },
-    logRepair: [...logRepair, { kind: 'damaged', group, damage: loss }],
+    logRepair: [...logRepair, { kind: 'damaged', group, corruption: loss }],
   }
 }
 
@@ -117,7 +117,7 @@ export async function recoverGroupState(
   const [encoded] = await engine.getMany([APPLIED_KEY])
   const stored = encoded === null || encoded === undefined ? null : decodeApplied(encoded)
   let applied = stored ?? emptyApplied(found.membership)
-  assert(found.membership.length > 0 || found.damage !== null, 'an intact log must contain a membership')
+  assert(found.membership.length > 0 || found.corruption !== null, 'an intact log must contain a membership')
   const isUnknown = stored === null && found.membership.length === 0
   if (isUnknown || applied.position.index < found.base.index) return startEmpty(engine, found, self, logger)
   await removeGarbage(engine, applied)
@@ -127,7 +127,8 @@ export async function recoverGroupState(
   // The log has the snapshot's base record, so clear the install flag: from now on a shorter log is a lost tail.
   if (isCovered && wasInstalled)
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
-  const damage = found.damage ?? (isCovered || wasInstalled ? null : lostTail(found, applied.position))
+  const corruption =
+    found.corruption ?? (isCovered || wasInstalled ? null : lostTail(found, applied.position))
   if (applied.commandsAhead > 0 && isNextLost(found, applied, isCovered, self)) {
     applied = { ...applied, commandsAhead: 0 }
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
@@ -135,9 +136,9 @@ export async function recoverGroupState(
   }
   // The log is about to drop the entries that produced this state, so the engine must be durable first.
   if (!isCovered) await engine.persist()
-  const raft = reconcile({ ...found, damage }, applied, isCovered, logger)
-  const logRepair = isCovered ? [] : restartBehindState(found, raft, damage)
-  return { raft, applied, hash, logRepair, isReturning: damage?.detail === RETURNING_DETAIL }
+  const raft = reconcile({ ...found, corruption }, applied, isCovered, logger)
+  const logRepair = isCovered ? [] : restartBehindState(found, raft, corruption)
+  return { raft, applied, hash, logRepair, isReturning: corruption?.detail === RETURNING_DETAIL }
 }
 
 /** Whether the partly applied entry is lost and no peer can resend it, so that a different entry will take its index. */
@@ -159,7 +160,7 @@ export function covers({ membership, base, entries }: RecoveredGroup, applied: L
 }
 
 /** Describes a lost tail: the WAL shows no gap, but it lacks an entry that the state has applied. */
-function lostTail(found: RecoveredGroup, applied: LogPosition): LogDamage {
+function lostTail(found: RecoveredGroup, applied: LogPosition): LogCorruption {
   const last = found.base.index + found.entries.length
   const detail = `the log of group ${found.group} ends at entry ${last}, but entry ${applied.index} of term ${applied.term} was applied`
   return { ...UNKNOWN_PLACE, lastSyncedIndex: applied.index, isVoteLost: true, detail }
@@ -167,12 +168,12 @@ function lostTail(found: RecoveredGroup, applied: LogPosition): LogDamage {
 
 /** Written in one append, so a crash cannot leave a restarted log without its corruption record. */
 function restartBehindState(
-  { group, damage: known }: RecoveredGroup,
+  { group, corruption: known }: RecoveredGroup,
   raft: RaftState,
-  damage: LogDamage | null,
+  corruption: LogCorruption | null,
 ): readonly LogRecord[] {
   const records: LogRecord[] = [restart(group, raft)]
-  if (damage !== null && known === null) records.push({ kind: 'damaged', group, damage })
+  if (corruption !== null && known === null) records.push({ kind: 'damaged', group, corruption })
   return records
 }
 
@@ -185,18 +186,18 @@ function reconcile(
   const { hardState, base, entries, group } = found
   const trust = {
     mayVoteFrom: voteBarrier(found, applied.position.index),
-    isVoteLost: found.damage?.isVoteLost ?? false,
+    isVoteLost: found.corruption?.isVoteLost ?? false,
   }
   if (isCovered) {
     const membership = decodeMembership(found.membership)
     return { hardState, base, membership, entries, applied: applied.position.index, ...trust }
   }
-  logger[found.damage === null ? 'warning' : 'error'](
+  logger[found.corruption === null ? 'warning' : 'error'](
     'the state is ahead of the log; restarting the log at the applied index',
     {
       group,
       applied: applied.position,
-      damage: found.damage?.detail ?? null,
+      damage: found.corruption?.detail ?? null,
     },
   )
   return {
@@ -211,9 +212,9 @@ function reconcile(
 
 /** Lost entries may have been acknowledged, so the replica counts towards no quorum until its log reaches this index. */
 function voteBarrier(found: RecoveredGroup, applied: LogIndex): LogIndex | null {
-  if (found.damage === null) return null
+  if (found.corruption === null) return null
   const last = (found.base.index + found.entries.length) as LogIndex
-  const lost = found.damage.lastSyncedIndex ?? ((Math.max(last, applied) + 1) as LogIndex)
+  const lost = found.corruption.lastSyncedIndex ?? ((Math.max(last, applied) + 1) as LogIndex)
   return Math.max(lost, last, applied, found.hardState.commit) as LogIndex
 }
 
@@ -232,12 +233,12 @@ async function startEmpty(
     last,
   })
   const empty = await createGroupState(engine, found.group, NO_MEMBERSHIP)
-  const mayVoteFrom = Math.max(last, found.damage?.lastSyncedIndex ?? 0) as LogIndex
+  const mayVoteFrom = Math.max(last, found.corruption?.lastSyncedIndex ?? 0) as LogIndex
   const hardState = { ...found.hardState, commit: INDEX_ZERO }
-  const isVoteLost = found.damage?.isVoteLost ?? false
+  const isVoteLost = found.corruption?.isVoteLost ?? false
   const raft = { ...empty.raft, hardState, mayVoteFrom, isVoteLost }
   const { group } = found
-  const damage: LogDamage = found.damage ?? {
+  const corruption: LogCorruption = found.corruption ?? {
     ...UNKNOWN_PLACE,
     lastSyncedIndex: mayVoteFrom,
     isVoteLost,
@@ -248,7 +249,7 @@ async function startEmpty(
     { kind: 'dropGroup', group },
     restart(group, raft),
     { kind: 'hardState', group, hardState },
-    { kind: 'damaged', group, damage: { ...damage, lastSyncedIndex: mayVoteFrom } },
+    { kind: 'damaged', group, corruption: { ...corruption, lastSyncedIndex: mayVoteFrom } },
   ]
   return { ...empty, raft, logRepair }
 }

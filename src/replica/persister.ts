@@ -9,7 +9,7 @@ import type { GroupId } from '../base/ids.ts'
 import type { LogPosition } from '../base/log-entry.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
 import type { Ready, WrittenState } from '../raft/raft.ts'
-import type { LogDamage, LogRecord, SharedLog } from '../storage/log/shared-log.ts'
+import type { LogCorruption, LogRecord, SharedLog } from '../storage/log/shared-log.ts'
 
 type Step = {
   readonly number: number
@@ -90,15 +90,15 @@ export class Persister {
 
   /**
    * Like `resume`, for a WAL that lost durable records. `written`, the state in memory, holds everything that this
-   * replica ever acknowledged, and replaces all earlier appends. `damage`: an earlier gap that peers have yet to
+   * replica ever acknowledged, and replaces all earlier appends. `corruption`: an earlier gap that peers have yet to
    * repair, whose record may be lost too.
    */
-  restore(written: WrittenState, damage: LogDamage | null): void {
+  restore(written: WrittenState, corruption: LogCorruption | null): void {
     this.#failure = null
     this.#generation += 1
     const steps = this.#steps
     this.#steps = []
-    this.#add([wholeOf(this.#group, written), verdictOf(this.#group, damage)], () => {})
+    this.#add([wholeOf(this.#group, written), verdictOf(this.#group, corruption)], () => {})
     for (const step of steps) this.#add([], step.onDurable)
   }
 
@@ -109,10 +109,10 @@ export class Persister {
 
   /**
    * Like `rewrite`, for a stopped replica, which is not notified when the WAL is reopened. The failure that it saw may
-   * be over, and the WAL may have recorded corruption of its group since. `damage`: as for `restore`.
+   * be over, and the WAL may have recorded corruption of its group since. `corruption`: as for `restore`.
    */
-  rewriteStopped(written: WrittenState, damage: LogDamage | null): Promise<boolean> {
-    return this.#appendOnce([wholeOf(this.#group, written), verdictOf(this.#group, damage)])
+  rewriteStopped(written: WrittenState, corruption: LogCorruption | null): Promise<boolean> {
+    return this.#appendOnce([wholeOf(this.#group, written), verdictOf(this.#group, corruption)])
   }
 
   #appendOnce(records: readonly LogRecord[]): Promise<boolean> {
@@ -152,8 +152,8 @@ export class Persister {
   }
 }
 
-function verdictOf(group: GroupId, damage: LogDamage | null): LogRecord {
-  return damage === null ? { kind: 'repaired', group } : { kind: 'damaged', group, damage }
+function verdictOf(group: GroupId, corruption: LogCorruption | null): LogRecord {
+  return corruption === null ? { kind: 'repaired', group } : { kind: 'damaged', group, corruption }
 }
 
 function wholeOf(group: GroupId, { membership, ...state }: WrittenState): LogRecord {

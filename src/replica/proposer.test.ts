@@ -22,7 +22,7 @@ const machine = {
     command.kind === 'set' && command.key === 'newer' ? 2 : 1,
 }
 
-const NOBODY: Responder<string> = { reply: () => {}, fail: () => {} }
+const NOOP_RESPONDER: Responder<string> = { reply: () => {}, fail: () => {} }
 
 /** A proposer over a fake Raft log that accepts every proposal unless `refusal` is set. */
 function makeWorld(limits = LIMITS) {
@@ -334,7 +334,7 @@ test('a remote proposal is appended with a mark, and only in the term that it wa
 test('pending commands can be withdrawn, which frees their share of the byte limit', () => {
   const world = makeWorld({ ...LIMITS, pendingBytesMax: 30 })
   const { proposer } = world
-  const [first, second]: readonly Responder<string>[] = [NOBODY, { ...NOBODY }]
+  const [first, second]: readonly Responder<string>[] = [NOOP_RESPONDER, { ...NOOP_RESPONDER }]
   assert(first !== undefined && second !== undefined)
   proposer.add({ kind: 'set', key: 'a', value: '' }, 10, first)
   proposer.proposePending()

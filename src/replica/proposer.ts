@@ -14,7 +14,7 @@ import type { Raft } from '../raft/raft.ts'
 import type { LocalEntry } from './applier.ts'
 import { batchEnd } from './batch-end.ts'
 import { type EntryPayload, encodePayload } from './entry-payload.ts'
-import { NO_MARKS, type ProposalMark } from './forwarding/proposal-mark.ts'
+import { NO_MARKERS, type ProposalMarker } from './forwarding/proposal-marker.ts'
 import type { StreamId } from './forwarding/proposal-streams.ts'
 import type { Failure, Responder } from './outcome.ts'
 import { type EntryStamp, Preparation, type PreparationHost } from './preparation.ts'
@@ -126,7 +126,7 @@ export class Proposer<Command, Reply> {
   addForeign(command: Command, bytes: number, from: StreamId, place: number): boolean {
     this.#dropStale(from.term)
     this.#foreignTerm = from.term
-    return this.#push({ command, bytes, responder: NOBODY, from, place })
+    return this.#push({ command, bytes, responder: NOOP_RESPONDER, from, place })
   }
 
   /**
@@ -319,7 +319,7 @@ export class Proposer<Command, Reply> {
       timeMs,
       seed,
       commands: batch.map((pending) => pending.command),
-      marks: marksOf(batch),
+      marks: markersOf(batch),
     }
     const result = this.#raft.propose(encodePayload(this.#machine, payload, bytesOf(batch)))
     switch (result.kind) {
@@ -380,10 +380,10 @@ function bytesOf(commands: readonly { readonly bytes: number }[]): number {
   return bytes
 }
 
-const NOBODY: Responder<unknown> = { reply: () => {}, fail: () => {} }
+const NOOP_RESPONDER: Responder<unknown> = { reply: () => {}, fail: () => {} }
 
-function marksOf(batch: readonly Pending<unknown, never>[]): readonly ProposalMark[] {
-  let marks: ProposalMark[] | null = null
+function markersOf(batch: readonly Pending<unknown, never>[]): readonly ProposalMarker[] {
+  let marks: ProposalMarker[] | null = null
   for (let ordinal = 0; ordinal < batch.length; ) {
     const { from, place } = batch[ordinal] as Pending<unknown, never>
     let end = ordinal + 1
@@ -396,7 +396,7 @@ function marksOf(batch: readonly Pending<unknown, never>[]): readonly ProposalMa
     }
     ordinal = end
   }
-  return marks ?? NO_MARKS
+  return marks ?? NO_MARKERS
 }
 
 function localEntry<Command, Reply>(entry: Inflight<Command, Reply>): LocalEntry<Command, Reply> {

@@ -10,15 +10,15 @@
 import type { GroupId } from '../base/ids.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Message } from '../raft/message.ts'
-import type { Raft, Ready, SnapshotPosition } from '../raft/raft.ts'
+import type { Raft, RaftSnapshotPosition, Ready } from '../raft/raft.ts'
 import type { Applier } from './applier.ts'
 import type { SentProposals } from './forwarding/sent-proposals.ts'
 import type { Persister } from './persister.ts'
 import type { Proposer } from './proposer.ts'
 import type { Reader } from './read/reader.ts'
 import { sendMessages } from './send-messages.ts'
-import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
-import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import type { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
+import type { RaftSnapshotReceiver } from './snapshot/snapshot-receiver.ts'
 import { type SpaceGate, withoutPausedAppends } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
@@ -30,8 +30,8 @@ export type ReadyRunnerParts<Command, Reply> = {
   readonly proposer: Proposer<Command, Reply>
   readonly sent: SentProposals<Command, Reply>
   readonly reader: Reader<Command, Reply>
-  readonly receiver: SnapshotReceiver
-  readonly snapshots: SnapshotDispatch
+  readonly receiver: RaftSnapshotReceiver
+  readonly snapshots: RaftSnapshotDispatch
 }
 
 export type ReadyRunnerCallbacks = {
@@ -56,8 +56,8 @@ export class ReadyRunner<Command, Reply> {
   readonly #proposer: Proposer<Command, Reply>
   readonly #sent: SentProposals<Command, Reply>
   readonly #reader: Reader<Command, Reply>
-  readonly #receiver: SnapshotReceiver
-  readonly #snapshots: SnapshotDispatch
+  readonly #receiver: RaftSnapshotReceiver
+  readonly #snapshots: RaftSnapshotDispatch
   #isInstalling = false
 
   constructor(
@@ -112,7 +112,7 @@ export class ReadyRunner<Command, Reply> {
     })
   }
 
-  #install(ready: Ready, snapshot: SnapshotPosition): void {
+  #install(ready: Ready, snapshot: RaftSnapshotPosition): void {
     this.#isInstalling = true
     // Pause before the store changes. The snapshot covers every entry that the applier has queued.
     this.#applier.pause()
@@ -123,7 +123,7 @@ export class ReadyRunner<Command, Reply> {
     )
   }
 
-  #onInstalled(ready: Ready, snapshot: SnapshotPosition): void {
+  #onInstalled(ready: Ready, snapshot: RaftSnapshotPosition): void {
     this.#isInstalling = false
     if (!this.#callbacks.isRunning()) return
     const { index } = snapshot.position

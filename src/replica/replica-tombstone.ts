@@ -46,7 +46,7 @@ export async function createReturningState(
 ): Promise<OpenedState> {
   const { raft, logRepair, ...empty } = await createGroupState(engine, group, NO_MEMBERSHIP)
   const hardState = { term: (term + 1) as Term, vote: null, commit: INDEX_ZERO }
-  const damage = { ...UNKNOWN_PLACE, lastSyncedIndex: INDEX_ZERO, isVoteLost, detail: RETURNING_DETAIL }
+  const corruption = { ...UNKNOWN_PLACE, lastSyncedIndex: INDEX_ZERO, isVoteLost, detail: RETURNING_DETAIL }
   return {
     ...empty,
     isReturning: true,
@@ -54,7 +54,7 @@ export async function createReturningState(
     logRepair: [
       ...logRepair.filter(({ kind }) => kind !== 'hardState'),
       { kind: 'hardState', group, hardState },
-      { kind: 'damaged', group, damage },
+      { kind: 'damaged', group, corruption },
     ],
   }
 }

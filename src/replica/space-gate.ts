@@ -23,7 +23,7 @@ export interface SpaceGate {
 type SpaceWorld = { readonly shortage: () => StorageError | null; readonly space?: SpaceGate }
 
 /** This node is short of disk or memory, and another leader of the group may not be. */
-export function isShortAlone(world: SpaceWorld, group: GroupId): boolean {
+export function isOnlyNodeLow(world: SpaceWorld, group: GroupId): boolean {
   return world.shortage() !== null && world.space?.isQuorumFull(group) !== true
 }
 
@@ -40,7 +40,7 @@ export function spaceFacts(world: SpaceWorld, group: GroupId): SpaceFacts {
   return {
     admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(group, bytes) ?? null,
     admitRewrite: (command) => world.space?.admitRewrite(group, command) ?? null,
-    isHandingOver: () => isShortAlone(world, group),
+    isHandingOver: () => isOnlyNodeLow(world, group),
   }
 }
 

@@ -76,9 +76,9 @@ test('large entries postpone a leadership transfer in proportion to their size, 
     const parts = {
       persister: { oldestWaiting: null, takeLargestEntryBytes: () => entryBytesAt(state.tick) },
       applier: { queuedEntries: 1, progress: 0 },
-      compactor: { isFull: false, cuts: 0 },
+      compactor: { isFull: false, compactions: 0 },
       isOvertaken: () => false,
-      isUnfit: () => false,
+      isDegraded: () => false,
       isShort: () => false,
     }
     const stalls = new Stalls(parts, TICK_MS, () => {

@@ -61,10 +61,10 @@ export class StallWatch {
 export type StallParts = {
   readonly persister: Pick<Persister, 'oldestWaiting' | 'takeLargestEntryBytes'>
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
-  readonly compactor: Pick<LogCompactor, 'isFull' | 'cuts'>
+  readonly compactor: Pick<LogCompactor, 'isFull' | 'compactions'>
   /** Leader only. A follower has persisted entries that the leader has not. */
   readonly isOvertaken: () => boolean
-  readonly isUnfit: () => boolean
+  readonly isDegraded: () => boolean
   /** Disk space or memory is low: see `GroupWorld.shortage`. */
   readonly isShort: () => boolean
 }
@@ -74,8 +74,8 @@ export class Stalls {
   readonly #tickMs: number
   readonly #log: StallWatch
   readonly #applying: StallWatch
-  readonly #cutting: StallWatch
-  readonly #unfit: StallWatch
+  readonly #compacting: StallWatch
+  readonly #degraded: StallWatch
   readonly #shortage: StallWatch
   readonly #persister: StallParts['persister']
   #graceMs = 0
@@ -83,7 +83,7 @@ export class Stalls {
 
   /** `onStall` receives a description of what has stalled on the leader. */
   constructor(
-    { persister, applier, compactor, isOvertaken, isUnfit, isShort }: StallParts,
+    { persister, applier, compactor, isOvertaken, isDegraded, isShort }: StallParts,
     tickMs: number,
     onStall: (what: string) => void,
   ) {
@@ -100,11 +100,11 @@ export class Stalls {
       },
     )
     this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'apply has stalled')
-    this.#cutting = watch(
-      () => (compactor.isFull ? compactor.cuts : null),
+    this.#compacting = watch(
+      () => (compactor.isFull ? compactor.compactions : null),
       'the engine flush has stalled with a full log',
     )
-    this.#unfit = watch(() => (isUnfit() ? 0 : null), 'the engine has rejected writes')
+    this.#degraded = watch(() => (isDegraded() ? 0 : null), 'the engine has rejected writes')
     this.#shortage = watch(() => (isShort() ? 0 : null), 'disk space or memory has been low', SHORTAGE_MS)
   }
 
@@ -114,17 +114,17 @@ export class Stalls {
   }
 
   tick(isLeader: boolean): void {
-    const earnedMs = Math.floor(this.#persister.takeLargestEntryBytes() / GRACE_BYTES) * STALL_MS
-    if (this.behindMs === 0 && this.#cutting.ticks === 0) this.#graceAgeMs += this.#tickMs
-    if (earnedMs >= this.#graceMs || this.#graceAgeMs > GRACE_MS_MAX) {
-      this.#graceMs = Math.min(earnedMs, GRACE_MS_MAX)
+    const allowanceMs = Math.floor(this.#persister.takeLargestEntryBytes() / GRACE_BYTES) * STALL_MS
+    if (this.behindMs === 0 && this.#compacting.ticks === 0) this.#graceAgeMs += this.#tickMs
+    if (allowanceMs >= this.#graceMs || this.#graceAgeMs > GRACE_MS_MAX) {
+      this.#graceMs = Math.min(allowanceMs, GRACE_MS_MAX)
       this.#graceAgeMs = 0
     }
     const graceTicks = this.#graceMs / this.#tickMs
     this.#log.tick(isLeader, graceTicks)
     this.#applying.tick(isLeader, graceTicks)
-    this.#cutting.tick(isLeader, graceTicks)
-    this.#unfit.tick(isLeader)
+    this.#compacting.tick(isLeader, graceTicks)
+    this.#degraded.tick(isLeader)
     this.#shortage.tick(isLeader)
   }
 }

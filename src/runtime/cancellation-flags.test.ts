@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../../test/integration/holdfast-process.ts'
 import { makeField } from '../../test/support/vector/arbitrary-rows.ts'
 import type { ViewRequest } from '../server/vector/collections/view-messages.ts'
 import type { Column } from '../vector/column.ts'
-import { encodePiece, takeOutPiece } from '../vector/piece.ts'
+import { encodeRecordBatch, extractBatch } from '../vector/record-batch.ts'
 import { DataType } from '../vector/schema.ts'
 import { shardId, u64Bytes } from '../vector/shard/shard-records.ts'
 import { ThreadViews } from './collections-thread.ts'
@@ -32,13 +32,13 @@ test('the search thread abandons a running read and a queued one, and answers th
     validity: null,
     values: new BigInt64Array(ROWS).map((_, at) => BigInt(at)),
   }
-  const piece = encodePiece({
+  const chunk = encodeRecordBatch({
     kind: 'rows',
     partition: 1,
     rows: { count: ROWS, columns: new Map([[KEY.id, keys]]) },
   })
   views.open(SHARD, { schema: { fields: [KEY] }, graphs: [], lifeSeconds: null })
-  views.apply(SHARD, [takeOutPiece(1, u64Bytes(1n) + piece)])
+  views.apply(SHARD, [extractBatch(1, u64Bytes(1n) + chunk)])
   await views.settled()
 
   // Many seconds of work. A read that runs to its end resolves, even if its signal has aborted.

@@ -9,7 +9,7 @@ import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.
 import { joinHits } from '../server/vector/collections/merge-replies.ts'
 import { formatIndexFile, hexOfShard } from '../server/vector/collections/view/index-file-name.ts'
 import type { Hits } from '../server/vector/collections/view-messages.ts'
-import { encodePiece, takeOutPiece } from '../vector/piece.ts'
+import { encodeRecordBatch, extractBatch } from '../vector/record-batch.ts'
 import { DataType } from '../vector/schema.ts'
 import { parseShardId, shardId, u64Bytes } from '../vector/shard/shard-records.ts'
 import { ThreadViews } from './collections-thread.ts'
@@ -52,8 +52,8 @@ test('a multi-vector search returns the hits of the individual searches', async 
       [key.id, makeColumn(key, ids)],
       [place.id, makeColumn(place, places)],
     ])
-    const piece = encodePiece({ kind: 'rows', partition: 1, rows: { count: ids.length, columns } })
-    views.apply(shard, [takeOutPiece(1, u64Bytes(1n) + piece)])
+    const batch = encodeRecordBatch({ kind: 'rows', partition: 1, rows: { count: ids.length, columns } })
+    views.apply(shard, [extractBatch(1, u64Bytes(1n) + batch)])
     const search = {
       kind: 'search',
       choice: { expression: '', values: new Map(), partitions: null },
@@ -85,7 +85,9 @@ test('a failed read leaves the view intact', async () => {
     const shard = shardId({ collection: 5, number: 0 })
     views.open(shard, { schema: { fields: [key] }, graphs: [], lifeSeconds: null })
     const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
-    views.apply(shard, [takeOutPiece(1, u64Bytes(1n) + encodePiece({ kind: 'rows', partition: 1, rows }))])
+    views.apply(shard, [
+      extractBatch(1, u64Bytes(1n) + encodeRecordBatch({ kind: 'rows', partition: 1, rows })),
+    ])
     const choice = { expression: '', values: new Map(), partitions: null }
     const question = {
       metric: 'L2',

@@ -41,7 +41,7 @@ export type ToCollectionsThread =
   | {
       readonly call: 'apply'
       readonly shard: ByteString
-      readonly pieces: readonly Uint8Array<ArrayBuffer>[]
+      readonly batches: readonly Uint8Array<ArrayBuffer>[]
     }
   | { readonly call: 'close'; readonly shard: ByteString }
   | { readonly call: 'stop' }
@@ -109,9 +109,9 @@ export class ThreadViews implements CollectionViews {
     this.#post({ call: 'change', shard, definition })
   }
 
-  apply(shard: ByteString, pieces: readonly Uint8Array<ArrayBuffer>[]): void {
-    for (const { buffer } of pieces) this.#transfers.push(buffer)
-    this.#post({ call: 'apply', shard, pieces })
+  apply(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): void {
+    for (const { buffer } of batches) this.#transfers.push(buffer)
+    this.#post({ call: 'apply', shard, batches })
   }
 
   close(shard: ByteString): void {

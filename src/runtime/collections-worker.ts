@@ -31,7 +31,7 @@ import { ScanThreads } from './scan-threads.ts'
 import { SearchSlots } from './search-slots.ts'
 
 /** The interval between checks for indexes to build. */
-const LOOK_MS = 250
+const POLL_MS = 250
 /** The interval between attempts to write vector files after a failure. */
 const WRITE_RETRY_MS = 5_000
 /** The longest time that a reply waits to be batched with others. */
@@ -71,8 +71,8 @@ const scanThreads = new ScanThreads(THREADS - 1, logger)
 const vectorFiles = new VectorFiles((name) => createVectorFile(join(directory, name), diskAvailable), logger)
 const host = new ViewHost(indexes, scanThreads, vectorFiles)
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
-setInterval(() => scanThreads.trim(), LOOK_MS).unref()
-setInterval(() => indexes.look(), LOOK_MS).unref()
+setInterval(() => scanThreads.trim(), POLL_MS).unref()
+setInterval(() => indexes.poll(), POLL_MS).unref()
 
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 let answers: FromCollectionsThread[] = []
@@ -177,7 +177,7 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
     case 'change':
       return host.change(message.shard, message.definition)
     case 'apply':
-      return host.apply(message.shard, message.pieces)
+      return host.apply(message.shard, message.batches)
     case 'close':
       return host.close(message.shard)
     case 'settled':

@@ -14,7 +14,7 @@ import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
 import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
 import { type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
 import type { Column } from '../vector/column.ts'
-import { encodePiece, takeOutPiece } from '../vector/piece.ts'
+import { encodeRecordBatch, extractBatch } from '../vector/record-batch.ts'
 import { DataType } from '../vector/schema.ts'
 import { shardId, u64Bytes } from '../vector/shard/shard-records.ts'
 
@@ -77,10 +77,10 @@ async function createIndexedHost(directory: string, isQuantized: boolean): Promi
       { kind: 'vectors', length: ROWS, validity: null, width: DIMENSION * 4, values: vectorsOf(ROWS) },
     ],
   ])
-  const piece = encodePiece({ kind: 'rows', partition: 1, rows: { count: ROWS, columns } })
-  host.apply(SHARD, [takeOutPiece(1, u64Bytes(1n) + piece)])
-  for (let look = 0; look < 100 && indexes.proposerOf(SHARD, 1) === null; look++) {
-    indexes.look()
+  const chunk = encodeRecordBatch({ kind: 'rows', partition: 1, rows: { count: ROWS, columns } })
+  host.apply(SHARD, [extractBatch(1, u64Bytes(1n) + chunk)])
+  for (let poll = 0; poll < 100 && indexes.proposerOf(SHARD, 1) === null; poll++) {
+    indexes.poll()
     await nextIteration()
   }
   return host

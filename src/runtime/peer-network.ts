@@ -6,7 +6,7 @@ import { createNodeNetwork } from '../env-node/node-network.ts'
 import { PeerCertificates } from '../env-node/peer-certificates.ts'
 
 /** A refused peer reconnects many times a second. */
-const TELL_EVERY_MS = 60_000
+const LOG_INTERVAL_MS = 60_000
 
 /** Throws if the certificates are invalid. */
 export function loadPeerCertificates(directory: string, logger: Logger): PeerCertificates {
@@ -20,14 +20,14 @@ export function createPeerNetwork(
   limiter: PortLimiter,
   logger: Logger,
 ): Network {
-  let toldMs = Number.NEGATIVE_INFINITY
+  let loggedMs = Number.NEGATIVE_INFINITY
   return createNodeNetwork({
     certificates,
     limiter,
     onAcceptFault: (error) => {
       const nowMs = performance.now()
-      if (nowMs - toldMs < TELL_EVERY_MS) return
-      toldMs = nowMs
+      if (nowMs - loggedMs < LOG_INTERVAL_MS) return
+      loggedMs = nowMs
       logger.warning('rejected a peer connection without a certificate from the cluster CA', {
         error,
       })

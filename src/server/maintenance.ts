@@ -10,10 +10,13 @@ import type { Reply } from '../kv/reply.ts'
 import type { Group } from '../replica/group.ts'
 import { prefetchKeyCount } from './redis/count-keys.ts'
 
-type Duty = { readonly command: MaintenanceCommand & { readonly limit: number }; readonly everyMs: number }
+type MaintenanceTask = {
+  readonly command: MaintenanceCommand & { readonly limit: number }
+  readonly everyMs: number
+}
 
 /** `limit` is the number of records per command. A command takes a few milliseconds, and other work runs in between. */
-const DUTIES: readonly Duty[] = [
+const TASKS: readonly MaintenanceTask[] = [
   { command: { kind: 'expireDue', limit: 200 }, everyMs: 100 },
   { command: { kind: 'collectGarbage', limit: 200 }, everyMs: 200 },
   { command: { kind: 'expireSessions', limit: 200 }, everyMs: 60_000 },
@@ -37,7 +40,7 @@ export class Maintenance {
   /** Duties that have no work until `untilMs`, unless an entry is applied before then. */
   readonly #quiet = new Map<string, { readonly applied: number; readonly untilMs: number }>()
   /** The delay before each duty's next poll. */
-  readonly #pausesMs = new Map<Duty, number>()
+  readonly #pausesMs = new Map<MaintenanceTask, number>()
   #isStopped = false
 
   constructor(clock: Clock, groups: () => Iterable<Group<KvCommand, Reply>>) {
@@ -46,7 +49,7 @@ export class Maintenance {
   }
 
   start(): void {
-    for (const duty of DUTIES) this.#schedule(duty)
+    for (const task of TASKS) this.#schedule(task)
   }
 
   stop(): void {
@@ -54,17 +57,17 @@ export class Maintenance {
     for (const timer of this.#timers) timer.cancel()
   }
 
-  #schedule(duty: Duty): void {
-    const pauseMs = this.#pausesMs.get(duty) ?? duty.everyMs
+  #schedule(task: MaintenanceTask): void {
+    const pauseMs = this.#pausesMs.get(task) ?? task.everyMs
     const timer = this.#clock.setTimer(pauseMs, () => {
       this.#timers.delete(timer)
       if (this.#isStopped) return
-      this.#pausesMs.set(duty, Math.max(duty.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))
+      this.#pausesMs.set(task, Math.max(task.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))
       for (const group of this.#groups()) {
-        if (duty.command.kind === 'expireDue') this.#prefetchKeyCount(group)
-        if (group.isLeader) this.#look(group, duty)
+        if (task.command.kind === 'expireDue') this.#prefetchKeyCount(group)
+        if (group.isLeader) this.#poll(group, task)
       }
-      this.#schedule(duty)
+      this.#schedule(task)
     })
     this.#timers.add(timer)
   }
@@ -80,20 +83,20 @@ export class Maintenance {
    * Checks whether work is due before proposing an entry. A stale local read is enough: at worst it causes a useless or
    * a slightly late entry, which is cheaper than several quorum rounds per second.
    */
-  #look(group: Group<KvCommand, Reply>, duty: Duty): void {
-    const name = `${group.id}/${duty.command.kind}`
+  #poll(group: Group<KvCommand, Reply>, task: MaintenanceTask): void {
+    const name = `${group.id}/${task.command.kind}`
     const applied = group.store.applied.position.index
     const quiet = this.#quiet.get(name)
     if (quiet?.applied === applied && this.#clock.wallMs() < quiet.untilMs) return
     if (this.#busy.has(name)) return
     this.#busy.add(name)
-    group.peek(duty.command, {
+    group.peek(task.command, {
       reply: (waiting) => {
         if (Array.isArray(waiting)) this.#quiet.set(name, { applied, untilMs: Number(waiting[1]) })
         if (waiting === 0 || Array.isArray(waiting)) this.#busy.delete(name)
         else {
-          this.#pausesMs.set(duty, duty.everyMs)
-          this.#work(group, duty, name)
+          this.#pausesMs.set(task, task.everyMs)
+          this.#work(group, task, name)
         }
       },
       fail: () => this.#busy.delete(name),
@@ -101,8 +104,8 @@ export class Maintenance {
   }
 
   /** Runs rounds until a command finds little work. */
-  #work(group: Group<KvCommand, Reply>, duty: Duty, name: string, commands = 1): void {
-    const { limit } = duty.command
+  #work(group: Group<KvCommand, Reply>, task: MaintenanceTask, name: string, commands = 1): void {
+    const { limit } = task.command
     const beginMs = this.#clock.monotonicMs()
     let missing = commands
     let isMore = true
@@ -115,10 +118,10 @@ export class Maintenance {
         return
       }
       const tookMs = this.#clock.monotonicMs() - beginMs
-      this.#work(group, duty, name, nextRound(commands, tookMs))
+      this.#work(group, task, name, nextRound(commands, tookMs))
     }
     for (let at = 0; at < commands; at++) {
-      group.propose(duty.command, COMMAND_BYTES, {
+      group.propose(task.command, COMMAND_BYTES, {
         reply: (done) => end(typeof done === 'number' && done >= limit / WORK_SHARE),
         fail: () => end(false),
       })

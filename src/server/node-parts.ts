@@ -25,8 +25,8 @@ import type { FinishedBackup } from './backup/backup-status.ts'
 import type { FrozenStates } from './backup/frozen-states.ts'
 import { watchSoleCorruption } from './backup/sole-corruption.ts'
 import { BalanceService } from './balance/balance-service.ts'
-import { foreseeFrom } from './control/foresee-catalog.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
+import { predictFrom } from './control/predict-catalog.ts'
 import { requireSoleMember } from './control/sole-member.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
 import { startPeerLocator } from './discovery/peer-locator.ts'
@@ -60,12 +60,12 @@ import { startBootstrap, wireControl, wireMoves } from './wiring/wire-control.ts
 import { wireEraft } from './wiring/wire-eraft.ts'
 import { type RedisGateway, wireRedis } from './wiring/wire-redis.ts'
 import { wireGroupHost, wireRouters } from './wiring/wire-replication.ts'
-import { wireSnapshots } from './wiring/wire-snapshots.ts'
+import { wireCollectionSnapshots } from './wiring/wire-snapshots.ts'
 
 /** The timeout for leadership transfers at a stop. After it, the groups hold an election. */
 const HANDOVER_MS = 1_000
 
-export type Founding = { readonly groups: readonly GroupId[]; readonly founding: Membership }
+export type Bootstrap = { readonly groups: readonly GroupId[]; readonly initial: Membership }
 
 export class NodeParts implements RunningNode {
   readonly nodeId: NodeId
@@ -131,7 +131,7 @@ export class NodeParts implements RunningNode {
     this.#logSource = wireArchive(node, this.#space, this.#backups)
     this.eraft = wireEraft(node)
     this.#collections = wireCollections(node, this.#space)
-    node.snapshots = wireSnapshots(node, this.#collections, this.#space.monitor)
+    node.snapshots = wireCollectionSnapshots(node, this.#collections, this.#space.monitor)
     this.snapshots = node.snapshots.api
     this.#redis = wireRedis(node, {
       backups: this.#backups,
@@ -219,7 +219,7 @@ export class NodeParts implements RunningNode {
   async begin(
     clusterId: string,
     self: ReplicaId,
-    founding: Founding | null,
+    initial: Bootstrap | null,
     seed: Catalog | null = null,
   ): Promise<void> {
     this.#node.clusterId = clusterId
@@ -227,22 +227,22 @@ export class NodeParts implements RunningNode {
     this.transport.identify(this.#node.transportIdentity(this.endpoints.peer))
     const host = wireGroupHost(this.#node, self, this.#space, this.#collections, this.#directory)
     this.#node.host = host
-    const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
+    const expected = seed === null ? (initial?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
     host.expectDataGroups(expected)
     const recovered = await host.recover()
     for (const { store } of host.groups.values()) this.upgrade.observe(store.applied.machineVersion)
-    if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)
-    for (const group of founding?.groups ?? []) {
-      if (!host.groups.has(group)) await host.found(group, (founding as Founding).founding)
+    if (initial === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)
+    for (const group of initial?.groups ?? []) {
+      if (!host.groups.has(group)) await host.found(group, (initial as Bootstrap).initial)
     }
     await this.#space.start()
     this.#node.routers = wireRouters(this.#node, self)
     this.#node.control = wireControl(this.#node, this.facts, this.#balance)
     this.#node.cluster.begin(this.#node.control)
-    const foreseen = await foreseeFrom(host, this.#node.machines.cluster.machine, recovered)
-    if (foreseen !== null && foreseen.clusterId !== clusterId) throw interrupted(clusterId)
-    if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, foreseen)
-    this.#node.control.start(seed, foreseen)
+    const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
+    if (predicted !== null && predicted.clusterId !== clusterId) throw interrupted(clusterId)
+    if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
+    this.#node.control.start(seed, predicted)
     this.#node.refreshUsers()
     host.start()
     this.#peerLocator = startPeerLocator(this.#node, this.#directory)
@@ -253,8 +253,8 @@ export class NodeParts implements RunningNode {
     if (this.#node.options.failsOnCorruption === true)
       this.#corruptionWatch = watchSoleCorruption(this.#node, () => this.status().storage)
     // Also runs after a crash between the creation of the groups and the first entry.
-    if (this.#node.identity.origin === 'created' && foreseen === null) {
-      startBootstrap(this.#node, this.facts, clusterId, founding !== null)
+    if (this.#node.identity.origin === 'created' && predicted === null) {
+      startBootstrap(this.#node, this.facts, clusterId, initial !== null)
     }
   }
 
@@ -412,7 +412,7 @@ export class NodeParts implements RunningNode {
     await this.#space.monitor.check()
     await this.#node.host?.resume()
     const { troubles } = this.status().storage
-    const worst = troubles.find((trouble) => !trouble.healsByItself) ?? troubles[0]
+    const worst = troubles.find((fault) => !fault.healsByItself) ?? troubles[0]
     return worst === undefined
       ? null
       : storageError(worst.name, { message: `${worst.part}: ${worst.message}`, hint: worst.hint })

@@ -10,11 +10,12 @@ const KIB = 1024
 test('the snapshot threshold bounds the Raft log', async () => {
   const logBytes: number[] = []
   for (const snapshotThresholdBytes of [64 * KIB, null]) {
-    const story = await startScenario({ seed: 1, nodes: 1, node: { snapshotThresholdBytes } })
-    const [node] = story.cluster.nodes as [SimNode]
-    const client = await story.client(node)
-    for (let at = 0; at < 50; at++) await story.settle('SET', client.call('SET', 'k', 'v'.repeat(10 * KIB)))
-    await story.cluster.run(1_000)
+    const scenario = await startScenario({ seed: 1, nodes: 1, node: { snapshotThresholdBytes } })
+    const [node] = scenario.cluster.nodes as [SimNode]
+    const client = await scenario.client(node)
+    for (let at = 0; at < 50; at++)
+      await scenario.settle('SET', client.call('SET', 'k', 'v'.repeat(10 * KIB)))
+    await scenario.cluster.run(1_000)
     logBytes.push(node.replicas.find(({ group }) => group === 1)?.raft.logBytes ?? Number.NaN)
   }
   const [bounded, unbounded] = logBytes as [number, number]

@@ -88,9 +88,9 @@ async function enterCluster(parts: NodeParts, world: World, options: NodeOptions
 async function bootstrap(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {
   const { identity } = parts
   assert(identity.clusterId !== null)
-  const founding = { voters: [FIRST_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
+  const initial = { voters: [FIRST_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
   const dataGroups = Array.from({ length: options.dataGroups }, (_, at) => makeGroupId(at + 1))
-  await parts.begin(identity.clusterId, FIRST_REPLICA, { groups: [CONTROL_GROUP, ...dataGroups], founding })
+  await parts.begin(identity.clusterId, FIRST_REPLICA, { groups: [CONTROL_GROUP, ...dataGroups], initial })
   await assignReplica(world.disk, identity, { clusterId: identity.clusterId, replicaId: FIRST_REPLICA })
 }
 
@@ -100,8 +100,8 @@ async function join(parts: NodeParts, world: World, joined: Joined): Promise<voi
   const { replicaId, catalog, ...inherited } = joined
   parts.upgrade.inherit(inherited)
   await writeV1Limit(world.disk, parts.upgrade.v1MaxValueBytes)
-  const founding = { groups: [CONTROL_GROUP], founding: NO_MEMBERSHIP }
-  await parts.begin(catalog.clusterId, replicaId, founding, catalog)
+  const initial = { groups: [CONTROL_GROUP], initial: NO_MEMBERSHIP }
+  await parts.begin(catalog.clusterId, replicaId, initial, catalog)
   await assignReplica(world.disk, identity, { clusterId: catalog.clusterId, replicaId })
 }
 

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { makeReplicaId } from '../base/ids.ts'
 import { createNodeClock } from '../env-node/node-clock.ts'
-import { readMarks } from '../replica/forwarding/proposal-mark.ts'
+import { readMarkers } from '../replica/forwarding/proposal-marker.ts'
 import { readChunk } from '../replica/snapshot/snapshot-codec.ts'
 import type { RequestHandler, Transport } from '../replica/transport/transport.ts'
 import { readOutcome } from './backup/state-codec.ts'
@@ -34,7 +34,7 @@ const CASES: readonly (readonly [name: string, read: (reader: ByteReader) => unk
     (reader) => readProposalHeader(reader, PEER),
     `${TWO_TO_32}\x01\x01\x01\x01\x01`,
   ],
-  ['a proposal mark of replica 0', (reader) => readMarks(reader, 1), '\x01\0\x01\0\x01\x01\x01'],
+  ['a proposal mark of replica 0', (reader) => readMarkers(reader, 1), '\x01\0\x01\0\x01\x01\x01'],
   ['a snapshot chunk without records', readChunk, '\x01\0\0\0\0\0\0'],
   ['a backup error that is not JSON', readOutcome, `\0${sized('{')}`],
   ['a backup error without a code', readOutcome, `\0${sized('{}')}`],

@@ -20,15 +20,15 @@ export async function readAdvice(disk: Disk, name: string): Promise<unknown> {
 
 /** `value` must be serializable as JSON. */
 export async function writeAdvice(disk: Disk, name: string, value: unknown): Promise<void> {
-  const isThere = await disk.exists(name)
-  const file = await disk.open(name, isThere ? 'write' : 'create')
+  const isPresent = await disk.exists(name)
+  const file = await disk.open(name, isPresent ? 'write' : 'create')
   try {
     await file.truncate(0)
     await file.writeAndSync([Buffer.from(`${JSON.stringify(value)}\n`)], 0)
   } finally {
     await file.close()
   }
-  if (!isThere) await disk.syncDirectory('')
+  if (!isPresent) await disk.syncDirectory('')
 }
 
 function parse(text: string): unknown {

@@ -154,14 +154,14 @@ test('a newer format is distinguished from corruption', async () => {
 test('every bit flip, truncation and appended byte is reported as corruption', () => {
   const good = encodeIdentity(SAMPLE)
   assert.deepEqual(decodeIdentity(good), SAMPLE)
-  const damaged: Buffer[] = [Buffer.concat([good, Buffer.from('\n')])]
-  for (let length = 0; length < good.length; length++) damaged.push(good.subarray(0, length))
+  const corrupt: Buffer[] = [Buffer.concat([good, Buffer.from('\n')])]
+  for (let length = 0; length < good.length; length++) corrupt.push(good.subarray(0, length))
   for (let bit = 0; bit < good.length * 8; bit++) {
     const flipped = Buffer.from(good)
     flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7))
-    damaged.push(flipped)
+    corrupt.push(flipped)
   }
-  for (const bytes of damaged)
+  for (const bytes of corrupt)
     assert.throws(() => decodeIdentity(bytes), isCorruption, bytes.toString('latin1'))
 })
 

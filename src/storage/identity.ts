@@ -150,8 +150,8 @@ export async function repairIdentity(disk: Disk, identity: Identity): Promise<st
         : 'the file holds a different record'
     },
     (error: unknown) => {
-      const isDamaged = error instanceof StorageError || (error instanceof DiskFault && error.errno === 'EIO')
-      if (!isDamaged) throw error
+      const isCorrupt = error instanceof StorageError || (error instanceof DiskFault && error.errno === 'EIO')
+      if (!isCorrupt) throw error
       return error.message
     },
   )

@@ -6,7 +6,7 @@ import { ALL_FIELDS, arbitraryRows, tableOf } from '../../test/support/vector/ar
 import { MalformedBytes } from '../base/byte-reader.ts'
 import { ColumnBuffer } from './column-buffer.ts'
 import { gatherRows, sliceRows } from './gather-rows.ts'
-import { decodeStoredPiece, encodePiece, piecesOf, takeOutPiece } from './piece.ts'
+import { batchesOf, decodeStoredBatch, encodeRecordBatch, extractBatch } from './record-batch.ts'
 import { decodeRows, encodeRows } from './rows-codec.ts'
 
 const rows = arbitraryRows(ALL_FIELDS)
@@ -34,14 +34,14 @@ test('truncated rows are rejected', () => {
 test('a record batch round-trips with its sequence and timestamp', () => {
   fc.assert(
     fc.property(rows, (before) => {
-      const [piece] = piecesOf(before, 7)
-      if (piece === undefined) return assert.equal(before.count, 0)
-      const record = `\x00\x00\x00\x00\x00\x04\x00\x01${encodePiece(piece)}`
-      const stored = decodeStoredPiece(takeOutPiece(12, record))
+      const [batch] = batchesOf(before, 7)
+      if (batch === undefined) return assert.equal(before.count, 0)
+      const record = `\x00\x00\x00\x00\x00\x04\x00\x01${encodeRecordBatch(batch)}`
+      const stored = decodeStoredBatch(extractBatch(12, record))
       assert.equal(stored.sequence, 12)
       assert.equal(stored.time, (1n << 18n) + 1n)
-      assert(stored.piece.kind === 'rows' && stored.piece.partition === 7)
-      assert.deepEqual(tableOf(stored.piece.rows), tableOf(before))
+      assert(stored.batch.kind === 'rows' && stored.batch.partition === 7)
+      assert.deepEqual(tableOf(stored.batch.rows), tableOf(before))
     }),
   )
 })
@@ -53,11 +53,11 @@ test('many rows are split into batches of about 256 KiB, and none is lost', () =
   const offsets = Int32Array.from({ length: count + 1 }, (_, at) => at * 1_000)
   const values = new Uint8Array(Buffer.alloc(count * 1_000, 'abc'))
   const column = { kind: 'texts', length: count, validity: null, offsets, values } as const
-  const pieces = piecesOf({ count, columns: new Map([[vector.id, column]]) }, 1)
-  const lengths = pieces.map((piece) => encodePiece(piece).length)
+  const batches = batchesOf({ count, columns: new Map([[vector.id, column]]) }, 1)
+  const lengths = batches.map((batch) => encodeRecordBatch(batch).length)
   assert(lengths.every((length) => length < 270_000) && lengths.length < 25, String(lengths))
   assert.equal(
-    pieces.reduce((sum, piece) => sum + (piece.kind === 'rows' ? piece.rows.count : 0), 0),
+    batches.reduce((sum, batch) => sum + (batch.kind === 'rows' ? batch.rows.count : 0), 0),
     count,
   )
 })

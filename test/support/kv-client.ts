@@ -4,7 +4,7 @@
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { Context } from '../../src/base/machine.ts'
-import type { KvCommand, MaintenanceCommand, SessionTag, WatchedKey } from '../../src/kv/command.ts'
+import type { DedupTag, KvCommand, MaintenanceCommand, WatchedKey } from '../../src/kv/command.ts'
 import { kvCommands } from '../../src/kv/command-table.ts'
 import { createKvMachine, KV_MACHINE_VERSION, type KvMachineOptions } from '../../src/kv/machine.ts'
 import type { Reply } from '../../src/kv/reply.ts'
@@ -21,7 +21,7 @@ export type KvClient = {
   machineVersion: number
   call(...args: readonly ByteString[]): Reply
   /** Executes the command as a log entry, even if it only reads. */
-  log(args: readonly ByteString[], session?: SessionTag): Reply
+  log(args: readonly ByteString[], session?: DedupTag): Reply
   /** MULTI … EXEC through the log. */
   transact(commands: readonly (readonly ByteString[])[], watches?: readonly WatchedKey[]): Reply
   maintain(command: MaintenanceCommand): Reply

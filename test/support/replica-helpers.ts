@@ -5,7 +5,7 @@ import type { Clock } from '../../src/env/clock.ts'
 import type { Engine } from '../../src/env/engine.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import { encodePayload } from '../../src/replica/entry-payload.ts'
-import { NO_MARKS } from '../../src/replica/forwarding/proposal-mark.ts'
+import { NO_MARKERS } from '../../src/replica/forwarding/proposal-marker.ts'
 import type { AppliedRecord } from '../../src/replica/state/engine-records.ts'
 import { StateStore, type StateStoreLimits } from '../../src/replica/state/state-store.ts'
 import { StoredHash } from '../../src/replica/state/stored-hash.ts'
@@ -110,7 +110,13 @@ export function emptyStore(
 const machine = createTinyMachine()
 
 export function commandEntry(index: number, commands: readonly TinyCommand[], timeMs = index * 10): Entry {
-  const payload = encodePayload(machine, { kind: 'commands', timeMs, seed: index, commands, marks: NO_MARKS })
+  const payload = encodePayload(machine, {
+    kind: 'commands',
+    timeMs,
+    seed: index,
+    commands,
+    marks: NO_MARKERS,
+  })
   return { index: makeLogIndex(index), term: makeTerm(1), kind: EntryKind.command, payload }
 }
 

@@ -15,13 +15,13 @@ const CALLS = 40
 
 /** Changes the catalog until the control group's log has been compacted. */
 async function cutControlLog(cluster: SimCluster, victim: SimNode): Promise<void> {
-  const isCut = (): boolean =>
+  const isTruncated = (): boolean =>
     (victim.replicas.find(({ group }) => group === CONTROL_GROUP)?.raft.status().firstIndex ?? 0) > 1
-  for (let call = 0; call < CALLS && !isCut(); call++) {
+  for (let call = 0; call < CALLS && !isTruncated(); call++) {
     await sendPlacement(cluster, ['ADDGROUP'])
     await cluster.run(1_000)
   }
-  assert(isCut())
+  assert(isTruncated())
 }
 
 async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {

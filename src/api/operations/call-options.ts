@@ -1,12 +1,12 @@
 /** The caller and the options of an operation. */
 import type { Origin, Principal } from '../../auth/access.ts'
-import type { SessionTag } from '../../kv/command.ts'
+import type { DedupTag } from '../../kv/command.ts'
 
 export type CallOptions = {
   /** The database of collections and snapshots. */
   readonly database: string
   /** Equal in all attempts of one remote call, which may run on several nodes at once. Null: the call is not retried. */
-  readonly requestId: SessionTag | null
+  readonly requestId: DedupTag | null
   /** Aborts when the caller stops waiting. */
   readonly signal: AbortSignal | undefined
 }

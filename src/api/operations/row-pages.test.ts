@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MilvusError } from '../../milvus/status.ts'
-import { refusalOf } from '../../vector/view/answer-room.ts'
+import { refusalOf } from '../../vector/view/result-size.ts'
 import type { QueryOptions, Row } from '../api.ts'
 import { type Page, readPage } from './row-pages.ts'
 

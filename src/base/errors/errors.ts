@@ -148,10 +148,10 @@ function findFault(thrown: unknown): Fault | null {
     const { errno, code, operation, syscall, path } = error as Error & Record<string, unknown>
     const name = typeof errno === 'string' ? errno : errnoFromCode(code)
     if (name === null) return null
-    const doing = operation ?? syscall
+    const action = operation ?? syscall
     return {
       errno: name,
-      ...(typeof doing === 'string' ? { operation: doing } : {}),
+      ...(typeof action === 'string' ? { operation: action } : {}),
       ...(typeof path === 'string' ? { path } : {}),
     }
   })

@@ -52,7 +52,7 @@ async function untilMade(
   attempt: number,
   context: CommandContext,
 ): Promise<FinishedBackup> {
-  let saidMs = performance.now()
+  let reportedMs = performance.now()
   for (;;) {
     const status = await askStatus(target)
     if (status?.last?.attempt === attempt) return status.last
@@ -66,9 +66,9 @@ async function untilMade(
         hint: 'Run the command again: the backup resumes from the data already uploaded.',
       })
     }
-    if (performance.now() - saidMs >= LINE_MS) {
+    if (performance.now() - reportedMs >= LINE_MS) {
       context.writeError(`${renderRunning(status.running)}\n`)
-      saidMs = performance.now()
+      reportedMs = performance.now()
     }
     await delay(POLL_MS)
   }
@@ -120,6 +120,6 @@ function renderFinished(made: FinishedBackup): string {
   const kind = isFull ? 'full' : 'incremental'
   const seconds = (tookMs / 1_000).toFixed(1)
   const gone = removed.length === 0 ? '' : `; ${removed.length} expired and deleted`
-  const trouble = problem === null ? '' : `\n  post-backup maintenance failed: ${problem}`
-  return `${name}: ${records} records, ${showBytes(storedBytes)} written (${kind}) in ${seconds} s to ${location}${gone}${trouble}\n`
+  const fault = problem === null ? '' : `\n  post-backup maintenance failed: ${problem}`
+  return `${name}: ${records} records, ${showBytes(storedBytes)} written (${kind}) in ${seconds} s to ${location}${gone}${fault}\n`
 }

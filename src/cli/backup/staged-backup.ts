@@ -113,7 +113,7 @@ function stage(staging: Staging, store: ObjectStore, collection: QualifiedName |
               ...({ isFull: true, verifies: 'none', keepMs: null } as const),
               freeze: async () => sources,
               assertSound: async () => undefined,
-              giveWay: async () => undefined,
+              yieldLoop: async () => undefined,
               onProgress: () => undefined,
             },
           )

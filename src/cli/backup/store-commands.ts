@@ -159,7 +159,7 @@ export async function deleteBackups(
 ): Promise<number> {
   return attempt('cannot delete the backups', context, () =>
     withBackups(flags, context, async ({ store }) => {
-      for (const name of names) await assertThere(store, checkName(name))
+      for (const name of names) await assertExists(store, checkName(name))
       const lease = await JobLease.take(
         { store, clock: createNodeClock(), random: createNodeRandom() },
         `a command (${randomBytes(8).toString('hex')})`,
@@ -184,7 +184,7 @@ export async function deleteBackups(
   )
 }
 
-async function assertThere(store: RunSource['store'], name: string): Promise<void> {
+async function assertExists(store: RunSource['store'], name: string): Promise<void> {
   if ((await listBackups(store)).some((backup) => backup.name === name)) return
   throw storageError('backupNotFound', { message: `there is no backup ${name} in ${store.location}` })
 }

@@ -45,7 +45,7 @@ export async function changePlacement(
     const placement = JSON.parse(last ?? answer) as Placement
     context.write(flags.json === true ? `${last ?? answer}\n` : render(placement))
     if (last === null) return silence(context)
-    if (flags.wait !== true || hasWhatWasAsked(words, placement)) {
+    if (flags.wait !== true || isChangeApplied(words, placement)) {
       if (flags.json !== true)
         context.write(describeOutcome(words, JSON.parse(answer) as Placement, placement))
       return EXIT_OK
@@ -181,15 +181,15 @@ async function untilSettled(
   context: CommandContext,
 ): Promise<string | null> {
   let answer = first
-  let saidMs = performance.now()
-  let answeredMs = saidMs
+  let reportedMs = performance.now()
+  let answeredMs = reportedMs
   for (;;) {
     const placement = JSON.parse(answer) as Placement
     const { nodes = [] } = placement
     const left = pending(placement)
     if (left.length === 0) return answer
-    if (performance.now() - saidMs >= LINE_MS) {
-      saidMs = performance.now()
+    if (performance.now() - reportedMs >= LINE_MS) {
+      reportedMs = performance.now()
       context.writeError(`${left.join('; ')}\n`)
     }
     await setTimeout(POLL_MS)
@@ -217,7 +217,7 @@ async function askAny(targets: readonly NodeTarget[]): Promise<string | null> {
 }
 
 /** Checks the result of `MOVE first last group`. Other changes have nothing to check. */
-function hasWhatWasAsked([kind, ...numbers]: readonly string[], placement: Placement): boolean {
+function isChangeApplied([kind, ...numbers]: readonly string[], placement: Placement): boolean {
   if (kind !== 'MOVE') return true
   const [first, last, to] = numbers.map(Number) as [number, number, number]
   return hasSlots(placement, to, first, last)

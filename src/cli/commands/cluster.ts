@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { CanStopFlags } from '../cluster/can-stop.ts'
 import type { PlacementFlags } from '../cluster/change-placement.ts'
-import type { SurvivorFlags } from '../cluster/recover-alone.ts'
+import type { SurvivorFlags } from '../cluster/unsafe-recover.ts'
 import type { CommandContext } from '../command-context.ts'
 import { durationFlag } from './duration-flag.ts'
 import { withDirectoryFlags, withNodeFlags } from './node-flags.ts'
@@ -69,8 +69,8 @@ export function addClusterCommand(
 
     .option('--cluster <ID>', 'ID of the cluster to abandon, as confirmation')
     .action(async (flags: SurvivorFlags) => {
-      const { recoverAlone } = await import('../cluster/recover-alone.ts')
-      finish(await recoverAlone(flags, context))
+      const { unsafeRecover } = await import('../cluster/unsafe-recover.ts')
+      finish(await unsafeRecover(flags, context))
     })
 }
 

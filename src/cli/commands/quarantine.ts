@@ -58,21 +58,21 @@ async function list(directory: string, context: CommandContext): Promise<number>
 
 async function inspect(directory: string, name: string, context: CommandContext): Promise<number> {
   const { inspectEvidence } = await import('../quarantine/evidence.ts')
-  if (!(await isThere(directory, name, context))) return EXIT_FAILED
+  if (!(await isPresent(directory, name, context))) return EXIT_FAILED
   for (const line of await inspectEvidence(directory, name)) context.write(`${line}\n`)
   return EXIT_OK
 }
 
 async function remove(directory: string, name: string, context: CommandContext): Promise<number> {
   const { releaseEvidence } = await import('../quarantine/evidence.ts')
-  if (!(await isThere(directory, name, context))) return EXIT_FAILED
+  if (!(await isPresent(directory, name, context))) return EXIT_FAILED
   await releaseEvidence(directory, name)
   context.write(`deleted ${name}\n`)
   return EXIT_OK
 }
 
 /** Only entries in the quarantine listing may be accessed. */
-async function isThere(directory: string, name: string, context: CommandContext): Promise<boolean> {
+async function isPresent(directory: string, name: string, context: CommandContext): Promise<boolean> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
   if ((await listEvidence(directory)).some((one) => one.name === name)) return true
   context.writeError(`holdfast: ${name} is not in quarantine; see holdfast quarantine list ${directory}\n`)

@@ -5,9 +5,9 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
+import { openSession } from './cli-session.ts'
 import { describeCollection, listCollections, queryRows, searchRows } from './collection-views.ts'
 import { scanKeys, showKey } from './key-views.ts'
-import { openSession } from './node-session.ts'
 import type { ViewFlags } from './view.ts'
 
 const VIEWS = {

@@ -92,9 +92,9 @@ async function waitUntilServing(
     timer = setTimeout(() => resolve(`was not ready within ${SERVE_TIMEOUT_MS / 1_000} s`), SERVE_TIMEOUT_MS)
   })
   const ended = exited.then((exit) => `${describeExit(exit)} during startup`)
-  const trouble = await Promise.race([ready.then(() => null), ended, late])
+  const fault = await Promise.race([ready.then(() => null), ended, late])
   clearTimeout(timer)
-  if (trouble !== null) throw notServing(id, trouble)
+  if (fault !== null) throw notServing(id, fault)
   const endpoints = await readEndpoints(directory)
   if (endpoints === null || endpoints.pid !== child.pid) throw notServing(id, 'did not write endpoints.json')
   return endpoints
@@ -105,9 +105,9 @@ export function describeExit({ code, signal }: ChildExit): string {
   return code === null ? 'could not be spawned' : `exited with code ${code}`
 }
 
-function notServing(id: string, trouble: string): StorageError {
+function notServing(id: string, fault: string): StorageError {
   return storageError('connectionFailed', {
-    message: `node ${id} ${trouble}`,
+    message: `node ${id} ${fault}`,
     healsByItself: false,
     hint: `See the log lines prefixed with ${id} above.`,
   })

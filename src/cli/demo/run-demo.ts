@@ -12,7 +12,7 @@ import { makeDirectory } from '../../runtime/make-directory.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
-import { openSession } from '../data/node-session.ts'
+import { openSession } from '../data/cli-session.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
 import { type StopSignals, watchStopSignals } from '../start/stop-signals.ts'
@@ -75,7 +75,7 @@ class Demo {
     const nodes = await planDemo(directory, count)
     const leftOut = await findLeftOut(directory, count)
     if (leftOut.length > 0)
-      this.#say(`warning: ${leftOut.join(', ')} from an earlier demo in ${directory} will not be started`)
+      this.#print(`warning: ${leftOut.join(', ')} from an earlier demo in ${directory} will not be started`)
     const serving = this.#startAll(nodes).then(async (all) => {
       if (this.#options.hasSampleData) await this.#loadSamples(nodes[0] as DemoNode)
       return all
@@ -88,7 +88,7 @@ class Demo {
     }
     this.#context.write(this.#renderTable(first))
     const ended = await Promise.race([signals.requested, this.#allGone.promise.then(() => null)])
-    if (ended === null) this.#say('all nodes have exited')
+    if (ended === null) this.#print('all nodes have exited')
     return ended === null ? EXIT_FAILED : EXIT_OK
   }
 
@@ -107,14 +107,14 @@ class Demo {
 
   /** The cluster is useful without the samples, so a failure is only reported. */
   async #loadSamples({ directory }: DemoNode): Promise<void> {
-    this.#say('loading the sample data')
+    this.#print('loading the sample data')
     // The nodes do not inherit the first variable, and the samples need the node's own login.
     const { HOLDFAST_CONFIG: _config, HOLDFAST_USER: _user, ...environment } = this.#context.environment
     try {
       const session = await openSession(await findNode({ dataDir: directory }, { environment }), {})
       await loadSampleData(session.call).finally(() => session.close())
     } catch (thrown) {
-      if (!this.#isStopping) this.#say(`cannot load the sample data: ${(thrown as Error).message}`)
+      if (!this.#isStopping) this.#print(`cannot load the sample data: ${(thrown as Error).message}`)
     }
   }
 
@@ -141,11 +141,11 @@ class Demo {
     this.#children.delete(node.id)
     if (this.#isStopping) return
     if (this.#options.restarts) {
-      this.#say(`node ${node.id} ${how}; restarting`)
+      this.#print(`node ${node.id} ${how}; restarting`)
       void this.#restart(node, joinPort)
       return
     }
-    this.#say(`node ${node.id} ${how}; not restarting it (see --restart)`)
+    this.#print(`node ${node.id} ${how}; not restarting it (see --restart)`)
     if (this.#children.size === 0) this.#allGone.resolve()
   }
 
@@ -155,7 +155,7 @@ class Demo {
       if (this.#isStopping) return
       try {
         await this.#start(node, joinPort)
-        this.#say(`node ${node.id} restarted`)
+        this.#print(`node ${node.id} restarted`)
         return
       } catch (thrown) {
         if (this.#isStopping) return
@@ -163,13 +163,13 @@ class Demo {
         await this.#endChild(node.id)
       }
     }
-    this.#say(`node ${node.id} could not be restarted`)
+    this.#print(`node ${node.id} could not be restarted`)
     if (this.#children.size === 0) this.#allGone.resolve()
   }
 
   async stopAll(): Promise<void> {
     this.#isStopping = true
-    if (this.#children.size > 0) this.#say('stopping')
+    if (this.#children.size > 0) this.#print('stopping')
     await Promise.all([...this.#children.keys()].map((id) => this.#endChild(id)))
   }
 
@@ -178,7 +178,7 @@ class Demo {
     if (child === undefined) return
     child.stop('SIGTERM')
     const timer = setTimeout(() => {
-      this.#say(`node ${id} did not stop within ${STOP_TIMEOUT_MS / 1_000} s; sending SIGKILL`)
+      this.#print(`node ${id} did not stop within ${STOP_TIMEOUT_MS / 1_000} s; sending SIGKILL`)
       child.stop('SIGKILL')
     }, STOP_TIMEOUT_MS)
     await child.exited
@@ -217,7 +217,7 @@ class Demo {
     )
   }
 
-  #say(text: string): void {
+  #print(text: string): void {
     this.#context.writeError(`demo | ${text}\n`)
   }
 }

@@ -18,8 +18,8 @@ export async function runDrill(plan: DrillPlan, context: CommandContext): Promis
   try {
     const results: StandbyResult[] = []
     for (const standby of plan.standby === 'all' ? STANDBYS : [plan.standby]) {
-      const say = (text: string): void => context.writeError(`${standby}: ${text}\n`)
-      results.push(await runStandby(standby, plan, interrupt.signal, say))
+      const print = (text: string): void => context.writeError(`${standby}: ${text}\n`)
+      results.push(await runStandby(standby, plan, interrupt.signal, print))
     }
     const passed = hasPassed(results)
     const { json, ...settings } = plan
@@ -41,7 +41,7 @@ async function runStandby(
   standby: Standby,
   plan: DrillPlan,
   interrupt: AbortSignal,
-  say: (text: string) => void,
+  print: (text: string) => void,
 ): Promise<StandbyResult> {
   const cluster = new DrillCluster(await mkdtemp(join(tmpdir(), 'holdfast-drill-')), interrupt)
   let workload: Workload | undefined
@@ -51,17 +51,17 @@ async function runStandby(
   }
   interrupt.addEventListener('abort', () => void stop())
   try {
-    say('starting nodes')
+    print('starting nodes')
     if (standby === 'follow') await cluster.enableArchive()
     await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 1 : 0)
     workload = new Workload(cluster.nodes)
-    say(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
+    print(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
     const preloaded = await workload.preload(plan.keys, plan.vectors)
     const rounds: Round[] = []
     while (rounds.length < plan.rounds) {
       const round = await runRound(standby, { plan, cluster, workload })
       rounds.push(round)
-      say(
+      print(
         `round ${rounds.length} of ${plan.rounds}: ${round.node} failed, key write gap ${Math.round(round.keyGapMs)} ms`,
       )
     }

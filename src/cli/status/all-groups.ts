@@ -26,8 +26,8 @@ export async function withAllGroups(status: NodeStatus, tls?: TlsSettings): Prom
     ...node,
     milvus: node.milvus ?? reported.find(({ id, milvus }) => id === node.id && milvus)?.milvus ?? null,
   }))
-  const told = peers.flatMap((peer) => peer.groups)
-  const others = newestOfGroups(told.filter(({ gid }) => missing.has(gid)))
+  const peerGroups = peers.flatMap((peer) => peer.groups)
+  const others = newestOfGroups(peerGroups.filter(({ gid }) => missing.has(gid)))
   const groups = [...status.groups, ...others.map((group) => ({ ...group, local: null }))]
   const silent = status.groupsElsewhere.filter((gid) => !others.some((group) => group.gid === gid))
   return {

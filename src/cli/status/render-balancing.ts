@@ -9,12 +9,12 @@ export function renderBalancing(
   const shown = mode === 'repair' && state === 'balanced' ? 'nothing to repair' : state
   const reason = state === 'paused' ? 'resume with holdfast cluster resume-balancing' : detail
   const nodes = unreachable.map(
-    (node) => `  ${node.nodeId} unreachable for ${showTime(node.forMs)}: ${outlook(node, showTime)}\n`,
+    (node) => `  ${node.nodeId} unreachable for ${showTime(node.forMs)}: ${forecastText(node, showTime)}\n`,
   )
   return `${name}: ${shown}${reason === null ? '' : ` (${reason})`}\n${nodes.join('')}`
 }
 
-function outlook(
+function forecastText(
   { nodeId, replicas, rebuildInMs }: UnreachableNode,
   showTime: (durationMs: number) => string,
 ): string {

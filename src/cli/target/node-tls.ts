@@ -16,7 +16,7 @@ import { switchKind } from '../../runtime/options/value-kinds.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { type EnvironmentContext, loadSettings } from './settings.ts'
 
-type Given = Readonly<Record<'caFile' | 'certFile' | 'keyFile' | 'serverName', string | undefined>>
+type TlsInputs = Readonly<Record<'caFile' | 'certFile' | 'keyFile' | 'serverName', string | undefined>>
 
 /** For a node that is named by its address or configuration. Undefined: plaintext. */
 export async function findTls(
@@ -35,7 +35,7 @@ export async function tlsFor(
   context: EnvironmentContext,
   node: EndpointsTls | undefined,
 ): Promise<TlsSettings | undefined> {
-  const given = readGiven(flags, context)
+  const given = readTlsInputs(flags, context)
   const isOn = flags.tls === true || isSwitchedOn(context) || Object.values(given).some(Boolean)
   if (!isOn && node === undefined) return undefined
   const needsOwn = given.caFile === undefined || given.serverName === undefined
@@ -85,7 +85,7 @@ async function findConfigured(
   }
 }
 
-function readGiven(flags: NodeFlags, { environment }: EnvironmentContext): Given {
+function readTlsInputs(flags: NodeFlags, { environment }: EnvironmentContext): TlsInputs {
   const path = (flag: string | undefined, variable: string): string | undefined => {
     const text = flag ?? (environment[variable] || undefined)
     return text === undefined ? undefined : expandHome(text, environment)
@@ -107,7 +107,7 @@ function isSwitchedOn({ environment }: EnvironmentContext): boolean {
 }
 
 /** Without a given certificate, a command that can read the node's own key presents the node's certificate. */
-async function readPair(given: Given, node: EndpointsTls | undefined): Promise<KeyPair | null> {
+async function readPair(given: TlsInputs, node: EndpointsTls | undefined): Promise<KeyPair | null> {
   const read = async (cert: string, key: string): Promise<KeyPair> =>
     parseKeyPair(await readPemFile(cert), await readPemFile(key))
   if (given.certFile !== undefined && given.keyFile !== undefined) return read(given.certFile, given.keyFile)

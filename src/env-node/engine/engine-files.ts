@@ -89,31 +89,32 @@ export async function checkIdentity(
   if (current === null) {
     // Data is only stored once CURRENT exists. Without it, RocksDB would silently create an empty database.
     const rest = files.find((file) => file.endsWith('.sst') || file === WITNESS)
-    if (rest !== undefined) throw damage(`${name}/CURRENT`, `is missing, but ${rest} is there`)
+    if (rest !== undefined) throw corruption(`${name}/CURRENT`, `is missing, but ${rest} is there`)
     return null
   }
   const manifest = current.latin1Slice(0, current.length).replace(/\n$/, '')
   if (!/^MANIFEST-\d{6,}$/.test(manifest) || current.length !== manifest.length + 1) {
-    throw damage(`${name}/CURRENT`, 'does not name a MANIFEST')
+    throw corruption(`${name}/CURRENT`, 'does not name a MANIFEST')
   }
   const bytes = await readIfExists(join(folder, manifest))
-  if (bytes === null) throw damage(`${name}/${manifest}`, 'is missing')
+  if (bytes === null) throw corruption(`${name}/${manifest}`, 'is missing')
   if (witness !== null) checkAgainstWitness(name, manifest, bytes, witness)
   const found = checkLogBytes(bytes)
-  if (found.kind === 'damaged') throw damage(`${name}/${manifest}`, `${found.reason} at byte ${found.offset}`)
+  if (found.kind === 'damaged')
+    throw corruption(`${name}/${manifest}`, `${found.reason} at byte ${found.offset}`)
   return manifest
 }
 
 function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witness: Witness): void {
   const number = (file: string) => Number(file.slice('MANIFEST-'.length))
   if (number(manifest) < number(witness.manifest)) {
-    throw damage(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
+    throw corruption(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
   }
   // A newer MANIFEST begins with the old one's entire state, and has not been witnessed yet.
   if (manifest !== witness.manifest) return
   const isLongEnough = bytes.length >= witness.manifestBytes
   if (!isLongEnough || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {
-    throw damage(
+    throw corruption(
       `${name}/${manifest}`,
       `its first ${witness.manifestBytes} bytes differ from the synced content`,
     )
@@ -168,6 +169,6 @@ export async function readIfExists(path: string): Promise<Buffer | null> {
   }
 }
 
-export function damage(path: string, message: string): EngineFault {
+export function corruption(path: string, message: string): EngineFault {
   return new EngineFault('corruption', path, message)
 }

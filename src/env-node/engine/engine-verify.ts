@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { VerifyPace } from '../../env/engine.ts'
 import {
-  damage,
+  corruption,
   listFiles,
   readIfExists,
   replaceFile,
@@ -80,7 +80,7 @@ export async function verifyIdentity(place: EngineFolder, witness: Witness): Pro
   const { folder, name } = place
   const manifests = (await readdir(folder)).filter((file) => /^MANIFEST-\d{6,}$/.test(file)).sort(byNumber)
   const live = manifests.at(-1)
-  if (live === undefined) throw damage(`${name}/${witness.manifest}`, 'is missing')
+  if (live === undefined) throw corruption(`${name}/${witness.manifest}`, 'is missing')
   if (live === witness.manifest) {
     let crc = 0
     const bytes = await readChunks(place, live, witness.manifestBytes, CHUNK_BYTES, (chunk) => {
@@ -88,7 +88,7 @@ export async function verifyIdentity(place: EngineFolder, witness: Witness): Pro
       return undefined
     })
     if (bytes !== witness.manifestBytes || crc !== witness.manifestCrc) {
-      throw damage(
+      throw corruption(
         `${name}/${live}`,
         `its first ${witness.manifestBytes} bytes differ from the synced content`,
       )
@@ -114,7 +114,7 @@ export async function verifyTables(
     const isWrong = was !== undefined && (sum?.bytes !== was.bytes || sum.crc !== was.crc)
     if (isWrong && (await listFiles(place.folder, '.sst')).includes(file)) {
       const detail = `its bytes changed since it was written (${was.bytes} bytes, checksum ${was.crc})`
-      throw damage(`${place.name}/${file}`, detail)
+      throw corruption(`${place.name}/${file}`, detail)
     }
   }
 }
@@ -134,7 +134,7 @@ export async function verifyLog(
       const found = checkLogBlock(state, block, offset, offset + block.length >= bytes)
       if (found !== null && found.kind !== 'whole') {
         const reason = found.kind === 'torn' ? 'ends within a record' : found.reason
-        throw damage(`${place.name}/${file}`, `${reason} at byte ${found.offset}`)
+        throw corruption(`${place.name}/${file}`, `${reason} at byte ${found.offset}`)
       }
       offset += block.length
     }
@@ -191,7 +191,7 @@ async function readChunks(
     return offset
   } catch (error) {
     if ((error as { code?: unknown }).code !== 'EIO') throw error
-    throw damage(`${name}/${file}`, 'the disk cannot read it')
+    throw corruption(`${name}/${file}`, 'the disk cannot read it')
   } finally {
     await handle.close()
   }

@@ -40,7 +40,7 @@ export class ConnectionSlot {
   #protocol: SlotProtocol | null = null
   #state: 'unauthenticated' | 'authenticated' | 'closed' = 'unauthenticated'
   readonly #acceptedMs: number
-  #forgivenBytes = 0
+  #exemptBytes = 0
   #isRenewed = false
   #overheadBytes: number = OVERHEAD_BYTES.socket
 
@@ -98,7 +98,7 @@ export class ConnectionSlot {
   renew(): void {
     if (this.#state !== 'unauthenticated') return
     this.#isRenewed = true
-    this.#forgivenBytes = this.#socket.bytesRead
+    this.#exemptBytes = this.#socket.bytesRead
     this.#owner.requeue(this)
   }
 
@@ -113,7 +113,7 @@ export class ConnectionSlot {
   /** Applies the limits of an unauthenticated connection. */
   check(): void {
     if (!this.poll()) return
-    const receivedBytes = this.#socket.bytesRead - this.#forgivenBytes
+    const receivedBytes = this.#socket.bytesRead - this.#exemptBytes
     if (receivedBytes > UNAUTHENTICATED_BYTES_MAX) return this.refuse('unauthenticated-bytes')
     let bytes = this.#overheadBytes + receivedBytes
     for (const holder of this.#holders) bytes += holder.heldBytes()

@@ -22,11 +22,11 @@ import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
   inOrder,
-  MARK_KEY,
   type ObjectDriver,
   type PartUpload,
   type PutOptions,
   type StoredObject,
+  WRITE_ID_KEY,
 } from './object-driver.ts'
 import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
@@ -54,11 +54,11 @@ class AzureDriver implements ObjectDriver {
   }
 
   async put(key: string, bytes: Buffer, options: PutOptions, abortSignal: AbortSignal): Promise<ObjectInfo> {
-    const { condition, mark } = options
+    const { condition, writeId } = options
     const answer = await this.#blob(key).upload(bytes, bytes.length, {
       abortSignal,
       transactionalContentMD5: await contentSum(bytes),
-      metadata: { [MARK_KEY]: mark },
+      metadata: { [WRITE_ID_KEY]: writeId },
       conditions: {
         ...(condition?.kind === 'ifAbsent' ? { ifNoneMatch: '*' } : {}),
         ...(condition?.kind === 'ifVersion' ? { ifMatch: `"${condition.version}"` } : {}),
@@ -90,7 +90,7 @@ class AzureDriver implements ObjectDriver {
     const found = await this.#blob(key).getProperties({ abortSignal })
     return {
       info: describeTagged(key, found.contentLength, found.etag, found.lastModified),
-      mark: found.metadata?.[MARK_KEY] ?? null,
+      writeId: found.metadata?.[WRITE_ID_KEY] ?? null,
     }
   }
 
@@ -123,8 +123,8 @@ class AzureDriver implements ObjectDriver {
     for (const key of keys) await this.#blob(key).deleteIfExists({ abortSignal, deleteSnapshots: 'include' })
   }
 
-  async beginUpload(key: string, mark: string): Promise<PartUpload> {
-    return new AzureUpload(key, mark, this.#blob(key))
+  async beginUpload(key: string, writeId: string): Promise<PartUpload> {
+    return new AzureUpload(key, writeId, this.#blob(key))
   }
 
   close(): void {}
@@ -144,13 +144,13 @@ class AzureDriver implements ObjectDriver {
 class AzureUpload implements PartUpload {
   readonly leavesParts = false
   readonly #key: string
-  readonly #mark: string
+  readonly #writeId: string
   readonly #blob: BlockBlobClient
   readonly #sizes = new Map<number, number>()
 
-  constructor(key: string, mark: string, blob: BlockBlobClient) {
+  constructor(key: string, writeId: string, blob: BlockBlobClient) {
     this.#key = key
-    this.#mark = mark
+    this.#writeId = writeId
     this.#blob = blob
   }
 
@@ -167,7 +167,7 @@ class AzureUpload implements PartUpload {
     const parts = inOrder(this.#sizes)
     const answer = await this.#blob.commitBlockList(
       parts.map(([number]) => this.#id(number)),
-      { abortSignal, metadata: { [MARK_KEY]: this.#mark } },
+      { abortSignal, metadata: { [WRITE_ID_KEY]: this.#writeId } },
     )
     const sizeBytes = parts.reduce((sum, [, size]) => sum + size, 0)
     return describeTagged(this.#key, sizeBytes, answer.etag, answer.lastModified)
@@ -181,7 +181,7 @@ class AzureUpload implements PartUpload {
    * apart.
    */
   #id(number: number): string {
-    return Buffer.from(`${this.#mark}-${String(number).padStart(6, '0')}`).toString('base64')
+    return Buffer.from(`${this.#writeId}-${String(number).padStart(6, '0')}`).toString('base64')
   }
 }
 

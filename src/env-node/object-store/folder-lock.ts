@@ -55,7 +55,7 @@ class SqliteFolderLock implements FolderLock {
   }
 
   async #acquire(): Promise<DatabaseSync> {
-    const giveUpMs = performance.now() + WAIT_MS_MAX
+    const deadlineMs = performance.now() + WAIT_MS_MAX
     for (;;) {
       try {
         this.#database ??= openLockFile(this.#path)
@@ -63,7 +63,7 @@ class SqliteFolderLock implements FolderLock {
         return this.#database
       } catch (error) {
         if ((error as { errcode?: unknown }).errcode !== SQLITE_BUSY) throw error
-        if (performance.now() > giveUpMs) throw this.#busy(error)
+        if (performance.now() > deadlineMs) throw this.#busy(error)
       }
       await delay(1 + Math.random() * POLL_MS_MAX)
     }

@@ -19,11 +19,11 @@ import type { OnBytes } from './endpoint-guard.ts'
 import { refuseWhole } from './object-arguments.ts'
 import {
   inOrder,
-  MARK_KEY,
   type ObjectDriver,
   type PartUpload,
   type PutOptions,
   type StoredObject,
+  WRITE_ID_KEY,
 } from './object-driver.ts'
 import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
@@ -65,13 +65,13 @@ class GoogleDriver implements ObjectDriver {
   async put(
     key: string,
     bytes: Buffer,
-    { condition, mark }: PutOptions,
+    { condition, writeId }: PutOptions,
     signal: AbortSignal,
   ): Promise<ObjectInfo> {
     // Generation 0 means that the object must not exist.
     const present = condition?.kind === 'ifVersion' ? condition.version : 0
     const ifGeneration = condition === null ? null : present
-    return upload(this.#bucket.file(key), bytes, { [MARK_KEY]: mark }, signal, ifGeneration)
+    return upload(this.#bucket.file(key), bytes, { [WRITE_ID_KEY]: writeId }, signal, ifGeneration)
   }
 
   async get(key: string, range: ByteRange | null, signal: AbortSignal, onBytes: OnBytes): Promise<Buffer> {
@@ -90,8 +90,8 @@ class GoogleDriver implements ObjectDriver {
 
   async head(key: string): Promise<StoredObject> {
     const [metadata] = await this.#bucket.file(key).getMetadata()
-    const mark = metadata.metadata?.[MARK_KEY]
-    return { info: describe(key, metadata), mark: typeof mark === 'string' ? mark : null }
+    const writeId = metadata.metadata?.[WRITE_ID_KEY]
+    return { info: describe(key, metadata), writeId: typeof writeId === 'string' ? writeId : null }
   }
 
   async list(prefix: string, after: string, limit: number): Promise<readonly ObjectInfo[]> {

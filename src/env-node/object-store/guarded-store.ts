@@ -23,7 +23,7 @@ import { assertPut, assertRange } from './object-arguments.ts'
 import type { ObjectDriver, StoredObject } from './object-driver.ts'
 import { probeObjectStore } from './probe-object-store.ts'
 import { fromService } from './service-error.ts'
-import { makeMark, outcomeUnknown, WriteSettlement, type WriteSteps } from './settle-write.ts'
+import { makeWriteId, outcomeUnknown, WriteSettlement, type WriteSteps } from './settle-write.ts'
 import { uploadParts } from './upload-parts.ts'
 
 /** Operations on one object, which may be missing. */
@@ -118,7 +118,7 @@ class GuardedStore implements ObjectStore {
 
   async head(name: string): Promise<ObjectInfo | null> {
     assertObjectName(name)
-    const found = await this.#call('head', name, 0, (signal) => this.#look(name, signal))
+    const found = await this.#call('head', name, 0, (signal) => this.#inspect(name, signal))
     return found === null ? null : this.#named(found.info)
   }
 
@@ -157,19 +157,19 @@ class GuardedStore implements ObjectStore {
   }
 
   #upload(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
-    const mark = makeMark(null)
+    const writeId = makeWriteId(null)
     const key = this.#prefix + name
     return uploadParts(parts, this.#closing.signal, {
       putWhole: (bytes) => this.#putOnce(name, bytes, null),
       begin: () =>
-        this.#call('beginUpload', name, 0, (signal) => this.#driver.beginUpload(key, mark, signal)),
+        this.#call('beginUpload', name, 0, (signal) => this.#driver.beginUpload(key, writeId, signal)),
       putPart: (upload, number, bytes) =>
         this.#call('putPart', name, bytes.length, (signal) => upload.putPart(number, bytes, signal)),
       finish: (upload) =>
         this.#settle('finishUpload', name, 0, null, {
-          mark,
+          writeId,
           write: (signal) => upload.finish(signal),
-          look: (signal) => this.#look(name, signal),
+          inspect: (signal) => this.#inspect(name, signal),
         }),
       abandon: (upload) =>
         this.#call('abandonUpload', name, 0, (signal) => upload.abandon(signal), this.#cleanupAbort.signal),
@@ -182,16 +182,16 @@ class GuardedStore implements ObjectStore {
   }
 
   #putOnce(name: string, bytes: Buffer, condition: PutCondition | null): Promise<ObjectInfo> {
-    const mark = makeMark(condition)
+    const writeId = makeWriteId(condition)
     const write = async (signal: AbortSignal): Promise<ObjectInfo> => {
       try {
-        return await this.#driver.put(this.#prefix + name, bytes, { condition, mark }, signal)
+        return await this.#driver.put(this.#prefix + name, bytes, { condition, writeId }, signal)
       } catch (thrown) {
         throw this.#refusalOf(thrown, name, condition)
       }
     }
-    const look = (signal: AbortSignal): Promise<StoredObject | null> => this.#look(name, signal)
-    return this.#settle('put', name, bytes.length, condition, { mark, write, look })
+    const inspect = (signal: AbortSignal): Promise<StoredObject | null> => this.#inspect(name, signal)
+    return this.#settle('put', name, bytes.length, condition, { writeId, write, inspect })
   }
 
   /** Normalises the various ways in which services report a failed condition. */
@@ -225,12 +225,12 @@ class GuardedStore implements ObjectStore {
       const attempt = (signal: AbortSignal): Promise<ObjectInfo> => settlement.attempt(signal)
       return this.#named(await this.#call(operation, name, sizeBytes, attempt))
     } catch (error) {
-      if (condition === null || !settlement.isDoubtful || isNamed(error, 'cancelled')) throw error
+      if (condition === null || !settlement.isAmbiguous || isNamed(error, 'cancelled')) throw error
       throw outcomeUnknown(this.location, name, error)
     }
   }
 
-  async #look(name: string, signal: AbortSignal): Promise<StoredObject | null> {
+  async #inspect(name: string, signal: AbortSignal): Promise<StoredObject | null> {
     try {
       return await this.#driver.head(this.#prefix + name, signal)
     } catch (thrown) {

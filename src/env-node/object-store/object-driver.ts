@@ -12,11 +12,11 @@ import type { OnBytes } from './endpoint-guard.ts'
  * The metadata key under which every write stores a unique mark, so that a write whose response was lost can
  * be distinguished from another writer's. It is one lower-case word, which every service accepts.
  */
-export const MARK_KEY = 'holdfastwrite'
+export const WRITE_ID_KEY = 'holdfastwrite'
 
-export type PutOptions = { readonly condition: PutCondition | null; readonly mark: string }
+export type PutOptions = { readonly condition: PutCondition | null; readonly writeId: string }
 
-export type StoredObject = { readonly info: ObjectInfo; readonly mark: string | null }
+export type StoredObject = { readonly info: ObjectInfo; readonly writeId: string | null }
 
 export interface ObjectDriver {
   /** The most keys per `delete` call. */
@@ -30,7 +30,7 @@ export interface ObjectDriver {
   list(prefix: string, after: string, limit: number, signal: AbortSignal): Promise<readonly ObjectInfo[]>
   /** Missing keys are ignored. */
   delete(keys: readonly string[], signal: AbortSignal): Promise<void>
-  beginUpload(key: string, mark: string, signal: AbortSignal): Promise<PartUpload>
+  beginUpload(key: string, writeId: string, signal: AbortSignal): Promise<PartUpload>
   close(): void
 }
 

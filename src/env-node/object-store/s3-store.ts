@@ -32,11 +32,11 @@ import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
   inOrder,
-  MARK_KEY,
   type ObjectDriver,
   type PartUpload,
   type PutOptions,
   type StoredObject,
+  WRITE_ID_KEY,
 } from './object-driver.ts'
 import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
@@ -65,12 +65,12 @@ class S3Driver implements ObjectDriver {
   }
 
   async put(key: string, bytes: Buffer, options: PutOptions, abortSignal: AbortSignal): Promise<ObjectInfo> {
-    const { condition, mark } = options
+    const { condition, writeId } = options
     const command = new PutObjectCommand({
       ...this.#at(key),
       Body: bytes,
       ContentMD5: (await contentSum(bytes)).toString('base64'),
-      Metadata: { [MARK_KEY]: mark },
+      Metadata: { [WRITE_ID_KEY]: writeId },
       ...(condition?.kind === 'ifAbsent' ? { IfNoneMatch: '*' } : {}),
       ...(condition?.kind === 'ifVersion' ? { IfMatch: condition.version } : {}),
     })
@@ -103,7 +103,7 @@ class S3Driver implements ObjectDriver {
     const found = await this.#client.send(new HeadObjectCommand(this.#at(key)), { abortSignal })
     return {
       info: describeTagged(key, found.ContentLength, found.ETag, found.LastModified),
-      mark: found.Metadata?.[MARK_KEY] ?? null,
+      writeId: found.Metadata?.[WRITE_ID_KEY] ?? null,
     }
   }
 
@@ -153,10 +153,10 @@ class S3Driver implements ObjectDriver {
     throw Object.assign(new Error(message), { code: first.Code })
   }
 
-  async beginUpload(key: string, mark: string, abortSignal: AbortSignal): Promise<PartUpload> {
+  async beginUpload(key: string, writeId: string, abortSignal: AbortSignal): Promise<PartUpload> {
     const command = new CreateMultipartUploadCommand({
       ...this.#at(key),
-      Metadata: { [MARK_KEY]: mark },
+      Metadata: { [WRITE_ID_KEY]: writeId },
     })
     const { UploadId } = await this.#client.send(command, { abortSignal })
     return new S3Upload(this.#client, { ...this.#at(key), UploadId })

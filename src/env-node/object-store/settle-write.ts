@@ -17,7 +17,7 @@ import type { ObjectInfo, PutCondition } from '../../env/object-store.ts'
 import type { StoredObject } from './object-driver.ts'
 
 /** After these errors, the attempt may still have taken effect. */
-const DOUBTFUL: ReadonlySet<string> = new Set([
+const AMBIGUOUS_ERRORS: ReadonlySet<string> = new Set([
   'connectionLost',
   'connectionFailed',
   'networkTimeout',
@@ -26,7 +26,7 @@ const DOUBTFUL: ReadonlySet<string> = new Set([
   'internalError',
 ])
 
-export function makeMark(condition: PutCondition | null): string {
+export function makeWriteId(condition: PutCondition | null): string {
   return `${randomUUID()}/${predecessorOf(condition)}`
 }
 
@@ -36,46 +36,46 @@ function predecessorOf(condition: PutCondition | null): string {
 }
 
 export type WriteSteps = {
-  readonly mark: string
-  /** `write` and `look` throw only `StorageError`s. */
+  readonly writeId: string
+  /** `write` and `inspect` throw only `StorageError`s. */
   readonly write: (signal: AbortSignal) => Promise<ObjectInfo>
-  readonly look: (signal: AbortSignal) => Promise<StoredObject | null>
+  readonly inspect: (signal: AbortSignal) => Promise<StoredObject | null>
 }
 
 export class WriteSettlement {
   readonly #steps: WriteSteps
   /** The number of attempts that may have taken effect, including the current one. */
-  #doubts = 0
+  #ambiguousAttempts = 0
 
   constructor(steps: WriteSteps) {
     this.#steps = steps
   }
 
   /** Whether the write may have taken effect if it is abandoned now. */
-  get isDoubtful(): boolean {
-    return this.#doubts > 0
+  get isAmbiguous(): boolean {
+    return this.#ambiguousAttempts > 0
   }
 
   async attempt(signal: AbortSignal): Promise<ObjectInfo> {
-    this.#doubts++
+    this.#ambiguousAttempts++
     try {
       return await this.#steps.write(signal)
     } catch (thrown) {
       const error = thrown as StorageError
-      if (signal.aborted || DOUBTFUL.has(error.name)) throw error
-      this.#doubts--
+      if (signal.aborted || AMBIGUOUS_ERRORS.has(error.name)) throw error
+      this.#ambiguousAttempts--
       // Nothing to determine if no earlier attempt is in doubt, or if the write will be retried.
-      if (this.#doubts === 0 || error.retryable) throw error
-      const present = await this.#steps.look(signal)
-      if (present?.mark === this.#steps.mark) return present.info
-      if (this.#isSuccessorOfSame(present)) this.#doubts = 0
+      if (this.#ambiguousAttempts === 0 || error.retryable) throw error
+      const present = await this.#steps.inspect(signal)
+      if (present?.writeId === this.#steps.writeId) return present.info
+      if (this.#isSuccessorOfSame(present)) this.#ambiguousAttempts = 0
       throw error
     }
   }
 
   #isSuccessorOfSame(present: StoredObject | null): boolean {
-    const [, ours] = this.#steps.mark.split('/')
-    const [, theirs] = present?.mark?.split('/') ?? []
+    const [, ours] = this.#steps.writeId.split('/')
+    const [, theirs] = present?.writeId?.split('/') ?? []
     return ours !== 'any' && ours === theirs
   }
 }

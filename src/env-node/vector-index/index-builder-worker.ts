@@ -19,9 +19,9 @@ const arrivals = new Int32Array(signal)
 try {
   lowerPriority()
   const options = { base, isQuantized, threads: threadCount() }
-  tell({ kind: 'built', report: createUsearchIndexes().build(path, shape, batches(), options) })
+  post({ kind: 'built', report: createUsearchIndexes().build(path, shape, batches(), options) })
 } catch (error) {
-  tell({ kind: 'failed', error })
+  post({ kind: 'failed', error })
 }
 port.close()
 
@@ -43,7 +43,7 @@ function threadCount(): number {
 
 function* batches(): Iterable<VectorBatch> {
   for (let seen = 0; ; seen++) {
-    tell({ kind: 'next' })
+    post({ kind: 'next' })
     Atomics.wait(arrivals, 0, seen)
     const received = receiveMessageOnPort(port) as { readonly message: ToBuilder } | undefined
     assert(received !== undefined, 'a batch must be posted before its signal')
@@ -52,6 +52,6 @@ function* batches(): Iterable<VectorBatch> {
   }
 }
 
-function tell(message: FromBuilder): void {
+function post(message: FromBuilder): void {
   port.postMessage(message)
 }

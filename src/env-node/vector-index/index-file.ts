@@ -76,23 +76,23 @@ export function checkIndexFile(file: string, shape: IndexShape): IndexSections {
   const descriptor = openSync(file, 'r')
   try {
     const bodyBytes = fstatSync(descriptor).size - FOOTER_BYTES
-    if (bodyBytes < 0) throw damaged('truncatedData', file, 'shorter than any index')
+    if (bodyBytes < 0) throw corrupt('truncatedData', file, 'shorter than any index')
     const footer = Buffer.alloc(FOOTER_BYTES)
     readWhole(descriptor, file, footer, bodyBytes)
     if (footer.toString('latin1', 0, 8) !== MAGIC)
-      throw damaged('invalidHeader', file, 'invalid trailer: truncated or not an index')
+      throw corrupt('invalidHeader', file, 'invalid trailer: truncated or not an index')
     const isLegacy = footer.readUInt32LE(8) <= SHA256_VERSION_MAX
     const isIntact = isLegacy
       ? sha256OfFile(descriptor, file, bodyBytes + SHA256_AT).equals(footer.subarray(SHA256_AT))
       : crc32OfFile(descriptor, file, bodyBytes + CRC32_AT) === footer.readUInt32LE(CRC32_AT)
-    if (!isIntact) throw damaged('checksumMismatch', file, 'checksum mismatch')
+    if (!isIntact) throw corrupt('checksumMismatch', file, 'checksum mismatch')
     checkFooter(file, footer, shape)
     let position = Number(footer.readBigUInt64LE(24))
     const sizes = isLegacy
       ? [Math.max(0, bodyBytes - position), 0, 0]
       : SECTIONS.map((_, at) => footer.readUInt32LE(SECTION_SIZES_AT + 4 * at))
     if (sizes.reduce((sum, size) => sum + size, position) !== bodyBytes)
-      throw damaged('invalidHeader', file, `its sections do not fill a body of ${bodyBytes} bytes`)
+      throw corrupt('invalidHeader', file, `its sections do not fill a body of ${bodyBytes} bytes`)
     const next = (): Uint8Array => {
       const section = new Uint8Array(sizes.shift() as number)
       readWhole(descriptor, file, section, position)
@@ -109,14 +109,14 @@ export function checkIndexFile(file: string, shape: IndexShape): IndexSections {
 function checkFooter(file: string, footer: Buffer, shape: IndexShape): void {
   const version = footer.readUInt32LE(8)
   if (version < VERSION_MIN || version > VERSION)
-    throw damaged('invalidHeader', file, `unsupported version ${version}`)
+    throw corrupt('invalidHeader', file, `unsupported version ${version}`)
   const found = [INDEX_METRICS[footer.readUInt32LE(12)], footer.readUInt32LE(16), footer.readUInt32LE(20)]
   const expected = [shape.metric, shape.dimension, shape.count]
   if (found.join() !== expected.join())
-    throw damaged('invalidHeader', file, `an index of ${found.join(', ')}, not of ${expected.join(', ')}`)
+    throw corrupt('invalidHeader', file, `an index of ${found.join(', ')}, not of ${expected.join(', ')}`)
 }
 
-function damaged(
+function corrupt(
   name: 'truncatedData' | 'invalidHeader' | 'checksumMismatch',
   file: string,
   what: string,
@@ -153,7 +153,7 @@ function* chunksOf(descriptor: number, file: string, sizeBytes: number): Generat
 function readWhole(descriptor: number, file: string, into: Uint8Array, position: number): void {
   for (let done = 0; done < into.length; ) {
     const read = readSync(descriptor, into, done, into.length - done, position + done)
-    if (read === 0) throw damaged('truncatedData', file, `ends at ${position + done}`)
+    if (read === 0) throw corrupt('truncatedData', file, `ends at ${position + done}`)
     done += read
   }
 }

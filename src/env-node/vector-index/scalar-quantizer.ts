@@ -56,7 +56,7 @@ export class ScalarQuantizer {
   readonly #scale: number
   #clippedCount: number
   /** A vector was encoded whose code would displace true neighbours or hide a best match. */
-  #hasMisfit = false
+  #hasOutOfRange = false
 
   private constructor(metric: IndexMetric, centres: Float32Array, scale: number, clippedCount: number) {
     this.#metric = metric
@@ -112,7 +112,7 @@ export class ScalarQuantizer {
       const isClipped = this.#encode(vector, factor, this.#scale, codes, from) > CLIPPED_STEPS
       if (isClipped) this.#clippedCount += 1
       // A zero vector would seem to have a cosine of 0.5 with every query, and the longest vectors have the largest products.
-      this.#hasMisfit ||= factor === 0 || (isClipped && this.#metric === 'IP')
+      this.#hasOutOfRange ||= factor === 0 || (isClipped && this.#metric === 'IP')
     }
     return codes
   }
@@ -142,7 +142,7 @@ export class ScalarQuantizer {
 
   /** Whether the trained range suits the `count` vectors that were encoded for the index. */
   fits(count: number): boolean {
-    return !this.#hasMisfit && this.#clippedCount <= count * CLIPPED_SHARE_MAX
+    return !this.#hasOutOfRange && this.#clippedCount <= count * CLIPPED_SHARE_MAX
   }
 
   /** Whether the codes can order the neighbours of `vector`, whose scores span `gap`. */

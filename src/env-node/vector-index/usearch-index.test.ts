@@ -321,8 +321,8 @@ function buildSmall(metric: IndexMetric): { file: string; shape: IndexShape } {
 }
 
 describe('a corrupt file', () => {
-  const damaged = path.join(folder, 'damaged')
-  const isRefused = (shape: IndexShape) => assert.throws(() => indexes.open(damaged, shape), isCorruption)
+  const corrupt = path.join(folder, 'damaged')
+  const isRefused = (shape: IndexShape) => assert.throws(() => indexes.open(corrupt, shape), isCorruption)
 
   it('is refused whichever byte changed', () => {
     const { file, shape } = buildSmall('L2')
@@ -330,7 +330,7 @@ describe('a corrupt file', () => {
     for (let at = 0; at < bytes.length; at += at < 300 || at > bytes.length - 80 ? 1 : 37) {
       const flipped = Buffer.from(bytes)
       flipped[at]! ^= 1 << (at % 8)
-      writeFileSync(damaged, flipped)
+      writeFileSync(corrupt, flipped)
       isRefused(shape)
     }
   })
@@ -339,17 +339,17 @@ describe('a corrupt file', () => {
     const { file, shape } = buildSmall('L2')
     const bytes = readFileSync(file)
     for (const size of [0, 1, 63, 64, 65, bytes.length - 64, bytes.length - 1]) {
-      writeFileSync(damaged, bytes)
-      truncateSync(damaged, size)
+      writeFileSync(corrupt, bytes)
+      truncateSync(corrupt, size)
       isRefused(shape)
     }
-    writeFileSync(damaged, bytes)
-    appendFileSync(damaged, 'x')
+    writeFileSync(corrupt, bytes)
+    appendFileSync(corrupt, 'x')
     isRefused(shape)
     // Its end is that of an index, but something was lost in the middle.
-    writeFileSync(damaged, Buffer.concat([bytes.subarray(0, 500), bytes.subarray(900)]))
+    writeFileSync(corrupt, Buffer.concat([bytes.subarray(0, 500), bytes.subarray(900)]))
     isRefused(shape)
-    writeFileSync(damaged, readFileSync(import.meta.filename))
+    writeFileSync(corrupt, readFileSync(import.meta.filename))
     isRefused(shape)
   })
 
@@ -362,14 +362,14 @@ describe('a corrupt file', () => {
       .update(bytes.subarray(0, -32))
       .digest()
       .copy(bytes, bytes.length - 32)
-    writeFileSync(damaged, bytes)
-    const index = indexes.open(damaged, shape)
+    writeFileSync(corrupt, bytes)
+    const index = indexes.open(corrupt, shape)
     assert.equal(index.search(new Float32Array(4), 5, 20).rows.length, 5)
     index.close()
     newer.writeUInt32LE(4, newer.length - 56)
     newer.writeUInt32LE(crc32(newer.subarray(0, -4)), newer.length - 4)
-    writeFileSync(damaged, newer)
-    assert.throws(() => indexes.open(damaged, shape), /unsupported version 4/)
+    writeFileSync(corrupt, newer)
+    assert.throws(() => indexes.open(corrupt, shape), /unsupported version 4/)
   })
 
   it('is distinguished from an index of another shape', () => {

@@ -109,13 +109,13 @@ test('a decompression bomb is refused before it is expanded', () => {
 test('arbitrary bytes of any type are decoded or refused', () => {
   const type = fc.constantFrom(...Object.values(RdbType)).map((byte) => String.fromCharCode(byte))
   // Bytes that have a meaning as lengths, integers and back-references.
-  const piece = fc.oneof(
+  const batch = fc.oneof(
     bytes,
     fc.constantFrom('\xc3', '\xc0', '\xc2', '\x80', '\x01', '\x05', '\xff', '\xf0', '\xe1', '\x20\0'),
   )
   fc.assert(
-    fc.property(type, fc.array(piece), (first, pieces) => {
-      const value = readDump(seal(first + pieces.join('')), BYTES_MAX)
+    fc.property(type, fc.array(batch), (first, batches) => {
+      const value = readDump(seal(first + batches.join('')), BYTES_MAX)
       assert.ok(
         value === null || typeof value === 'string' || value.kind !== 'hash' || value.members.size > 0,
       )

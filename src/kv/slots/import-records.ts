@@ -8,21 +8,21 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type KeyRange, META_PARTITION } from '../../base/machine.ts'
 import { databasesAt } from '../databases.ts'
 import { countExpiry, countKey } from '../key-counts.ts'
-import { readPiece } from '../read-piece.ts'
+import { readBatch } from '../read-batch.ts'
 import { countedExpiryOfStored, isTrace, NO_EXPIRY, recordDueMs, recordOfStored } from '../record.ts'
 import {
   companionRangesOfSlots,
   databaseOfKeyRecord,
   dataRangesOfSlots,
   expiryIndexKey,
+  isDedupRecord,
   isKeyRecord,
-  isSessionRecord,
   keyOfKeyRecord,
   partitionOf,
   sessionIdleKeyOf,
 } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'
-import { parseSession } from '../session-record.ts'
+import { parseDedupSession } from '../session-record.ts'
 import type { KvTransaction } from '../transaction.ts'
 import { progressOf, writeProgress } from './move-progress.ts'
 import { changeSlots, rangeOfMove } from './scope.ts'
@@ -74,8 +74,8 @@ type Before = {
 function readExistingRange(transaction: KvTransaction, range: KeyRange): Before | undefined {
   const part = transaction.part({ ...range, bytesMax: transaction.limits.readBytesMax })
   if (part === undefined) return undefined
-  const { records, isCut } = part
-  const isAll = !isCut && records.length < range.limit
+  const { records, isTruncated } = part
+  const isAll = !isTruncated && records.length < range.limit
   const last = records.at(-1)?.key ?? ''
   return {
     before: new Map(records.map(({ key, value }) => [key, value])),
@@ -85,7 +85,7 @@ function readExistingRange(transaction: KvTransaction, range: KeyRange): Before 
 }
 
 function readExistingKeys(transaction: KvTransaction, records: ImportRecords['records']): Before | undefined {
-  const batch = readPiece(transaction, records, ({ key }) => {
+  const batch = readBatch(transaction, records, ({ key }) => {
     const value = transaction.get(key)
     return value === undefined ? undefined : { key, value }
   })
@@ -110,8 +110,8 @@ export function clearSlots(transaction: KvTransaction, limit: number): number | 
   const databases = databasesAt(transaction.machineVersion)
   const data = dataRangesOfSlots(first, last, limit, databases)
   const ranges = [...data, ...companionRangesOfSlots(first, last, limit)]
-  const bytesMax = transaction.limits.pieceBytesMax
-  const batch = readPiece(transaction, ranges, (range) => transaction.part({ ...range, bytesMax }))
+  const bytesMax = transaction.limits.batchBytesMax
+  const batch = readBatch(transaction, ranges, (range) => transaction.part({ ...range, bytesMax }))
   if (batch === undefined) return undefined
   const { found, isAll } = batch
   let removed = 0
@@ -120,7 +120,8 @@ export function clearSlots(transaction: KvTransaction, limit: number): number | 
     putRaw(transaction, key, value, null, [])
     removed += 1
   }
-  if (!isAll || found.some(({ records, isCut }) => isCut || records.length === limit)) return limit
+  if (!isAll || found.some(({ records, isTruncated }) => isTruncated || records.length === limit))
+    return limit
   transaction.changeScope(changeSlots(scope.ranges, first, last, null))
   // Other ranges may be leaving too.
   return limit
@@ -140,7 +141,7 @@ function putRaw(
     moveIndex(transaction, partitionOf(key), expiryIndexOf(key, before), expiryIndexOf(key, after))
     if (before !== null) count(counts, key, before, -1)
     if (after !== null) count(counts, key, after, 1)
-  } else if (isSessionRecord(key))
+  } else if (isDedupRecord(key))
     moveIndex(transaction, META_PARTITION, idleIndexOf(key, before), idleIndexOf(key, after))
 }
 
@@ -164,7 +165,7 @@ function expiryIndexOf(key: ByteString, stored: ByteString | null): ByteString |
 }
 
 function idleIndexOf(key: ByteString, stored: ByteString | null): ByteString | null {
-  return stored === null ? null : sessionIdleKeyOf(parseSession(stored).indexedMs, key)
+  return stored === null ? null : sessionIdleKeyOf(parseDedupSession(stored).indexedMs, key)
 }
 
 function count(counts: number[], key: ByteString, stored: ByteString, sign: 1 | -1): void {

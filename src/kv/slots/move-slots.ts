@@ -13,13 +13,13 @@ import type { KvTransaction } from '../transaction.ts'
 import { importRecords } from './import-records.ts'
 import { moveFloor, NOTHING_YET, progressOf, writeMoveFloor, writeProgress } from './move-progress.ts'
 import {
+  bootstrapScope,
   changeSlots,
   formatSlots,
   NO_PEER,
   rangeOfMove,
   type Scope,
   type SlotRange,
-  scopeFoundedWith,
 } from './scope.ts'
 import {
   type BeginMove,
@@ -65,7 +65,7 @@ function receive(transaction: KvTransaction, command: BeginMove): Reply | undefi
   const [progress, floor] = [progressOf(transaction, move), moveFloor(transaction)]
   if (progress === undefined || floor === undefined) return undefined
   if (progress !== null) return progress.state === 'given up' ? Refusal.wrongState : 'ok'
-  const scope = transaction.scope ?? scopeFoundedWith(command.founded)
+  const scope = transaction.scope ?? bootstrapScope(command.founded)
   const isFree = scope.ranges.every((range) => range.last < first || range.first > last)
   // A stalled driver that missed the end of the move must not restart it.
   if (move < floor || !isFree) return Refusal.wrongState
@@ -81,7 +81,7 @@ function send(transaction: KvTransaction, command: BeginMove): Reply | undefined
   const { move, first, last, peer } = command
   const [progress, floor] = [progressOf(transaction, move), moveFloor(transaction)]
   if (progress === undefined || floor === undefined) return undefined
-  const scope = transaction.scope ?? scopeFoundedWith(command.founded)
+  const scope = transaction.scope ?? bootstrapScope(command.founded)
   const known = rangeOfMove(scope, move)
   if (known !== null) return known.state
   if (progress?.state === 'taken') return 'gone'

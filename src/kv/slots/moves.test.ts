@@ -9,7 +9,7 @@ import { createKvClient, type KvClient, showReply, TEST_START_MS } from '../../.
 import type { ByteString } from '../../base/bytes.ts'
 import { makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
 import type { Found } from '../../base/machine.ts'
-import type { SessionTag } from '../command.ts'
+import type { DedupTag } from '../command.ts'
 import { databasesAt } from '../databases.ts'
 import { companionRangesOfSlots, dataRangesOfSlots } from '../record-keys.ts'
 import { isError, type Reply } from '../reply.ts'
@@ -22,7 +22,7 @@ const [SOURCE, TARGET] = [1, 2].map(makeGroupId) as [never, never]
 const HALF = SLOT_COUNT / 2
 const LAST = SLOT_COUNT - 1
 /** Each group's initial slots. */
-const FOUNDED = { source: [[0, HALF - 1]], target: [[HALF, LAST]] } as const
+const INITIAL_SLOTS = { source: [[0, HALF - 1]], target: [[HALF, LAST]] } as const
 
 type Groups = { readonly source: KvClient; readonly target: KvClient }
 
@@ -63,10 +63,17 @@ class Move {
       first,
       last,
       peer: SOURCE,
-      founded: FOUNDED.target,
+      founded: INITIAL_SLOTS.target,
     })
     if (received !== 'ok') return [received]
-    const sent = take(source, { kind: 'sendSlots', move, first, last, peer: TARGET, founded: FOUNDED.source })
+    const sent = take(source, {
+      kind: 'sendSlots',
+      move,
+      first,
+      last,
+      peer: TARGET,
+      founded: INITIAL_SLOTS.source,
+    })
     return [received, sent]
   }
 
@@ -231,7 +238,7 @@ describe('a moving slot range', () => {
 
   test('takes its deduplication sessions along, so the target does not repeat a command', () => {
     const groups = makeGroups()
-    const tag: SessionTag = {
+    const tag: DedupTag = {
       id: 's'.repeat(16),
       startedMs: TEST_START_MS,
       sequence: 1,
@@ -358,9 +365,9 @@ describe('the driver of a move', () => {
     const slot = slotOf(OTHER)
     const late = { move: 5, first: slot, last: slot }
     const send = (): Reply =>
-      take(source, { kind: 'sendSlots', ...late, peer: TARGET, founded: FOUNDED.source })
+      take(source, { kind: 'sendSlots', ...late, peer: TARGET, founded: INITIAL_SLOTS.source })
     const receive = (): Reply =>
-      take(target, { kind: 'receiveSlots', ...late, peer: SOURCE, founded: FOUNDED.target })
+      take(target, { kind: 'receiveSlots', ...late, peer: SOURCE, founded: INITIAL_SLOTS.target })
     for (const group of [target, source]) assert.equal(take(group, { kind: 'abandonSlots', move: 5 }), 'ok')
     for (const floor of [3, 6]) {
       for (const group of [target, source])
@@ -479,7 +486,7 @@ test('two groups match a single group under random commands while slots move bac
 })
 
 function runBetween(source: KvClient, target: KvClient, from: 0 | 1, number: number, slot: number): void {
-  const founded = [FOUNDED.source, FOUNDED.target]
+  const founded = [INITIAL_SLOTS.source, INITIAL_SLOTS.target]
   const move = new Move({ source, target }, number, slot, slot)
   const range = { move: number, first: slot, last: slot }
   const peers = from === 0 ? ([SOURCE, TARGET] as const) : ([TARGET, SOURCE] as const)

@@ -52,7 +52,7 @@ export function scopeOf(text: ByteString): Scope | null {
 }
 
 /** The implicit scope of a group that still has its initial slots. */
-export function scopeFoundedWith(slots: readonly (readonly [number, number])[]): Scope {
+export function bootstrapScope(slots: readonly (readonly [number, number])[]): Scope {
   return makeScope(slots.map(([first, last]) => ({ first, last, state: 'serving', move: 0, peer: NO_PEER })))
 }
 

@@ -8,7 +8,7 @@
  *   10 release          length:varint counter:varint*   (version 3: more counters than the keys of database 0)
  *   7 compare           epoch:varint hashes
  *   8 takeOver          epoch:varint timeMs:varint revision:varint hashes
- *   9 import            epoch:varint sequence:varint isWhole:u8 (from to)? records:varint (key isThere:u8 value?)*
+ *   9 import            epoch:varint sequence:varint isWhole:u8 (from to)? records:varint (key isPresent:u8 value?)*
  */
 
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'

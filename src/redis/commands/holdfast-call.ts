@@ -1,6 +1,6 @@
 /** HOLDFAST.CALL carries the operations of the library's `connect()` (docs/internals/formats/library-calls.md). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import type { SessionTag } from '../../kv/command.ts'
+import type { DedupTag } from '../../kv/command.ts'
 import { type ErrorReply, error } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { parseTag } from './holdfast-once.ts'
@@ -27,7 +27,7 @@ export type ParsedCall = {
   readonly id: number
   readonly operation: string
   readonly database: string
-  readonly requestId: SessionTag | null
+  readonly requestId: DedupTag | null
   /** The encoded arguments. */
   readonly chunks: readonly ByteString[]
 }

@@ -3,7 +3,7 @@
  * replicated session, so that a retry through any node returns the first reply instead of executing again.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import type { SessionTag } from '../../kv/command.ts'
+import type { DedupTag } from '../../kv/command.ts'
 import { type ErrorReply, error } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import type { CommandTable, TableEntry } from '../command-table.ts'
@@ -26,7 +26,7 @@ export const HOLDFAST_ONCE: RedisCommandSpec = {
 
 export type TaggedCommand = {
   readonly kind: 'tagged'
-  readonly tag: SessionTag
+  readonly tag: DedupTag
   readonly entry: TableEntry
   readonly args: ByteString[]
 }
@@ -56,7 +56,7 @@ export function parseOnce(
 }
 
 /** `words`: session, started-ms, sequence and lowest. */
-export function parseTag([session = '', ...numbers]: readonly ByteString[]): SessionTag | ErrorReply {
+export function parseTag([session = '', ...numbers]: readonly ByteString[]): DedupTag | ErrorReply {
   if (!/^[\da-f]{32}$/i.test(session)) return BAD_SESSION
   if (!numbers.every((word) => /^[1-9]\d{0,14}$/.test(word))) return BAD_NUMBERS
   const [startedMs, sequence, lowestUnacknowledged] = numbers.map(Number) as [number, number, number]

@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Term } from '../../base/log-entry.ts'
 import type { Failure } from '../outcome.ts'
-import type { ProposalMark } from './proposal-mark.ts'
+import type { ProposalMarker } from './proposal-marker.ts'
 import { type Sender, type Sent, SentStream } from './sent-stream.ts'
 
 /** Receives the results of applying an entry's commands. */
@@ -60,7 +60,7 @@ export class SentProposals<Command, Reply> {
    * Resolves the marks of the entry about to be applied. Returns null if this gateway sent none of its
    * commands.
    */
-  takeMarked(term: Term, marks: readonly ProposalMark[]): Waiters<Reply> | null {
+  takeMarked(term: Term, marks: readonly ProposalMarker[]): Waiters<Reply> | null {
     let own: (Sender<Reply> | undefined)[] | null = null
     for (const { gateway, incarnation, stream: number, first, ordinal, count } of marks) {
       if (gateway !== this.#gateway || incarnation !== this.#incarnation) continue

@@ -7,7 +7,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { makeReplicaId } from '../../base/ids.ts'
 import { makeTerm, type Term } from '../../base/log-entry.ts'
-import type { ProposalMark } from './proposal-mark.ts'
+import type { ProposalMarker } from './proposal-marker.ts'
 import { type ClosedBy, ProposalStreams, type StreamId, type Taken } from './proposal-streams.ts'
 import { SentProposals } from './sent-proposals.ts'
 import type { Sender, SentStream } from './sent-stream.ts'
@@ -26,7 +26,7 @@ type Answer = { readonly stream: SentStream<string, string>; readonly taken: Tak
 type Entry = {
   readonly term: Term
   readonly commands: readonly (string | null)[]
-  readonly marks: readonly ProposalMark[]
+  readonly marks: readonly ProposalMarker[]
 }
 
 /** One gateway, the current leader, and the log that both see. */
@@ -248,7 +248,8 @@ test('marks from an earlier incarnation or another gateway match no local comman
   const world = new World()
   world.send()
   const mark = { gateway: GATEWAY, incarnation: INCARNATION, stream: 1, first: 1, ordinal: 0, count: 1 }
-  const take = (change: Partial<ProposalMark>) => world.sent.takeMarked(world.term, [{ ...mark, ...change }])
+  const take = (change: Partial<ProposalMarker>) =>
+    world.sent.takeMarked(world.term, [{ ...mark, ...change }])
   assert.equal(take({ incarnation: INCARNATION - 1 }), null)
   assert.equal(take({ gateway: LEADER }), null)
   assert.equal(take({ stream: 0 }), null)

@@ -48,7 +48,7 @@ export type LongRead<Command, Reply> = {
 }
 
 /** Advances the context's time to the reader's clock, if that is later. */
-export function atItsClock(context: QueryContext): QueryContext {
+export function atReaderClock(context: QueryContext): QueryContext {
   return { ...context, timeMs: Math.max(context.timeMs, context.clockMs) }
 }
 
@@ -135,7 +135,7 @@ export class LongReadRunner<Command, Reply> {
   ): Promise<Outcome<Reply> | Walk<Reply>> {
     const { timeMs, machineVersion, scope } = state.applied
     const now = { timeMs, seed, machineVersion, scope, clockMs }
-    const context = isPeek ? atItsClock(now) : now
+    const context = isPeek ? atReaderClock(now) : now
     for (let round = 0; round < NEED_ROUNDS_MAX; round++) {
       const outcome = this.#machine.query(state, command, context)
       if (outcome.kind !== 'need') return outcome

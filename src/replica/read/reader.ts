@@ -18,9 +18,9 @@ import type { Random } from '../../env/random.ts'
 import type { Raft } from '../../raft/raft.ts'
 import { ExecutionView } from '../execution.ts'
 import type { Failure, Responder } from '../outcome.ts'
+import { toReplicaFault } from '../replica-fault.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { engineTrouble } from '../trouble.ts'
-import { atItsClock, type LongRead, LongReadRunner } from './long-read-runner.ts'
+import { atReaderClock, type LongRead, LongReadRunner } from './long-read-runner.ts'
 import { ReadBatcher } from './read-batcher.ts'
 import { nextSeed } from './read-seed.ts'
 
@@ -29,7 +29,7 @@ const SLICE_MS = 4
 /**
  * Engine round trips per read, after which it runs on a frozen state. Enough for all but the largest reads.
  */
-const TRIPS_MAX = 4
+const IO_BATCHES_MAX = 4
 /** Concurrent range fetches. More than the engine runs at once, but bounded to limit their total memory. */
 const RANGE_READS_MAX = 16
 const READS_PER_CLOCK_READ = 64
@@ -66,7 +66,7 @@ type Round<Command, Reply> = {
 }
 
 /** A read that missed the cache, with the reader's clock when it began. */
-type TrippingRead<Command, Reply> = { readonly read: PendingRead<Command, Reply>; readonly clockMs: number }
+type FetchingRead<Command, Reply> = { readonly read: PendingRead<Command, Reply>; readonly clockMs: number }
 
 type TimedRead<Command, Reply> = { readonly timeMs: number; readonly read: PendingRead<Command, Reply> }
 
@@ -91,7 +91,7 @@ export class Reader<Command, Reply> {
   /** Shared by all reads served from memory, which is safe because it never fetches. */
   readonly #memoryView: ExecutionView
   readonly #walker: LongReadRunner<Command, Reply>
-  readonly #trips: ReadBatcher<TrippingRead<Command, Reply>>
+  readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
   #waiting: PendingRead<Command, Reply>[] = []
   #onIndex: ((index: LogIndex) => void) | null = null
   #asked: Round<Command, Reply> | null = null
@@ -105,7 +105,7 @@ export class Reader<Command, Reply> {
   #lastSeed: number
   #readsOpen = 0
   #rangeReads = 0
-  readonly #waitingForRanges: TrippingRead<Command, Reply>[] = []
+  readonly #waitingForRanges: FetchingRead<Command, Reply>[] = []
 
   constructor(
     raft: Raft,
@@ -123,7 +123,7 @@ export class Reader<Command, Reply> {
     this.#callbacks = callbacks
     this.#lastSeed = world.random.u32()
     this.#memoryView = new ExecutionView(store)
-    this.#trips = new ReadBatcher(store, world.clock, {
+    this.#ioBatches = new ReadBatcher(store, world.clock, {
       onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
       onFailed: ({ read }, error) => this.#failRead(read, error),
     })
@@ -322,7 +322,7 @@ export class Reader<Command, Reply> {
     if (outcome.kind === 'walk') this.#walk(read, context.clockMs)
     else if (outcome.kind !== 'need') this.#settle(read, outcome)
     else if (outcome.ranges.length > 0) void this.#runWithFetches(read, context.clockMs)
-    else this.#trips.add({ read, clockMs: context.clockMs }, outcome.keys)
+    else this.#ioBatches.add({ read, clockMs: context.clockMs }, outcome.keys)
   }
 
   #runFetched(read: PendingRead<Command, Reply>, clockMs: number, view: ExecutionView): void {
@@ -353,13 +353,13 @@ export class Reader<Command, Reply> {
    */
   async #fetchAndRun(read: PendingRead<Command, Reply>, clockMs: number): Promise<void> {
     const view = new ExecutionView(this.#store)
-    for (let trips = 0; ; trips++) {
+    for (let ioBatches = 0; ; ioBatches++) {
       view.refresh()
       const outcome = this.#query(read, view, this.#context(clockMs))
       if (outcome === null) return
       // A flush can invalidate the records fetched so far, so under heavy writes the read might never have
       // all of them.
-      if (outcome.kind === 'walk' || (outcome.kind === 'need' && trips === TRIPS_MAX))
+      if (outcome.kind === 'walk' || (outcome.kind === 'need' && ioBatches === IO_BATCHES_MAX))
         return this.#walk(read, clockMs)
       if (outcome.kind !== 'need') return this.#settle(read, outcome)
       try {
@@ -380,7 +380,7 @@ export class Reader<Command, Reply> {
   #query(read: PendingRead<Command, Reply>, view: ExecutionView, now: ReadContext) {
     const context = { ...now, seed: read.seed }
     try {
-      return this.#machine.query(view, read.command, read.isPeek ? atItsClock(context) : context)
+      return this.#machine.query(view, read.command, read.isPeek ? atReaderClock(context) : context)
     } catch (error) {
       this.#failRead(read, error)
       return null
@@ -389,11 +389,11 @@ export class Reader<Command, Reply> {
 
   #failRead(read: PendingRead<Command, Reply>, error: unknown): void {
     const reason = `a read failed: ${String(error)}`
-    const trouble = engineTrouble('a read failed', error)
+    const fault = toReplicaFault('a read failed', error)
     this.#failReads([read], {
       kind: 'unhealthy',
       reason,
-      ...(trouble === null ? {} : { error: trouble.error }),
+      ...(fault === null ? {} : { error: fault.error }),
     })
     if (error instanceof EngineFault) this.#callbacks.onFailure(error)
     else this.#world.logger.error('a read failed', { error })

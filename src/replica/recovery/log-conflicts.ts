@@ -63,7 +63,7 @@ export class LogConflicts {
         )
       case 'followerAhead':
         this.#log(id, message, 'a follower has committed entries that this leader lacks')
-        return this.#tellFollower(group, message)
+        return this.#notifyFollower(group, message)
       case 'secondLeader':
         this.#log(id, message, 'two replicas lead the same term')
         raft.resign()
@@ -76,7 +76,7 @@ export class LogConflicts {
   }
 
   /** The follower repeats its acknowledgement after each heartbeat, which retries a lost request. */
-  #tellFollower({ id, raft }: AnyGroup, { from }: Message): void {
+  #notifyFollower({ id, raft }: AnyGroup, { from }: Message): void {
     this.#world.transport.request(
       RequestKind.followerAhead,
       from,

@@ -5,19 +5,25 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { recordingLogger } from '../../../test/support/replica-helpers.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
-import type { LogDamage, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
-import { type DamageOf, LogReopener } from './log-reopener.ts'
+import type { LogCorruption, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
+import { type CorruptionOf, LogReopener } from './log-reopener.ts'
 
 const [whole, torn, gone] = [0, 1, 2].map(makeGroupId) as [GroupId, GroupId, GroupId]
-const damage: LogDamage = { path: 'p', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'rotten' }
-const loss: LogDamage = { ...damage, detail: 'no readable header' }
+const corruption: LogCorruption = {
+  path: 'p',
+  offset: 0,
+  lastSyncedIndex: null,
+  isVoteLost: true,
+  detail: 'rotten',
+}
+const loss: LogCorruption = { ...corruption, detail: 'no readable header' }
 
 /** Fails and reopens a WAL with these losses, and returns the corruption reported for each group. */
-async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
+async function reopened(losses: readonly LogCorruption[]): Promise<CorruptionOf> {
   const scheduler = createScheduler()
   const recovered = [
-    { group: whole, damage: null },
-    { group: torn, damage },
+    { group: whole, corruption: null },
+    { group: torn, corruption },
   ] as unknown as readonly RecoveredGroup[]
   const log = {
     status: { kind: 'failed' },
@@ -25,34 +31,34 @@ async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
     reopen: () => Promise.resolve(),
     takeRecovered: () => recovered,
   } as unknown as SharedLog
-  let told: DamageOf | null = null
+  let reported: CorruptionOf | null = null
   const reopener = new LogReopener(
     { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
     { pauseMsMax: 1_000, attemptsMax: 0 },
     {
       onLogHealth: () => {},
-      onReopened: (damageOf) => {
-        told = damageOf
+      onReopened: (corruptionOf) => {
+        reported = corruptionOf
       },
     },
   )
   reopener.onFailure(new Error('EIO'))
-  await scheduler.run({ until: () => told !== null, untilMs: 1_000 })
-  assert(told !== null)
-  return told
+  await scheduler.run({ until: () => reported !== null, untilMs: 1_000 })
+  assert(reported !== null)
+  return reported
 }
 
 test('a group missing from the reopened WAL has lost everything if the WAL reports a loss', async () => {
-  const damageOf = await reopened([loss])
-  assert.deepEqual(damageOf(whole), null, 'later records show that the group is intact')
-  assert.deepEqual(damageOf(torn), damage)
-  assert.deepEqual(damageOf(gone), loss)
+  const corruptionOf = await reopened([loss])
+  assert.deepEqual(corruptionOf(whole), null, 'later records show that the group is intact')
+  assert.deepEqual(corruptionOf(torn), corruption)
+  assert.deepEqual(corruptionOf(gone), loss)
 })
 
 test('a group missing from the reopened WAL is intact if the WAL reports no loss', async () => {
-  const damageOf = await reopened([])
-  assert.deepEqual(damageOf(torn), damage)
-  assert.deepEqual(damageOf(gone), null)
+  const corruptionOf = await reopened([])
+  assert.deepEqual(corruptionOf(torn), corruption)
+  assert.deepEqual(corruptionOf(gone), null)
 })
 
 test('the pause between failed attempts doubles up to its limit', async () => {
@@ -91,16 +97,16 @@ test('concurrent manual retries share one attempt', async () => {
     },
     takeRecovered: () => [],
   } as unknown as SharedLog
-  const told: string[] = []
+  const reported: string[] = []
   const reopener = new LogReopener(
     { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
     { pauseMsMax: 1_000, attemptsMax: 0 },
-    { onLogHealth: (error) => told.push(error === null ? 'well' : 'failed'), onReopened: () => {} },
+    { onLogHealth: (error) => reported.push(error === null ? 'well' : 'failed'), onReopened: () => {} },
   )
   reopener.onFailure(new Error('EIO'))
   await Promise.all([reopener.tryNow(), reopener.tryNow()])
   await scheduler.run({ untilMs: 10_000 })
-  assert.deepEqual([attempts, told], [1, ['failed', 'well']])
+  assert.deepEqual([attempts, reported], [1, ['failed', 'well']])
 })
 
 test('an exception in onReopened crashes the process, even during a manual retry', () => {

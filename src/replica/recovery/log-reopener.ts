@@ -6,7 +6,7 @@ import { backoff } from '../../base/backoff.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { LogDamage, SharedLog } from '../../storage/log/shared-log.ts'
+import type { LogCorruption, SharedLog } from '../../storage/log/shared-log.ts'
 import type { RecoveryLimits, RecoveryStatus } from './recovery-scheduler.ts'
 
 /** The initial delay before reopening the WAL. It doubles with each attempt. */
@@ -14,17 +14,17 @@ const REOPEN_MS_MIN = 100
 
 export type LogReopenerWorld = { readonly clock: Clock; readonly logger: Logger; readonly log: SharedLog }
 
-export type DamageOf = (group: GroupId) => LogDamage | null
+export type CorruptionOf = (group: GroupId) => LogCorruption | null
 
 export type LogReopenerCallbacks = {
   /** Called with null when the WAL is writable again. */
   readonly onLogHealth: (error: Error | null) => void
-  /** `damageOf`: the corruption found while the WAL was reread. Always null if no reread was needed. */
-  readonly onReopened: (damageOf: DamageOf) => void
+  /** `corruptionOf`: the corruption found while the WAL was reread. Always null if no reread was needed. */
+  readonly onReopened: (corruptionOf: CorruptionOf) => void
 }
 
 /** A linked list from older to newer reopenings, so that nodes without a watcher are garbage-collected. */
-type Reopening = { readonly damageOf: DamageOf; next: Reopening | null }
+type Reopening = { readonly corruptionOf: CorruptionOf; next: Reopening | null }
 
 export class LogReopener {
   readonly #world: LogReopenerWorld
@@ -34,7 +34,7 @@ export class LogReopener {
   #timer: Timer | null = null
   #isReopening = false
   #reopening: Promise<unknown> = Promise.resolve()
-  #latest: Reopening = { damageOf: () => null, next: null }
+  #latest: Reopening = { corruptionOf: () => null, next: null }
   #isStopped = false
 
   constructor(world: LogReopenerWorld, limits: RecoveryLimits, callbacks: LogReopenerCallbacks) {
@@ -61,12 +61,12 @@ export class LogReopener {
    * Returns the latest corruption found after this call. For a replica that is being opened from the current WAL and
    * cannot be notified yet.
    */
-  watchDamage(): DamageOf {
+  watchCorruption(): CorruptionOf {
     const from = this.#latest
     return (group) => {
-      let damage: LogDamage | null = null
-      for (let at = from.next; at !== null; at = at.next) damage = at.damageOf(group) ?? damage
-      return damage
+      let corruption: LogCorruption | null = null
+      for (let at = from.next; at !== null; at = at.next) corruption = at.corruptionOf(group) ?? corruption
+      return corruption
     }
   }
 
@@ -93,22 +93,22 @@ export class LogReopener {
     // An exception from a group's callback deliberately crashes the process. The remaining groups have not been
     // notified, and a second attempt would not report the corruption again.
     void attempt.then(
-      (damageOf) => this.#onReopened(damageOf),
+      (corruptionOf) => this.#onReopened(corruptionOf),
       (error: unknown) => this.#onAttemptFailed(error, pauseMs),
     )
     this.#reopening = Promise.allSettled([attempt])
   }
 
-  #onReopened(damageOf: DamageOf): void {
+  #onReopened(corruptionOf: CorruptionOf): void {
     if (this.#isStopped) return
     this.#isReopening = false
     this.#failedAttempts = 0
-    const reopening = { damageOf, next: null }
+    const reopening = { corruptionOf, next: null }
     this.#latest.next = reopening
     this.#latest = reopening
     this.#world.logger.warning('the WAL is writable again, in a new segment')
     this.#callbacks.onLogHealth(null)
-    this.#callbacks.onReopened(damageOf)
+    this.#callbacks.onReopened(corruptionOf)
   }
 
   #onAttemptFailed(error: unknown, pauseMs: number): void {
@@ -125,12 +125,12 @@ export class LogReopener {
   }
 
   /** A group missing from the WAL has lost everything if there are losses of unknown groups. Otherwise it had no records. */
-  async #reopen(): Promise<DamageOf> {
+  async #reopen(): Promise<CorruptionOf> {
     const { log } = this.#world
     // A failure may be reported again after the WAL has already recovered.
     if (log.status.kind !== 'failed') return () => null
     await log.reopen()
-    const shown = new Map(log.takeRecovered().map(({ group, damage }) => [group, damage]))
+    const shown = new Map(log.takeRecovered().map(({ group, corruption }) => [group, corruption]))
     const [loss = null] = log.losses
     return (group) => (shown.has(group) ? (shown.get(group) ?? null) : loss)
   }

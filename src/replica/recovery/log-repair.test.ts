@@ -20,10 +20,10 @@ const VOTERS = { voters: [1, 2, 3].map(makeReplicaId), votersOutgoing: [], learn
 const membership = encodeMembership(VOTERS)
 const hardState = { term: makeTerm(2), vote: null, commit: INDEX_ZERO }
 const START = { index: INDEX_ZERO, term: makeTerm(0) }
-const DAMAGED: LogRecord = {
+const CORRUPT: LogRecord = {
   kind: 'damaged',
   group,
-  damage: { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost: true, detail: 'the first loss' },
+  corruption: { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost: true, detail: 'the first loss' },
 }
 
 function entriesOf(terms: readonly number[]): Entry[] {
@@ -39,7 +39,7 @@ function begin(position: WrittenState['base']): LogRecord[] {
   return [
     { kind: 'base', group, position, membership, discardsTail: true },
     { kind: 'hardState', group, hardState },
-    DAMAGED,
+    CORRUPT,
   ]
 }
 
@@ -69,7 +69,7 @@ async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: r
   const repair = new LogRepair(group, raft as unknown as Raft, persister, world)
   /** Lets the replica finish its repair, and returns what the next start recovers. */
   const finish = async (): Promise<RecoveredGroup> => {
-    repair.resume(shown.damage)
+    repair.resume(shown.corruption)
     raft.isRepairing = false
     repair.afterRun()
     await append(log, [])
@@ -91,7 +91,7 @@ function afterLostReplacement(terms: readonly number[]) {
 
 test('overwritten entries do not reappear in a repaired log', async () => {
   const found = await (await afterLostReplacement([1, 2, 2])).finish()
-  assert.deepEqual([found.entries.map(({ term }) => term), found.damage], [[1, 2, 2], null])
+  assert.deepEqual([found.entries.map(({ term }) => term), found.corruption], [[1, 2, 2], null])
 })
 
 test('the base from before a replica was reset does not reappear in a repaired log', async () => {
@@ -102,7 +102,7 @@ test('the base from before a replica was reset does not reappear in a repaired l
     entries,
   )
   const found = await finish()
-  assert.deepEqual([found.base, found.entries.length, found.damage], [START, 3, null])
+  assert.deepEqual([found.base, found.entries.length, found.corruption], [START, 3, null])
 })
 
 test('recovery is refused if the log shows other entries than the replica acknowledged', async () => {

@@ -9,7 +9,7 @@ import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Raft } from '../../raft/raft.ts'
 import {
-  type LogDamage,
+  type LogCorruption,
   type RecoveredGroup,
   type SharedLog,
   UNKNOWN_PLACE,
@@ -31,9 +31,9 @@ export class LogRepair {
   readonly #reporter: RepairReporter
   #isRepairing: boolean
   /** The WAL reports a loss for this group, and will until the `repaired` record is durable. */
-  #isDamageKnown: boolean
+  #isCorruptionKnown: boolean
   /** A loss that has yet to be rewritten. The rewrite waits during a snapshot install. */
-  #loss: LogDamage | null = null
+  #loss: LogCorruption | null = null
 
   constructor(
     group: GroupId,
@@ -50,7 +50,7 @@ export class LogRepair {
     this.#logger = world.logger
     this.#reporter = new RepairReporter(group, raft, world)
     this.#isRepairing = raft.isRepairing
-    this.#isDamageKnown = raft.isRepairing
+    this.#isCorruptionKnown = raft.isRepairing
   }
 
   tick(): void {
@@ -59,18 +59,19 @@ export class LogRepair {
 
   /** Returns an error if the WAL has lost records that this replica wrote, and otherwise null. */
   lossIn(found: RecoveredGroup): StorageError | null {
-    if (found.damage === null) return null
+    if (found.corruption === null) return null
     // Known corruption is harmless if everything written since is intact. A further loss may also have removed a vote
     // or exposed records from before the replica was reset, which only the WAL can detect.
-    const isAllThere = this.#isDamageKnown && this.#log.isAsWritten(found) && this.#holdsLastPersisted(found)
-    return isAllThere ? null : lostLog(found.damage.detail)
+    const isComplete =
+      this.#isCorruptionKnown && this.#log.isAsWritten(found) && this.#holdsLastPersisted(found)
+    return isComplete ? null : lostLog(found.corruption.detail)
   }
 
   /** Whether memory holds records that the WAL lacks. `found` is null if no record of the group is readable. */
   hasMoreThan(found: RecoveredGroup | null): boolean {
     if (found === null) return true
     // During a repair the log is always marked corrupt, so check whether it has lost more.
-    return (this.#raft.isRepairing ? this.lossIn(found) : found.damage) !== null
+    return (this.#raft.isRepairing ? this.lossIn(found) : found.corruption) !== null
   }
 
   /** Rewrites a retired replica's log from memory, as one record. A running repair continues. Returns whether it is durable. */
@@ -78,8 +79,9 @@ export class LogRepair {
     const written = this.#raft.written()
     if (written === null) return false
     const { repair } = this.#raft.status()
-    const damage = repair === null ? null : (found?.damage ?? { ...ALL_LOST, lastSyncedIndex: repair.goal })
-    return this.#persister.rewriteStopped(written, damage)
+    const corruption =
+      repair === null ? null : (found?.corruption ?? { ...ALL_LOST, lastSyncedIndex: repair.goal })
+    return this.#persister.rewriteStopped(written, corruption)
   }
 
   /** Compares index and term, since a loss may expose overwritten entries. A match implies equal prefixes (Raft §5.3). */
@@ -98,8 +100,8 @@ export class LogRepair {
    * already known: a further loss may have exposed an older base, term or entry that the pending appends would not
    * follow.
    */
-  resume(damage: LogDamage | null): void {
-    this.#loss ??= damage
+  resume(corruption: LogCorruption | null): void {
+    this.#loss ??= corruption
     if (this.#loss !== null) this.#restoreOrWait(this.#loss)
     else if (this.#persister.hasFailed) this.#persister.resume()
   }
@@ -111,7 +113,7 @@ export class LogRepair {
     if (this.#loss === null) this.#endIfFilled()
   }
 
-  #restoreOrWait(loss: LogDamage): void {
+  #restoreOrWait(loss: LogCorruption): void {
     const written = this.#raft.written()
     // The snapshot's record must not be written first. Alone in the WAL, it would look like an intact log without the vote.
     if (written === null) return this.#persister.hold(lostLog(loss.detail))
@@ -127,7 +129,7 @@ export class LogRepair {
     if (!this.#isRepairing || this.#raft.isRepairing) return
     this.#isRepairing = false
     this.#persister.markRepaired(() => {
-      this.#isDamageKnown = false
+      this.#isCorruptionKnown = false
     })
     if (this.isReturning) return
     this.#logger.warning('the corrupt log was repaired from peers', {

@@ -5,7 +5,7 @@
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { EngineFault, type EngineStore } from '../../env/engine.ts'
-import type { LogDamage } from '../../storage/log/shared-log.ts'
+import type { LogCorruption } from '../../storage/log/shared-log.ts'
 import { groupEngineName, groupOfEngine, groupOfSuccessor, isRefill } from '../open-group.ts'
 import { APPLIED_KEY } from '../state/engine-records.ts'
 
@@ -30,10 +30,10 @@ export async function replaceEngine(
  * interrupted creation and nothing was acknowledged. Otherwise a vote or an acknowledgement may be lost, and peers
  * recreate the replica under repair. If the node `isAlone`, no peer can do that, so this throws.
  */
-export async function tidyEngines(
+export async function cleanUpEngines(
   engines: EngineStore,
   known: ReadonlySet<GroupId>,
-  losses: readonly LogDamage[],
+  losses: readonly LogCorruption[],
   isAlone: boolean,
 ): Promise<void> {
   for (const name of await engines.list()) {
@@ -64,7 +64,7 @@ async function hasAppliedRecord(engines: EngineStore, name: string): Promise<boo
  * Tells the operator how to rebuild a corrupt engine. The node does not discard it automatically: the WAL and the peers
  * may be incomplete, and a false detection on every node at once would destroy every copy.
  */
-export function explainDamage(group: GroupId, error: unknown): unknown {
+export function explainCorruption(group: GroupId, error: unknown): unknown {
   if (!(error instanceof EngineFault) || error.kind !== 'corruption') return error
   const directory = `engines/${groupEngineName(group)}`
   return storageError('engineDamaged', {
@@ -83,7 +83,7 @@ export function lostLog(detail: string): StorageError {
   })
 }
 
-export function lostGroup(group: GroupId, losses: readonly LogDamage[]): Error {
+export function lostGroup(group: GroupId, losses: readonly LogCorruption[]): Error {
   const what = losses.map(({ path, offset, detail }) => `${path} at ${offset}: ${detail}`).join('; ')
   return storageError('logDamaged', {
     message: `the WAL has lost all records of group ${group}, of which this node is a replica (${what || 'no further details'})`,

@@ -6,7 +6,7 @@
  * old replica keeps running until the replacement is ready.
  *
  * Order: make the new state durable → quarantine the old engine → rename the new one. After a crash in between, the
- * node starts without an engine; a sole voter finds its replacement by name (`tidyEngines`).
+ * node starts without an engine; a sole voter finds its replacement by name (`cleanUpEngines`).
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
@@ -15,9 +15,9 @@ import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
 import type { AnyGroup, GroupFactory } from '../group-factory.ts'
 import { refillEngineName, successorEngineName } from '../open-group.ts'
+import { toReplicaFault } from '../replica-fault.ts'
 import type { StateStoreLimits } from '../state/state-store.ts'
-import { engineTrouble } from '../trouble.ts'
-import { explainDamage, replaceEngine } from './lost-groups.ts'
+import { explainCorruption, replaceEngine } from './lost-groups.ts'
 import { recoveredState } from './recovered-state.ts'
 import { StateTransfer, type StateTransferWorld } from './state-transfer.ts'
 
@@ -45,16 +45,16 @@ export type RecoveryContext = StateTransferWorld & {
 }
 
 export async function recoverReplica(context: RecoveryContext, replica: AnyGroup): Promise<void> {
-  const { health, trouble, isSoleVoter } = replica
+  const { health, fault, isSoleVoter } = replica
   if (health.kind === 'healthy') return
   if (context.log.status.kind !== 'running') {
     throw storageError('storageNeedsOperator', { message: 'the WAL must be reopened first' })
   }
   // Regardless of the replica's health now, a corrupt or diverged engine is reopened only if it is the last copy.
   const isLastCopy = isSoleVoter && health.kind === 'failed'
-  const isStateBad = trouble !== null && trouble.kind !== 'refused' && !isLastCopy
+  const isStateBad = fault !== null && fault.kind !== 'refused' && !isLastCopy
   if (!isStateBad) await context.probe()
-  else if (isSoleVoter && context.unreadable.has(replica)) throw trouble.error
+  else if (isSoleVoter && context.unreadable.has(replica)) throw fault.error
   const made = isStateBad ? await makeSuccessor(context, replica) : null
   const wasSoleVoter = replica.isSoleVoter
   await replica.retire()
@@ -89,11 +89,11 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
   const { id } = replica
   const name = refillEngineName(id)
   if (!replica.isSoleVoter) {
-    await fillAnew(context, name, (engine) => fetchState(context, replica, engine))
+    await rebuild(context, name, (engine) => fetchState(context, replica, engine))
     return name
   }
   try {
-    await fillAnew(context, name, (engine) => replica.copyState(engine))
+    await rebuild(context, name, (engine) => replica.copyState(engine))
   } catch (error) {
     // Any other error means that writing the copy failed.
     if (!(error instanceof EngineFault && error.kind === 'corruption')) throw error
@@ -102,7 +102,7 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
       throw error
     }
     logger.warning('rebuilding the state from the WAL', { group: id, error })
-    await fillAnew(context, name, (engine) => engine.persist())
+    await rebuild(context, name, (engine) => engine.persist())
   }
   const successor = successorEngineName(id)
   await context.engines.destroy(successor)
@@ -111,14 +111,14 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
 }
 
 /** Creates and fills an engine. Deletes it on failure, because the WAL and the other engines need the space. */
-async function fillAnew(
+async function rebuild(
   context: RecoveryContext,
   name: string,
   fill: (engine: Engine) => Promise<void>,
 ): Promise<void> {
   const { engines, logger } = context
   await engines.destroy(name)
-  const reason = obstacleOf(context)
+  const reason = blockerOf(context)
   if (reason !== null) throw reason
   const engine = await engines.open(name)
   try {
@@ -145,7 +145,7 @@ async function discard(engines: EngineStore, engine: Engine, name: string): Prom
 
 async function fetchState(context: RecoveryContext, { id, raft }: AnyGroup, engine: Engine): Promise<void> {
   const { limits, partitionOf } = context
-  const obstacle = (): StorageError | null => obstacleOf(context)
+  const obstacle = (): StorageError | null => blockerOf(context)
   const refill = new StateTransfer(context, {
     group: id,
     raft,
@@ -164,7 +164,7 @@ async function fetchState(context: RecoveryContext, { id, raft }: AnyGroup, engi
 }
 
 /** Why no engine can be filled now, or null if one can. */
-function obstacleOf({ isStopped, shortage }: RecoveryContext): StorageError | null {
+function blockerOf({ isStopped, shortage }: RecoveryContext): StorageError | null {
   if (isStopped()) return storageError('cancelled', { message: 'the node is stopping' })
   const known = shortage()
   return known?.name === 'diskFull' ? known : null
@@ -191,13 +191,13 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
   const replica = await factory
     .open(id, (engine) => recoveredState(engine, found, self, logger))
     .catch((error: unknown) => {
-      const trouble = engineTrouble('the engine cannot be reopened', error)
+      const fault = toReplicaFault('the engine cannot be reopened', error)
       // Even without a state, the replica still provides a vote and a copy of the log to peers that have one.
-      if (trouble === null || isSoleVoter || found.damage !== null) throw explainDamage(id, error)
-      return factory.openHollow(found, trouble)
+      if (fault === null || isSoleVoter || found.corruption !== null) throw explainCorruption(id, error)
+      return factory.openStateless(found, fault)
     })
   context.onReopened(id, replica)
-  if (replica.health.kind === 'unfit') throw replica.health.trouble.error
+  if (replica.health.kind === 'unfit') throw replica.health.fault.error
 }
 
 /** Reads the replica's log, and first rewrites corrupt parts from memory, which the closed replica still holds. */

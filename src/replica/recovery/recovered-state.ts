@@ -28,7 +28,7 @@ export async function recoveredState(
   }
   const state = await recoverGroupState(engine, found, self, logger)
   // With known corruption, the running repair continues: peers know of it and have filled part of the log.
-  const isNewLoss = found.damage === null && state.raft.mayVoteFrom !== null
+  const isNewLoss = found.corruption === null && state.raft.mayVoteFrom !== null
   if (isNewLoss) throw lostLog('it ends before what was applied')
   return state
 }
@@ -37,11 +37,11 @@ export async function recoveredState(
  * The state of a replica with an intact log and an engine that cannot be opened or trusted. The replica takes part in
  * consensus but applies nothing until the engine is replaced. The returned engine is an empty placeholder in memory.
  */
-export async function hollowState(
+export async function placeholderState(
   found: RecoveredGroup,
 ): Promise<{ readonly engine: Engine; readonly state: OpenedState }> {
-  const { group, hardState, base, entries, damage } = found
-  if (damage !== null) throw lostLog(damage.detail)
+  const { group, hardState, base, entries, corruption } = found
+  if (corruption !== null) throw lostLog(corruption.detail)
   const engine = await createMemoryEngineStore().open(`group-${group}`)
   const membership = decodeMembership(found.membership)
   const applied = { ...emptyApplied(found.membership), position: base }

@@ -26,7 +26,7 @@ function fixture(attemptsMax = 0) {
 
 test('retries with exponential backoff until recovery succeeds', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   const pausesMs: number[] = []
   for (let count = 1; count <= 6; count++) {
     let waitedMs = 0
@@ -49,9 +49,9 @@ test('retries with exponential backoff until recovery succeeds', async () => {
 
 test('a fault reported during a successful attempt triggers another attempt', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   await pass(100)
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   attempts[0]?.succeed()
   await pass(0)
   assert.notEqual(recoveryScheduler.recoveryOf(GROUP), null)
@@ -64,7 +64,7 @@ test('a fault reported during a successful attempt triggers another attempt', as
 
 test('after the last attempt an operator is needed, who can trigger a retry', async () => {
   const { recoveryScheduler, attempts, pass } = fixture(2)
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   for (const pauseMs of [100, 200]) {
     await pass(pauseMs)
     attempts.at(-1)?.fail(new Error('still full'))
@@ -86,7 +86,7 @@ test('after the last attempt an operator is needed, who can trigger a retry', as
 
 test('a manual retry during an attempt does not start a second retry loop', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   await pass(100)
   const trying = [recoveryScheduler.tryNow(), recoveryScheduler.tryNow()]
   attempts[0]?.fail(new Error('still full'))
@@ -96,7 +96,7 @@ test('a manual retry during an attempt does not start a second retry loop', asyn
   await Promise.all(trying)
   await pass(10_000)
   assert.equal(attempts.length, 2, 'a healthy replica needs no further attempt')
-  recoveryScheduler.onTrouble(GROUP)
+  recoveryScheduler.onFault(GROUP)
   await pass(100)
   assert.equal(attempts.length, 3)
 })

@@ -26,7 +26,7 @@ export type RecoveryStatus = {
 
 export type RecoverySchedulerWorld = { readonly clock: Clock; readonly logger: Logger }
 
-type Patient = {
+type RecoveryTask = {
   /** The number of fault reports. An attempt resolves only those made before it began. */
   reports: number
   attempts: number
@@ -41,7 +41,7 @@ export class RecoveryScheduler {
   readonly #limits: RecoveryLimits
   /** Runs one attempt. Rejects if the replica is still unhealthy. */
   readonly #renew: (group: GroupId) => Promise<void>
-  readonly #patients = new Map<GroupId, Patient>()
+  readonly #tasks = new Map<GroupId, RecoveryTask>()
   #isStopped = false
 
   constructor(
@@ -55,14 +55,14 @@ export class RecoveryScheduler {
   }
 
   /** Reports a new or further fault of a replica. */
-  onTrouble(group: GroupId): void {
+  onFault(group: GroupId): void {
     if (this.#isStopped) return
-    const known = this.#patients.get(group)
+    const known = this.#tasks.get(group)
     if (known !== undefined) {
       known.reports += 1
       return
     }
-    const patient = {
+    const task = {
       reports: 1,
       attempts: 0,
       pauseMs: PAUSE_MS_MIN,
@@ -70,86 +70,86 @@ export class RecoveryScheduler {
       timer: null,
       running: null,
     }
-    this.#patients.set(group, patient)
-    this.#schedule(group, patient)
+    this.#tasks.set(group, task)
+    this.#schedule(group, task)
   }
 
   /** Cancels the group's recovery. Resolves once no attempt is running or scheduled. */
   async forget(group: GroupId): Promise<void> {
-    const patient = this.#patients.get(group)
-    if (patient === undefined) return
-    patient.timer?.cancel()
+    const task = this.#tasks.get(group)
+    if (task === undefined) return
+    task.timer?.cancel()
     // Another waiter may have started a new attempt as soon as the first ended.
-    while (patient.running !== null) await patient.running
-    patient.timer?.cancel()
-    if (this.#patients.get(group) === patient) this.#patients.delete(group)
+    while (task.running !== null) await task.running
+    task.timer?.cancel()
+    if (this.#tasks.get(group) === task) this.#tasks.delete(group)
   }
 
   recoveryOf(group: GroupId): RecoveryStatus | null {
-    const patient = this.#patients.get(group)
-    if (patient === undefined) return null
-    const { attempts, error } = patient
+    const task = this.#tasks.get(group)
+    if (task === undefined) return null
+    const { attempts, error } = task
     // Rewriting the lost WAL records from memory has failed repeatedly. Only a restart can continue without them.
     const needsRestart = error?.name === 'logDamaged' && attempts > 1
-    return { attempts, error, needsOperator: needsRestart || this.#isExhausted(patient) }
+    return { attempts, error, needsOperator: needsRestart || this.#isExhausted(task) }
   }
 
   /** Retries all recoveries at once and resets their backoff. Resolves when the attempts have ended. */
   async tryNow(): Promise<void> {
     await Promise.all(
-      [...this.#patients].map(async ([group, patient]) => {
-        await patient.running
-        if (this.#patients.get(group) !== patient || this.#isStopped) return
-        patient.attempts = 0
-        patient.pauseMs = PAUSE_MS_MIN
-        await this.#begin(group, patient)
+      [...this.#tasks].map(async ([group, task]) => {
+        await task.running
+        if (this.#tasks.get(group) !== task || this.#isStopped) return
+        task.attempts = 0
+        task.pauseMs = PAUSE_MS_MIN
+        await this.#begin(group, task)
       }),
     )
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true
-    for (const { timer } of this.#patients.values()) timer?.cancel()
-    for (const { running } of this.#patients.values()) await running
+    for (const { timer } of this.#tasks.values()) timer?.cancel()
+    for (const { running } of this.#tasks.values()) await running
   }
 
-  #isExhausted({ attempts }: Patient): boolean {
+  #isExhausted({ attempts }: RecoveryTask): boolean {
     return this.#limits.attemptsMax > 0 && attempts >= this.#limits.attemptsMax
   }
 
-  #schedule(group: GroupId, patient: Patient): void {
-    patient.timer = this.#world.clock.setTimer(patient.pauseMs, () => void this.#begin(group, patient))
-    patient.pauseMs = backoff(patient.pauseMs, this.#limits.pauseMsMax, 1)
+  #schedule(group: GroupId, task: RecoveryTask): void {
+    task.timer = this.#world.clock.setTimer(task.pauseMs, () => void this.#begin(group, task))
+    task.pauseMs = backoff(task.pauseMs, this.#limits.pauseMsMax, 1)
   }
 
-  #begin(group: GroupId, patient: Patient): Promise<void> {
+  #begin(group: GroupId, task: RecoveryTask): Promise<void> {
     // An attempt that failed while `tryNow` waited for it has scheduled a retry.
-    patient.timer?.cancel()
-    patient.running ??= this.#attempt(group, patient).finally(() => {
-      patient.running = null
+    task.timer?.cancel()
+    task.running ??= this.#attempt(group, task).finally(() => {
+      task.running = null
     })
-    return patient.running
+    return task.running
   }
 
   /** Never rejects. */
-  async #attempt(group: GroupId, patient: Patient): Promise<void> {
+  async #attempt(group: GroupId, task: RecoveryTask): Promise<void> {
     const { logger } = this.#world
-    const { reports } = patient
+    const { reports } = task
     try {
       await this.#renew(group)
-      logger.warning('replica recovered', { group, attempts: patient.attempts + 1 })
+      logger.warning('replica recovered', { group, attempts: task.attempts + 1 })
       // A fault reported meanwhile may belong to the new replica.
-      if (patient.reports === reports) this.#patients.delete(group)
-      else this.#schedule(group, patient)
+      if (task.reports === reports) this.#tasks.delete(group)
+      else this.#schedule(group, task)
     } catch (thrown) {
       if (this.#isStopped) return
-      patient.attempts += 1
-      patient.error = toStorageError(thrown)
-      const isOver = this.#isExhausted(patient)
-      const againInMs = isOver ? null : patient.pauseMs
+      task.attempts += 1
+      task.error = toStorageError(thrown)
+      const isOver = this.#isExhausted(task)
+      const againInMs = isOver ? null : task.pauseMs
       const next = isOver ? 'waiting for RESUME' : 'retrying'
-      logger.error(`replica recovery failed; ${next}`, { group, error: patient.error, againInMs })
-      if (!isOver) this.#schedule(group, patient)
+      logger.error(`replica recovery failed; ${next}`, { group, error: task.error, againInMs })
+      if (!isOver) this.#schedule(group, task)
     }
   }
 }

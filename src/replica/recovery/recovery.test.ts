@@ -178,8 +178,10 @@ for (const role of ['leader', 'follower'] as const) {
       await cluster.start(other)
       await append(cluster, 10)
       await cluster.until('all replicas agree', () => agree(cluster))
-      const told = cluster.log.lines.filter(({ message }) => message.startsWith('rebuilt a corrupt engine'))
-      assert.equal(told.length, 1)
+      const reported = cluster.log.lines.filter(({ message }) =>
+        message.startsWith('rebuilt a corrupt engine'),
+      )
+      assert.equal(reported.length, 1)
     })
   })
 }
@@ -230,8 +232,9 @@ test('a leader that finds corruption while sending a snapshot lets the third rep
       }
     }
     await groupOf(victim)?.verifyEngine(() => undefined)
-    const isAnew = (node: ClusterNode, at: number): boolean => groupOf(node) !== before[at] && isHealthy(node)
-    await cluster.until('both engines are replaced', () => [leader, victim].every(isAnew), 20_000)
+    const isRebuilt = (node: ClusterNode, at: number): boolean =>
+      groupOf(node) !== before[at] && isHealthy(node)
+    await cluster.until('both engines are replaced', () => [leader, victim].every(isRebuilt), 20_000)
     await append(cluster, 10)
     await cluster.until('all replicas agree', () => agree(cluster))
   })
@@ -269,8 +272,8 @@ test('an unfit replica does not delay the election when the leader goes silent',
     await cluster.found(3)
     await append(cluster, 10)
     const leader = await cluster.leader()
-    const [unfit, fit] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
-    fail(unfit, (call) => isWriting(call) || call === 'open', full)
+    const [degraded, fit] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    fail(degraded, (call) => isWriting(call) || call === 'open', full)
     await append(cluster, 20)
     // By now recovery attempts, which reset the known leader, are rare.
     await cluster.wait(20_000)
@@ -319,16 +322,16 @@ test('a replacement engine is filled only while there is free space, and deleted
     await append(cluster, 120)
     const leader = await cluster.leader()
     const victim = cluster.nodes.find((node) => node !== leader) as ClusterNode
-    let isRotten = true
+    let isCorrupt = true
     let written = 0
     victim.engineFaults = (call, name) => {
       // Disk space runs low during the snapshot transfer.
       if (name === 'refill-0' && call === 'write' && ++written === 1)
         victim.groups.setShortage(storageError('diskFull'))
-      return isRotten && call === 'getMany' && name === 'group-0' ? corruptionFault() : null
+      return isCorrupt && call === 'getMany' && name === 'group-0' ? corruptionFault() : null
     }
     for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
-    isRotten = false
+    isCorrupt = false
     victim.engineDelayMs = 100
     await cluster.until('the snapshot transfer starts', () => written > 0)
     await cluster.wait(10_000)
@@ -346,14 +349,14 @@ test('an engine copy that failed on a write error is retried', () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 120)
-    let isRotten = true
+    let isCorrupt = true
     let isFull = true
     node.engineFaults = (call, name) => {
-      if (isRotten && call === 'getMany') return corruptionFault()
+      if (isCorrupt && call === 'getMany') return corruptionFault()
       return isFull && name === 'refill-0' && isWriting(call) ? full() : null
     }
     for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
-    isRotten = false
+    isCorrupt = false
     await cluster.wait(2_000)
     assert.equal(isHealthy(node), false)
     isFull = false
@@ -369,14 +372,14 @@ test('the corrupt engine of a sole replica is reopened if it could not be replac
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 120)
-    let isRotten = true
+    let isCorrupt = true
     let failures = 2
     node.engineFaults = (call) => {
-      if (isRotten && call === 'getMany') return corruptionFault()
+      if (isCorrupt && call === 'getMany') return corruptionFault()
       return call === 'quarantine' && failures-- > 0 ? full() : null
     }
     for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
-    isRotten = false
+    isCorrupt = false
     await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     await cluster.leader()
     assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
@@ -392,14 +395,14 @@ for (const dies of [true, false]) {
       await cluster.found(1)
       const [node] = cluster.nodes as [ClusterNode]
       await append(cluster, 120)
-      let isRotten = true
+      let isCorrupt = true
       let failures = 0
       node.engineFaults = (call, name) => {
-        if (isRotten && call === 'getMany') return corruptionFault()
+        if (isCorrupt && call === 'getMany') return corruptionFault()
         return call === 'rename' && name === 'next-0' && ++failures < 4 ? full() : null
       }
       for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
-      isRotten = false
+      isCorrupt = false
       await cluster.until('the attempt fails', () => failures > 0, 5_500)
       assert.deepEqual(await node.engines.list(), ['next-0'])
       if (dies) {
@@ -456,9 +459,9 @@ function onlyReplica(canBeCopied: boolean): Promise<void> {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 120)
-    let isRotten = true
+    let isCorrupt = true
     node.engineFaults = (call) => {
-      const isHit = (call === 'getMany' && isRotten) || (call === 'range' && !canBeCopied)
+      const isHit = (call === 'getMany' && isCorrupt) || (call === 'range' && !canBeCopied)
       return isHit ? corruptionFault() : null
     }
     const answers: string[] = []
@@ -468,7 +471,7 @@ function onlyReplica(canBeCopied: boolean): Promise<void> {
       answers.some((answer) => !answer.startsWith('!')),
       'reads of cached data succeed',
     )
-    isRotten = false
+    isCorrupt = false
     assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
     await cluster.wait(10_000)
     assert.equal(await propose(node, { kind: 'count' }), canBeCopied ? '1' : '!unhealthy')

@@ -8,11 +8,11 @@ import { RepairReporter, reportRepair } from './repair-report.ts'
 
 const LOST = { entries: logOf(1, 2), term: 2, mayVoteFrom: at(2), isVoteLost: true }
 
-function answer(harness: RaftHarness, from: number, isSure: boolean): void {
+function answer(harness: RaftHarness, from: number, isCertain: boolean): void {
   harness.tick(2)
   const question = harness.work().find((message) => message.kind === 'termRequest')
   assert(question !== undefined && question.kind === 'termRequest')
-  harness.step('termReply', { from: id(from), term: term(2), number: question.number, isSure })
+  harness.step('termReply', { from: id(from), term: term(2), number: question.number, isCertain })
 }
 
 test('an intact log produces no report', () => {

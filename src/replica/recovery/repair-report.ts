@@ -24,16 +24,16 @@ export type RepairReport = {
 export function reportRepair(status: RaftStatus): RepairReport | null {
   const { repair } = status
   if (repair === null) return null
-  const { goal, isGoalKnown, waitsFor, damagedPeers } = repair
+  const { goal, isGoalKnown, waitsFor, corruptPeers } = repair
   const voters = allVoters(status.membership)
-  const whole = voters.filter((id) => id !== status.id && !damagedPeers.includes(id)).length
+  const whole = voters.filter((id) => id !== status.id && !corruptPeers.includes(id)).length
   const needsOperator = voters.length > 0 && whole < majorityOf(voters.length)
   const parts = ['the WAL is corrupt and this replica cannot vote']
   if (!isGoalKnown) parts.push('no leader has sent a repair target')
   else if (status.persistedIndex < goal) parts.push(`it holds ${status.persistedIndex} of ${goal} entries`)
-  const silent = waitsFor.filter((id) => !damagedPeers.includes(id))
+  const silent = waitsFor.filter((id) => !corruptPeers.includes(id))
   if (silent.length > 0) parts.push(`waiting for the term of every voter; no response from ${list(silent)}`)
-  if (damagedPeers.length > 0) parts.push(`${list(damagedPeers)} also lost its vote`)
+  if (corruptPeers.length > 0) parts.push(`${list(corruptPeers)} also lost its vote`)
   if (needsOperator) {
     parts.push(
       `at most ${whole} of ${voters.length} replicas are intact and ${majorityOf(voters.length)} are required: recover the data directory of a corrupt one, or restore a backup`,

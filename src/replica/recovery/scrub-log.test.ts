@@ -32,7 +32,7 @@ async function append(cluster: ReplicaCluster, count: number, at = 0): Promise<v
 }
 
 /** Flips one bit in the written part of a random WAL segment. */
-function rot({ disk }: ClusterNode, random: SimRandom): string {
+function injectCorruption({ disk }: ClusterNode, random: SimRandom): string {
   const path = random.pick(disk.paths().filter((one) => /^log\/\d+\.segment$/.test(one)))
   const used = disk.bytes(path).findLastIndex((byte) => byte !== 0) + 1
   const offset = random.below(used)
@@ -71,7 +71,7 @@ for (const size of [1, 3]) {
       await append(cluster, 60)
       let found = 0
       for (let round = 0; round < 25; round++) {
-        const places = cluster.nodes.map((node) => rot(node, random))
+        const places = cluster.nodes.map((node) => injectCorruption(node, random))
         // Writes continue during the scrub.
         const writing = append(cluster, 10, round * 10)
         for (const node of cluster.nodes) {
@@ -102,15 +102,17 @@ test('records found missing when the WAL is reopened are rewritten from memory',
     await append(cluster, 60)
     let restored = 0
     for (let round = 0; round < 15; round++) {
-      const place = rot(node, random)
+      const place = injectCorruption(node, random)
       node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
       assert.match(await propose(node, { kind: 'count' }), /^!(unknown|unhealthy)$/)
       node.disk.setFaults(null)
       await cluster.until('the WAL is writable again', () => node.log.status.kind === 'running')
       assert(isHealthy(node), place)
       await append(cluster, 5, round)
-      const told = cluster.log.lines.filter(({ message }) => message.startsWith('rewriting lost WAL records'))
-      restored = told.length
+      const reported = cluster.log.lines.filter(({ message }) =>
+        message.startsWith('rewriting lost WAL records'),
+      )
+      restored = reported.length
       cluster.crash(node)
       await cluster.start(node)
       assert(isHealthy(node), `${place}, after power loss`)
@@ -170,7 +172,7 @@ test('a replica recovers from an engine failure even if its WAL was corrupted me
     for (let round = 0; round < 10; round++) {
       await append(cluster, 20, round)
       await failEngine(node)
-      const place = rot(node, random)
+      const place = injectCorruption(node, random)
       await cluster.until(`the replica is healthy after ${place}`, () => isHealthy(node), 10_000)
     }
   })

@@ -19,19 +19,19 @@ import type { Raft } from '../../raft/raft.ts'
 import type { GroupHealth } from '../group-contract.ts'
 import { emptyApplied } from '../open-group.ts'
 import { RequestKind } from '../request-kinds.ts'
-import { SnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
+import { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import { StateStore, type StateStoreLimits } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
 
-const LOOK_MS = 50
+const POLL_MS = 50
 /** After this long without data, the leader is asked again. */
 const QUIET_MS = 5_000
 /** The timeout for the response to a `sendState` request. */
 const ANSWER_TIMEOUT_MS = 1_000
 /** After this long without data, the transfer fails. */
-const GIVE_UP_MS = 20_000
+const IDLE_TIMEOUT_MS = 20_000
 
 export type StateTransferWorld = {
   readonly clock: Clock
@@ -53,7 +53,7 @@ export type StateTransferTarget = {
 export class StateTransfer {
   /** Snapshots are routed only to healthy targets. */
   readonly health: GroupHealth = { kind: 'healthy' }
-  readonly receiver: SnapshotReceiver
+  readonly receiver: RaftSnapshotReceiver
   readonly #world: StateTransferWorld
   readonly #target: StateTransferTarget
   readonly #store: StateStore
@@ -65,7 +65,7 @@ export class StateTransfer {
     this.#target = target
     const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash() }
     this.#store = new StateStore(engine, found, limits, { onFlushed: () => {}, onFailure: () => {} })
-    this.receiver = new SnapshotReceiver({
+    this.receiver = new RaftSnapshotReceiver({
       store: this.#store,
       partitionOf,
       requireVersion,
@@ -91,16 +91,16 @@ export class StateTransfer {
     let heard: ReplicaId | null = null
     let isAgreed = false
     let refusals = 0
-    let newsMs = clock.monotonicMs()
+    let lastProgressMs = clock.monotonicMs()
     let chunks = 0
     while (this.#accepted === null) {
       const reason = obstacle() ?? this.#store.failure
       if (reason !== null) throw reason
       const nowMs = clock.monotonicMs()
       const { leader } = raft
-      if (this.receiver.chunksTaken !== chunks) newsMs = nowMs
+      if (this.receiver.chunksTaken !== chunks) lastProgressMs = nowMs
       chunks = this.receiver.chunksTaken
-      if (nowMs - newsMs > GIVE_UP_MS) {
+      if (nowMs - lastProgressMs > IDLE_TIMEOUT_MS) {
         throw storageError('noLeader', {
           message: `no peer is sending a snapshot of group ${group} to replace the corrupt engine`,
         })
@@ -110,12 +110,12 @@ export class StateTransfer {
         isAgreed = false
         refusals = 0
       }
-      if (!isAgreed || nowMs - Math.max(askedMs, newsMs) > QUIET_MS) {
+      if (!isAgreed || nowMs - Math.max(askedMs, lastProgressMs) > QUIET_MS) {
         askedMs = nowMs
         isAgreed = await this.#ask(refusals)
         if (!isAgreed) refusals += 1
       }
-      await sleep(clock, LOOK_MS)
+      await sleep(clock, POLL_MS)
     }
     return this.#accepted
   }

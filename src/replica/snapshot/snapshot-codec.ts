@@ -10,35 +10,39 @@ import { makeTerm, type Term } from '../../base/log-entry.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 
-export type SnapshotId = { readonly group: GroupId; readonly number: number }
+export type RaftSnapshotId = { readonly group: GroupId; readonly number: number }
 
-export type SnapshotBegin = {
-  readonly id: SnapshotId
+export type RaftSnapshotBegin = {
+  readonly id: RaftSnapshotId
   /** The sender's term, which distinguishes a deposed leader's snapshot from a current one. */
   readonly term: Term
   /** The sender's encoded applied record. The receiver ignores its epochs. */
   readonly applied: ByteString
 }
-export type SnapshotChunk = {
-  readonly id: SnapshotId
+export type RaftSnapshotChunk = {
+  readonly id: RaftSnapshotId
   readonly ordinal: number
   readonly records: readonly KeyValue[]
 }
-export type SnapshotEnd = { readonly id: SnapshotId; readonly chunks: number; readonly digest: ByteString }
+export type RaftSnapshotEnd = {
+  readonly id: RaftSnapshotId
+  readonly chunks: number
+  readonly digest: ByteString
+}
 
-export function writeBegin(writer: ByteWriter, begin: SnapshotBegin): void {
+export function writeBegin(writer: ByteWriter, begin: RaftSnapshotBegin): void {
   writeId(writer, begin.id)
   writer.varint(begin.term)
   writer.byteString(begin.applied)
 }
 
-export function readBegin(reader: ByteReader): SnapshotBegin {
+export function readBegin(reader: ByteReader): RaftSnapshotBegin {
   const begin = { id: readId(reader), term: makeTerm(reader.varint()), applied: reader.byteString() }
   reader.expectEnd()
   return begin
 }
 
-export function writeChunk(writer: ByteWriter, chunk: SnapshotChunk): void {
+export function writeChunk(writer: ByteWriter, chunk: RaftSnapshotChunk): void {
   assert(chunk.records.length > 0)
   writeId(writer, chunk.id)
   writer.varint(chunk.ordinal)
@@ -49,7 +53,7 @@ export function writeChunk(writer: ByteWriter, chunk: SnapshotChunk): void {
   }
 }
 
-export function readChunk(reader: ByteReader): SnapshotChunk {
+export function readChunk(reader: ByteReader): RaftSnapshotChunk {
   const id = readId(reader)
   const ordinal = reader.varint()
   const count = reader.varint()
@@ -61,23 +65,23 @@ export function readChunk(reader: ByteReader): SnapshotChunk {
   return { id, ordinal, records }
 }
 
-export function writeEnd(writer: ByteWriter, end: SnapshotEnd): void {
+export function writeEnd(writer: ByteWriter, end: RaftSnapshotEnd): void {
   writeId(writer, end.id)
   writer.varint(end.chunks)
   writer.byteString(end.digest)
 }
 
-export function readEnd(reader: ByteReader): SnapshotEnd {
+export function readEnd(reader: ByteReader): RaftSnapshotEnd {
   const end = { id: readId(reader), chunks: reader.varint(), digest: reader.byteString() }
   reader.expectEnd()
   return end
 }
 
-function writeId(writer: ByteWriter, id: SnapshotId): void {
+function writeId(writer: ByteWriter, id: RaftSnapshotId): void {
   writer.varint(id.group)
   writer.u32(id.number)
 }
 
-function readId(reader: ByteReader): SnapshotId {
+function readId(reader: ByteReader): RaftSnapshotId {
   return { group: readGroupId(reader), number: reader.u32() }
 }

@@ -17,7 +17,7 @@ import type { Raft } from '../../raft/raft.ts'
 import type { SpaceGate } from '../space-gate.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { Transport } from '../transport/transport.ts'
-import { sendSnapshot } from './snapshot-sender.ts'
+import { sendRaftSnapshot } from './snapshot-sender.ts'
 
 export type SnapshotDispatchWorld = {
   readonly clock: Clock
@@ -29,7 +29,7 @@ export type SnapshotDispatchWorld = {
 }
 
 /** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
-type Sending = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
+type Transfer = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
 /** A peer that has received a snapshot and still needs the entries after `from`, which it reached at `sinceMs`. */
 type Served = { readonly from: LogIndex; readonly sinceMs: number }
 
@@ -38,7 +38,7 @@ const SILENT_MS_MAX = 5_000
 /** The same if it answers heartbeats: it may still be installing the snapshot. */
 const INSTALL_MS_MAX = 60_000
 
-export class SnapshotDispatch {
+export class RaftSnapshotDispatch {
   readonly #group: GroupId
   readonly #raft: Raft
   readonly #store: StateStore
@@ -46,7 +46,7 @@ export class SnapshotDispatch {
   readonly #maySend: () => boolean
   readonly #onEnd: (to: ReplicaId, index: LogIndex | null) => void
   readonly #onEngineFault: (error: EngineFault) => void
-  readonly #sendings = new Map<ReplicaId, Sending>()
+  readonly #transfers = new Map<ReplicaId, Transfer>()
   readonly #served = new Map<ReplicaId, Served>()
 
   /** `onEnd` receives the index of the state that the peer accepted, or null on failure. */
@@ -76,9 +76,9 @@ export class SnapshotDispatch {
    * written meanwhile, would need another. Null if there is no such peer.
    */
   get neededAfter(): LogIndex | null {
-    if (this.#sendings.size + this.#served.size === 0) return null
+    if (this.#transfers.size + this.#served.size === 0) return null
     this.#trackServed()
-    const from = [...this.#sendings.values(), ...this.#served.values()].map((one) => one.from)
+    const from = [...this.#transfers.values(), ...this.#served.values()].map((one) => one.from)
     return from.length === 0 ? null : (Math.min(...from) as LogIndex)
   }
 
@@ -98,7 +98,7 @@ export class SnapshotDispatch {
 
   /** Acknowledged bytes of the snapshot in transfer to a peer; null if there is none. */
   bytesSentTo(peer: ReplicaId): number | null {
-    return this.#sendings.get(peer)?.sentBytes ?? null
+    return this.#transfers.get(peer)?.sentBytes ?? null
   }
 
   /** Sends a snapshot to a peer that needs compacted entries. */
@@ -117,16 +117,16 @@ export class SnapshotDispatch {
   }
 
   #send(to: ReplicaId, isReported: boolean): void {
-    const known = this.#sendings.get(to)
+    const known = this.#transfers.get(to)
     if (known !== undefined) {
       known.isReported ||= isReported
       return
     }
     // The snapshot will be at least as recent as the flushed state.
     const sending = { isReported, sentBytes: 0, from: this.#store.flushed.position.index }
-    this.#sendings.set(to, sending)
+    this.#transfers.set(to, sending)
     const end = (index: LogIndex | null): void => {
-      this.#sendings.delete(to)
+      this.#transfers.delete(to)
       if (index !== null) this.#served.set(to, { from: index, sinceMs: this.#world.clock.monotonicMs() })
       if (sending.isReported) this.#onEnd(to, index)
     }
@@ -144,7 +144,7 @@ export class SnapshotDispatch {
     logger.info('sending a snapshot', { group, to })
     const isReceiverFull = (): boolean => this.#isFull(to)
     const dependencies = { store: this.#store, transport, clock, isCancelled, isReceiverFull, onChunkSent }
-    sendSnapshot(dependencies, target).then(
+    sendRaftSnapshot(dependencies, target).then(
       (index) => {
         // A null index means that the transfer was abandoned or the snapshot was no longer wanted.
         if (index !== null) time('success')

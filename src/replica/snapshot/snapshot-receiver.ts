@@ -18,7 +18,7 @@ import { StoredHash } from '../state/stored-hash.ts'
 import type { Respond } from '../transport/transport.ts'
 import { readBegin, readChunk, readEnd } from './snapshot-codec.ts'
 
-export type ReceivedSnapshot = { readonly applied: AppliedRecord; readonly hash: StoredHash }
+export type ReceivedRaftSnapshot = { readonly applied: AppliedRecord; readonly hash: StoredHash }
 
 type Receiving = {
   readonly number: number
@@ -42,10 +42,10 @@ export type SnapshotReceiverDependencies = {
   readonly offer: (position: LogPosition, membership: Uint8Array, from: ReplicaId, term: Term) => boolean
 }
 
-export class SnapshotReceiver {
+export class RaftSnapshotReceiver {
   readonly #dependencies: SnapshotReceiverDependencies
   #receiving: Receiving | null = null
-  #complete: ReceivedSnapshot | null = null
+  #complete: ReceivedRaftSnapshot | null = null
   /** Serializes the work, so that chunks are staged in arrival order regardless of the engine's timing. */
   #tail: Promise<void> = Promise.resolve()
   #isStopped = false
@@ -154,7 +154,7 @@ export class SnapshotReceiver {
   }
 
   /** Removes and returns the snapshot that Raft accepted at this position. */
-  take(position: LogPosition): ReceivedSnapshot {
+  take(position: LogPosition): ReceivedRaftSnapshot {
     const complete = this.#complete
     this.#complete = null
     if (complete === null || complete.applied.position.index !== position.index) {

@@ -5,22 +5,22 @@ import { readGroupId } from '../../base/read-group-id.ts'
 import type { GroupHealth } from '../group-contract.ts'
 import { RequestKind } from '../request-kinds.ts'
 import type { Respond, Transport } from '../transport/transport.ts'
-import type { SnapshotReceiver } from './snapshot-receiver.ts'
+import type { RaftSnapshotReceiver } from './snapshot-receiver.ts'
 
-type ReceivingGroup = { readonly health: GroupHealth; readonly receiver: SnapshotReceiver }
+type ReceivingGroup = { readonly health: GroupHealth; readonly receiver: RaftSnapshotReceiver }
 type SendingGroup = { readonly sendState: (to: ReplicaId) => boolean }
 
 /** The lookups return null if this node has no such replica or is stopping. The request is then rejected. */
-export type SnapshotParties = {
+export type RaftSnapshotParties = {
   readonly receiving: (id: GroupId) => ReceivingGroup | null
   readonly hasSpace?: (id: GroupId) => boolean
   readonly sending: (id: GroupId) => SendingGroup | null
 }
 
-export function routeSnapshots(transport: Pick<Transport, 'handle'>, parties: SnapshotParties): void {
+export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties: RaftSnapshotParties): void {
   const route = (
     kind: number,
-    take: (receiver: SnapshotReceiver, from: ReplicaId, body: ByteReader, respond: Respond) => void,
+    take: (receiver: RaftSnapshotReceiver, from: ReplicaId, body: ByteReader, respond: Respond) => void,
   ): void =>
     transport.handle(kind, (from, body, respond) => {
       // The group ID is the first field of all three requests. The receiver decodes the whole body again.

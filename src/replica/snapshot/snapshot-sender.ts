@@ -29,7 +29,7 @@ import type { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
-import { type SnapshotId, writeBegin, writeChunk, writeEnd } from './snapshot-codec.ts'
+import { type RaftSnapshotId, writeBegin, writeChunk, writeEnd } from './snapshot-codec.ts'
 
 /** A chunk ends at whichever limit it reaches first. */
 const CHUNK_BYTES = 256 * 1024
@@ -70,24 +70,24 @@ type Cursor = { readonly range: number; readonly from: ByteString }
 type Chunk = { readonly records: readonly KeyValue[]; readonly bytes: number; readonly next: Cursor }
 
 /** Returns the index of the state that the receiver accepted, or null. */
-export async function sendSnapshot(
+export async function sendRaftSnapshot(
   dependencies: SnapshotSenderDependencies,
   target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
 ): Promise<LogIndex | null> {
   const { view } = await dependencies.store.snapshot()
   try {
-    return await new Sending(dependencies, view, target).run()
+    return await new Transfer(dependencies, view, target).run()
   } finally {
     await view.close()
   }
 }
 
-class Sending {
+class Transfer {
   readonly #dependencies: SnapshotSenderDependencies
   readonly #view: EngineSnapshot
   readonly #to: ReplicaId
   readonly #term: Term
-  readonly #id: SnapshotId
+  readonly #id: RaftSnapshotId
   #keys: EngineKeys | null = null
   #ranges: readonly EngineKeyRange[] = []
   /** The start of each chunk, for resuming. */
@@ -199,7 +199,7 @@ class Sending {
 
   async #waitForSendBuffer(): Promise<void> {
     const { transport, clock, isCancelled } = this.#dependencies
-    while (transport.isConnected(this.#to) && !transport.hasRoom(this.#to) && !isCancelled()) {
+    while (transport.isConnected(this.#to) && !transport.hasCapacity(this.#to) && !isCancelled()) {
       await sleep(clock, SEND_BUFFER_POLL_MS)
     }
   }

@@ -21,8 +21,8 @@ import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { RequestKind } from '../request-kinds.ts'
 import { makeEngineKeys } from '../state/engine-records.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { SnapshotReceiver } from './snapshot-receiver.ts'
-import { sendSnapshot } from './snapshot-sender.ts'
+import { RaftSnapshotReceiver } from './snapshot-receiver.ts'
+import { sendRaftSnapshot } from './snapshot-sender.ts'
 
 const GROUP = makeGroupId(1)
 const INDEX = 3
@@ -32,7 +32,7 @@ type Receiving = {
   readonly node: TestNetworkNode
   readonly store: StateStore
   readonly engine: Engine
-  readonly receiver: SnapshotReceiver
+  readonly receiver: RaftSnapshotReceiver
   readonly offered: number[]
   readonly lines: string[]
   chunks: number
@@ -80,7 +80,7 @@ async function receiving(wire: TestNetwork, accepts = true): Promise<Receiving> 
   const store = emptyStore(engine)
   const offered: number[] = []
   const lines: string[] = []
-  const receiver = new SnapshotReceiver({
+  const receiver = new RaftSnapshotReceiver({
     store,
     partitionOf,
     requireVersion: () => undefined,
@@ -118,7 +118,7 @@ function send(
 ) {
   const { transport } = from.node
   const target = { to: 2 as never, group: GROUP, number, term: makeTerm(2) }
-  return sendSnapshot({ store: from.store, transport, clock: wire.clock, isCancelled }, target)
+  return sendRaftSnapshot({ store: from.store, transport, clock: wire.clock, isCancelled }, target)
 }
 
 async function install({ store, receiver }: Receiving): Promise<void> {
@@ -363,12 +363,12 @@ test('a transfer from an older leader does not replace one from a newer leader',
       let isCancelled = false
       const target = { to: to.node.id, group: GROUP, number, term: makeTerm(term) }
       // Cancel the transfer after its first request.
-      const sent = sendSnapshot(
+      const sent = sendRaftSnapshot(
         {
           store: from.store,
           transport: {
             isConnected: () => true,
-            hasRoom: () => true,
+            hasCapacity: () => true,
             request: (kind: number, peer: never, write: never, onResponse: (body: unknown) => void) =>
               transport.request(kind, peer, write, (body) => {
                 isCancelled = true

@@ -7,14 +7,14 @@ import type { KeyRange, KeyValue } from '../../base/machine.ts'
 import type { Engine } from '../../env/engine.ts'
 import type { EngineKeys } from './engine-records.ts'
 
-export type TripLimits = {
+export type IoBatchLimits = {
   /** The number of reads in the first batch, which then doubles. Value sizes are unknown until they are read. */
   readonly firstReads: number
   /** A fetch stops once it exceeds this size. The remaining keys may only be prefetches, and can be fetched later. */
   readonly bytesMax: number
 }
 
-export const TRIPS: TripLimits = { firstReads: 16, bytesMax: 32 * 1024 * 1024 }
+export const IO_BATCH_LIMITS: IoBatchLimits = { firstReads: 16, bytesMax: 32 * 1024 * 1024 }
 /** Extra records read beyond a range's limit, so that a few unflushed deletions do not cost a second read. */
 const RANGE_SLACK = 16
 
@@ -32,7 +32,7 @@ export type FetchedRange = {
   readonly records: readonly KeyValue[]
   readonly exhausted: boolean
   /** The read stopped after exceeding `range.bytesMax`, and the range may hold more records. */
-  readonly isCut: boolean
+  readonly isTruncated: boolean
   /** Looks up one of `records`. */
   readonly valueOf: (key: ByteString) => ByteString | undefined
 }
@@ -54,7 +54,7 @@ export async function fetchOnce(
   flushCount: number,
   keys: readonly ByteString[],
   ranges: readonly KeyRange[],
-  trips = TRIPS,
+  ioBatches = IO_BATCH_LIMITS,
 ): Promise<Fetched & { readonly bytes: number }> {
   const engineKeys = state.keys
   const [found, read] = await Promise.all([
@@ -62,13 +62,13 @@ export async function fetchOnce(
       keys,
       (part) => engine.getMany(part.map((key) => engineKeys.of(key))),
       (value) => value?.length ?? 0,
-      trips,
+      ioBatches,
     ),
     fetchFirst(
       ranges,
       (part) => Promise.all(part.map((range) => fetchRange(engine, range, engineKeys, state))),
       ({ records }) => bytesOf(records),
-      trips,
+      ioBatches,
     ),
   ])
   const values = new Map<ByteString, ByteString | null>()
@@ -82,7 +82,7 @@ async function fetchFirst<Wanted, Found>(
   wanted: readonly Wanted[],
   fetch: (part: readonly Wanted[]) => Promise<readonly Found[]>,
   sizeOf: (found: Found) => number,
-  { firstReads, bytesMax }: TripLimits,
+  { firstReads, bytesMax }: IoBatchLimits,
 ): Promise<{ readonly parts: readonly Found[]; readonly bytes: number }> {
   const parts: Found[] = []
   let bytes = 0
@@ -111,17 +111,17 @@ async function fetchRange(
     const found = await engine.range(asked)
     for (const { key, value } of found) records.push({ key: engineKeys.machineKeyOf(key), value })
     const exhausted = isExhausted(asked, found)
-    let isCut = !exhausted && bytesOf(records) > bytesMax
-    if (isCut) {
+    let isTruncated = !exhausted && bytesOf(records) > bytesMax
+    if (isTruncated) {
       // Overwritten and deleted records do not count towards the limit, and may be most of the bytes.
-      isCut = bytesOf(records.filter(({ key }) => !state.isChanged(key))) > bytesMax
+      isTruncated = bytesOf(records.filter(({ key }) => !state.isChanged(key))) > bytesMax
       records = records.map((record) =>
         state.isChanged(record.key) ? { key: record.key, value: '' } : record,
       )
     }
     const last = records.at(-1)?.key ?? range.from
-    if (exhausted || isCut || records.length - state.deletionsIn(begin, last) >= range.limit)
-      return { range, records, exhausted, isCut, valueOf: lookUpIn(records) }
+    if (exhausted || isTruncated || records.length - state.deletionsIn(begin, last) >= range.limit)
+      return { range, records, exhausted, isTruncated, valueOf: lookUpIn(records) }
     // Many records were deleted, as when a range is consumed from its start. Grow the pages to keep them few.
     from = `${last}\x00`
     limit = Math.max(limit, records.length)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { hashOf, LocationIndex, NOWHERE } from './location-index.ts'
+import { hashOf, LocationIndex, NO_LOCATION } from './location-index.ts'
 
 const SEED = 20260121
 
@@ -37,7 +37,7 @@ test('finds exactly the inserted keys, regardless of hash collisions', () => {
           }
           for (let other = 1; other < keys.length; other++) {
             const found = index.find(hashes[other] as number, keys[other] as string)
-            assert.equal(found, inside.has(other) ? other : NOWHERE)
+            assert.equal(found, inside.has(other) ? other : NO_LOCATION)
           }
         }
       },
@@ -66,7 +66,7 @@ test('keys with the same hash are rejected beyond a limit, and lookups stay boun
   assert(taken >= 64, `${taken}`)
   assert(index.bytes <= 64 * 1_024, `${index.bytes} bytes`)
   compared = 0
-  assert.equal(index.find(42, 'another'), NOWHERE)
+  assert.equal(index.find(42, 'another'), NO_LOCATION)
   assert(compared <= 64, `${compared}`)
 })
 

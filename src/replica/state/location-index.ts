@@ -14,7 +14,7 @@ import type { ByteString } from '../../base/bytes.ts'
 /** Checks which key is stored at a location. */
 type KeyedLocations = { isKeyAt(location: number, key: ByteString): boolean }
 
-export const NOWHERE = 0
+export const NO_LOCATION = 0
 const PROBES_MAX = 64
 const TABLE_SLOTS_FIRST = 8
 /** Hash and location. */
@@ -77,7 +77,7 @@ export class LocationIndex {
   find(hash: number, key: ByteString): number {
     const table = this.#tables[this.#tableOf(hash)] as Uint32Array
     const slot = this.#slotOf(table, hash, key)
-    return slot < 0 ? NOWHERE : (table[slot * SLOT_WORDS + 1] as number)
+    return slot < 0 ? NO_LOCATION : (table[slot * SLOT_WORDS + 1] as number)
   }
 
   /** The additional bytes that the next insert of this hash would allocate. */
@@ -100,7 +100,7 @@ export class LocationIndex {
    * fuller one it is chance, so the table grows: every lookup of an uncached key would cost an engine read.
    */
   insert(hash: number, location: number): boolean {
-    assert(location > NOWHERE && location >>> 0 === location)
+    assert(location > NO_LOCATION && location >>> 0 === location)
     const at = this.#tableOf(hash)
     if (!place(this.#tables[at] as Uint32Array, hash, location)) {
       const isCrowded =
@@ -148,7 +148,7 @@ export class LocationIndex {
     if (mask < 0) return -1
     for (let probe = 0, slot = hash & mask; probe < PROBES_MAX; probe++, slot = (slot + 1) & mask) {
       const location = table[slot * SLOT_WORDS + 1] as number
-      if (location === NOWHERE) return -1
+      if (location === NO_LOCATION) return -1
       if (((table[slot * SLOT_WORDS] as number) ^ hash) === 0 && this.#keyed.isKeyAt(location, key))
         return slot
     }
@@ -162,7 +162,7 @@ export class LocationIndex {
     let count = 0
     for (let word = 0; word < before.length; word += SLOT_WORDS) {
       const location = before[word + 1] as number
-      if (location !== NOWHERE && place(table, before[word] as number, location)) count += 1
+      if (location !== NO_LOCATION && place(table, before[word] as number, location)) count += 1
     }
     this.#tables[at] = table
     this.#counts[at] = count
@@ -181,7 +181,7 @@ function nextSlots(table: Uint32Array): number {
 function place(table: Uint32Array, hash: number, location: number): boolean {
   const mask = table.length / SLOT_WORDS - 1
   for (let probe = 0, slot = hash & mask; probe < PROBES_MAX; probe++, slot = (slot + 1) & mask) {
-    if (table[slot * SLOT_WORDS + 1] !== NOWHERE) continue
+    if (table[slot * SLOT_WORDS + 1] !== NO_LOCATION) continue
     table[slot * SLOT_WORDS] = hash
     table[slot * SLOT_WORDS + 1] = location
     return true
@@ -193,7 +193,7 @@ function place(table: Uint32Array, hash: number, location: number): boolean {
 function closeGap(table: Uint32Array, removed: number): void {
   const mask = table.length / SLOT_WORDS - 1
   let gap = removed
-  for (let slot = (gap + 1) & mask; table[slot * SLOT_WORDS + 1] !== NOWHERE; slot = (slot + 1) & mask) {
+  for (let slot = (gap + 1) & mask; table[slot * SLOT_WORDS + 1] !== NO_LOCATION; slot = (slot + 1) & mask) {
     const hash = table[slot * SLOT_WORDS] as number
     // Its home slot lies cyclically in (gap, slot], so it must stay after the gap.
     if (((slot - hash) & mask) < ((slot - gap) & mask)) continue
@@ -201,5 +201,5 @@ function closeGap(table: Uint32Array, removed: number): void {
     table[gap * SLOT_WORDS + 1] = table[slot * SLOT_WORDS + 1] as number
     gap = slot
   }
-  table[gap * SLOT_WORDS + 1] = NOWHERE
+  table[gap * SLOT_WORDS + 1] = NO_LOCATION
 }

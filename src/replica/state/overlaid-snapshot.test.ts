@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
-import { overlaySnapshot } from './overlaid-snapshot.ts'
+import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
 
 test('an overlaid snapshot reads like an engine with the changes applied', async () => {
   const keys = 'abcdefghijklmnop'.split('')
@@ -12,7 +12,7 @@ test('an overlaid snapshot reads like an engine with the changes applied', async
     const engine = await createMemoryEngineStore().open('engine')
     await engine.write(some().map((key) => ({ kind: 'put', key, value: 'old' })))
     const changes = new Map(some().map((key) => [key, random.chance(0.6) ? null : 'changed']))
-    const view = overlaySnapshot(await engine.snapshot(), changes)
+    const view = overlayEngineSnapshot(await engine.snapshot(), changes)
     await engine.write(
       [...changes].map(([key, value]) =>
         value === null ? { kind: 'delete', key } : { kind: 'put', key, value },

@@ -7,7 +7,7 @@ import { isExhausted } from './engine-fetch.ts'
 /** By engine key; null is a deletion. */
 export type Changes = ReadonlyMap<ByteString, ByteString | null>
 
-export function overlaySnapshot(base: EngineSnapshot, changes: Changes): EngineSnapshot {
+export function overlayEngineSnapshot(base: EngineSnapshot, changes: Changes): EngineSnapshot {
   return {
     getMany: async (keys) => {
       const stored = await base.getMany(keys)

@@ -42,7 +42,7 @@ export class RangeCache {
 
   limit(bytesMax: number): void {
     this.#bytesMax = bytesMax
-    this.#makeRoom()
+    this.#evict()
   }
 
   get({ from, to, limit }: KeyRange): readonly KeyValue[] | undefined {
@@ -70,7 +70,7 @@ export class RangeCache {
       if (others.length > RANGES_PER_PARTITION_MAX) this.#dropOneOf(others)
     }
     this.#bytes += bytes
-    this.#makeRoom()
+    this.#evict()
   }
 
   written(partition: number, key: ByteString): void {
@@ -85,7 +85,7 @@ export class RangeCache {
     this.#bytes = 0
   }
 
-  #makeRoom(): void {
+  #evict(): void {
     for (const kept of this.#kept.values()) {
       if (this.#bytes <= this.#bytesMax) return
       if (!kept.isUsed) {
@@ -99,7 +99,7 @@ export class RangeCache {
     }
   }
 
-  /** Evicts the first unused range, like `#makeRoom`. */
+  /** Evicts the first unused range, like `#evict`. */
   #dropOneOf(ranges: Kept[]): void {
     let first = ranges[0] as Kept
     while (first.isUsed) {

@@ -13,7 +13,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { type KeyRange, type KeyValue, META_PARTITION, type Write } from '../../base/machine.ts'
 import type { EngineOperation } from '../../env/engine.ts'
-import { EmptyStretches } from './empty-stretches.ts'
+import { EmptyRanges } from './empty-ranges.ts'
 import { bytesOf, type Fetched, type FetchedRange, fetchedValue, isSameRange } from './engine-fetch.ts'
 import {
   APPLIED_KEY,
@@ -46,7 +46,7 @@ export class StateMemory {
   readonly #overlay = new Overlay()
   readonly #cache: ValueCache
   readonly #ranges: RangeCache
-  readonly #emptyStretches = new EmptyStretches()
+  readonly #emptyRanges = new EmptyRanges()
   #hash: StoredHash
   #keys: EngineKeys
   #nextEpoch: number
@@ -134,7 +134,7 @@ export class StateMemory {
   mergeRange(range: KeyRange, fetched: Fetched, isCurrent: boolean): readonly KeyValue[] | undefined {
     const found = fetched.ranges.find((candidate) => isSameRange(candidate.range, range))
     if (found === undefined) return undefined
-    if (found.isCut) return this.#mergeCut(range, found.records)
+    if (found.isTruncated) return this.#mergeTruncated(range, found.records)
     const records = this.#overlay.merge(range, found.records, found.exhausted)
     if (records !== undefined && isCurrent) this.#ranges.keep(range, records)
     return records
@@ -149,7 +149,7 @@ export class StateMemory {
   }
 
   beginOf(range: KeyRange): ByteString {
-    return this.#emptyStretches.beginOf(range.from, range.to)
+    return this.#emptyRanges.beginOf(range.from, range.to)
   }
 
   /** Caches fetched values. The fetch must be current: no flush has begun since. */
@@ -174,7 +174,7 @@ export class StateMemory {
     }
     // Cache only after all writes, because an insert may evict the old value that another write needs.
     for (const [{ key, value }, hash] of toCache) this.#cache.set(key, value, hash)
-    if (!clearsData) for (const range of fetched?.ranges ?? []) this.#learnStretch(range)
+    if (!clearsData) for (const range of fetched?.ranges ?? []) this.#learnEmptyRange(range)
   }
 
   /** Keys whose old value is needed and not in memory. */
@@ -240,14 +240,14 @@ export class StateMemory {
     this.#overlay.reset()
     this.#cache.clear()
     this.#ranges.clear()
-    this.#emptyStretches.clear()
+    this.#emptyRanges.clear()
     this.#hash = hash
     this.#keys = makeEngineKeys(applied.epochs)
     this.#clearedEpochs = []
   }
 
   /** Returns undefined if deletions since the fetch leave too few bytes to end the range at its size limit. */
-  #mergeCut(range: KeyRange, records: readonly KeyValue[]): readonly KeyValue[] | undefined {
+  #mergeTruncated(range: KeyRange, records: readonly KeyValue[]): readonly KeyValue[] | undefined {
     const to = `${records.at(-1)?.key ?? range.from}\x00`
     const merged = this.#overlay.merge({ ...range, to }, records, true)
     assert(merged !== undefined && range.bytesMax !== undefined)
@@ -263,7 +263,7 @@ export class StateMemory {
     if (value !== null && result === 'added') this.#hash.add(partition, key, value)
     this.#writtenBytes += value?.length ?? 0
     if (before !== null) this.#countGarbage(write, before)
-    if (value !== null) this.#emptyStretches.put(key)
+    if (value !== null) this.#emptyRanges.put(key)
     this.#ranges.written(partition, key)
     return result === 'added'
   }
@@ -310,10 +310,10 @@ export class StateMemory {
   }
 
   /** Records the empty prefix of a range that a command read. Commands often delete what they read. */
-  #learnStretch({ range, records, exhausted }: FetchedRange): void {
+  #learnEmptyRange({ range, records, exhausted }: FetchedRange): void {
     const left = records.find(({ key }) => this.#overlay.get(key) !== null)
     const end = left?.key ?? (exhausted ? range.to : (records.at(-1)?.key ?? range.from))
-    this.#emptyStretches.learn(range.from, this.#overlay.firstPutIn(range.from, end))
+    this.#emptyRanges.learn(range.from, this.#overlay.firstPutIn(range.from, end))
   }
 
   /** Reads old metadata values before a clear. Metadata survives a clear, but the cache that holds it does not. */
@@ -335,7 +335,7 @@ export class StateMemory {
     this.#overlay.clearData()
     this.#cache.clear()
     this.#ranges.clear()
-    this.#emptyStretches.clear()
+    this.#emptyRanges.clear()
     this.#hash.clearData()
   }
 

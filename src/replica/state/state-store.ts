@@ -23,7 +23,7 @@ import {
   type EngineSnapshot,
   FlushDeferred,
 } from '../../env/engine.ts'
-import { type Fetched, fetchOnce, TRIPS, type TripLimits } from './engine-fetch.ts'
+import { type Fetched, fetchOnce, IO_BATCH_LIMITS, type IoBatchLimits } from './engine-fetch.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
@@ -34,7 +34,7 @@ import {
   metaEpochs,
 } from './engine-records.ts'
 import { FrozenState } from './frozen-state.ts'
-import { overlaySnapshot } from './overlaid-snapshot.ts'
+import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
 import { type Batch, StateMemory } from './state-memory.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { type WriteWatcher, WriteWatchers } from './write-watchers.ts'
@@ -50,7 +50,7 @@ export type StateStoreLimits = {
   readonly overlayBytesMax: number
   readonly cacheBytes: number
   /** Limits on a single fetch from the engine. */
-  readonly trips?: TripLimits
+  readonly ioBatches?: IoBatchLimits
 }
 
 /** After flushes have invalidated a fetch this many times, it blocks further flushes. */
@@ -92,7 +92,7 @@ export class StateStore {
   #failure: Error | null = null
   #idle: (() => void)[] = []
   readonly #watchers = new WriteWatchers()
-  /** `TripLimits.firstReads` for the next fetch. */
+  /** `IoBatchLimits.firstReads` for the next fetch. */
   #firstReads = 1
 
   constructor(
@@ -242,9 +242,9 @@ export class StateStore {
   }
 
   async #fetchOnce(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<Fetched> {
-    const { firstReads, bytesMax } = this.#limits.trips ?? TRIPS
-    const trips = { firstReads: this.#firstReads, bytesMax }
-    const fetched = await fetchOnce(this.#engine, this.#memory, this.#flushCount, keys, ranges, trips)
+    const { firstReads, bytesMax } = this.#limits.ioBatches ?? IO_BATCH_LIMITS
+    const ioBatches = { firstReads: this.#firstReads, bytesMax }
+    const fetched = await fetchOnce(this.#engine, this.#memory, this.#flushCount, keys, ranges, ioBatches)
     // Large values tend to come together, so start the next fetch small.
     if (fetched.bytes > bytesMax) this.#firstReads = 1
     else this.#firstReads = Math.min(firstReads, this.#firstReads * 2)
@@ -280,7 +280,7 @@ export class StateStore {
     this.#timeMs = timeMs
     this.#scope = scope
     this.#memory.write(writes, clearsData, fetched)
-    this.#watchers.tell(writes, clearsData, isScopeNew)
+    this.#watchers.notify(writes, clearsData, isScopeNew)
   }
 
   /** While it is set, a read could see a part of a command's writes. */
@@ -436,7 +436,7 @@ export class StateStore {
       if (!isUnwritable || this.#isMidEntry || this.#isInstalling || this.#applied.commandsAhead > 0)
         throw error
       const changes = this.#memory.unflushedChanges(this.#applied)
-      return FrozenState.open(overlaySnapshot(await this.#engine.snapshot(), changes))
+      return FrozenState.open(overlayEngineSnapshot(await this.#engine.snapshot(), changes))
     }
   }
 
@@ -545,7 +545,7 @@ export class StateStore {
     this.#isPartlyWritten = false
     this.#isFlushWanted = false
     this.#isInstalling = false
-    this.#watchers.tellInstalled()
+    this.#watchers.notifyInstalled()
     this.#wakeIdle()
   }
 

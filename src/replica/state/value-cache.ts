@@ -15,7 +15,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
-import { hashOf, LocationIndex, NOWHERE } from './location-index.ts'
+import { hashOf, LocationIndex, NO_LOCATION } from './location-index.ts'
 
 /** A location packs a segment number and an offset in units into 32 bits, which addresses 32 GiB of short values. */
 const UNIT_BYTES = 8
@@ -32,7 +32,7 @@ const SHARED_DIVISOR = 4
 /** Records larger than 1 / `KEPT_DIVISOR` of the cache are not cached. */
 const KEPT_DIVISOR = 4
 /** The most that one call of `limit` releases. */
-const GIVEN_UP_BYTES = 2 * SEGMENT_BYTES_MAX
+const RELEASE_BYTES_MAX = 2 * SEGMENT_BYTES_MAX
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
 const LENGTH_MASK = 0x7fff_ffff
@@ -85,8 +85,8 @@ export class ValueCache {
   /** Call repeatedly to shrink the cache. Each call releases only a little, to avoid blocking the event loop. */
   limit(bytes: number): void {
     assert(bytes >= 0)
-    this.#limitBytes = Math.max(bytes, Math.min(this.#limitBytes, this.bytes - GIVEN_UP_BYTES))
-    this.#makeRoom(0)
+    this.#limitBytes = Math.max(bytes, Math.min(this.#limitBytes, this.bytes - RELEASE_BYTES_MAX))
+    this.#evict(0)
   }
 
   /** All allocated bytes, including unused ones. */
@@ -105,13 +105,13 @@ export class ValueCache {
 
   /** Neither `get` nor `has` evicts, so all values found by consecutive lookups are cached at the same time. */
   has(key: ByteString, hash = hashOf(key)): boolean {
-    return key === this.#lastKey || this.#index.find(hash, key) !== NOWHERE
+    return key === this.#lastKey || this.#index.find(hash, key) !== NO_LOCATION
   }
 
   set(key: ByteString, value: ByteString | null, hash = hashOf(key)): void {
     this.#lastKey = null
     const location = this.#index.find(hash, key)
-    if (location !== NOWHERE) {
+    if (location !== NO_LOCATION) {
       if (this.#overwrite(location, key, value)) return
       this.#index.remove(hash, key)
       this.#drop(location)
@@ -119,18 +119,18 @@ export class ValueCache {
     const bytes = recordBytes(key.length, value)
     // Too large to cache. The stale value has already been removed.
     if (bytes > this.#limitBytes / KEPT_DIVISOR) return
-    if (!this.#makeRoom(this.#index.growthBytes(hash))) return
+    if (!this.#evict(this.#index.growthBytes(hash))) return
     this.#index.prepare(hash)
     const isLong = bytes > this.#segmentBytes / SHARED_DIVISOR
     const written = isLong ? this.#addLong(key, value, bytes) : this.#append(key, value, bytes)
-    if (written !== NOWHERE && !this.#index.insert(hash, written)) this.#drop(written)
+    if (written !== NO_LOCATION && !this.#index.insert(hash, written)) this.#drop(written)
   }
 
   delete(key: ByteString): void {
     this.#lastKey = null
     const hash = hashOf(key)
     const location = this.#index.find(hash, key)
-    if (location === NOWHERE) return
+    if (location === NO_LOCATION) return
     this.#index.remove(hash, key)
     this.#drop(location)
   }
@@ -163,7 +163,7 @@ export class ValueCache {
   #look(key: ByteString, hash: number, isUse: boolean): ByteString | null | undefined {
     if (key === this.#lastKey) return this.#lastValue
     const location = this.#index.find(hash, key)
-    if (location === NOWHERE) return undefined
+    if (location === NO_LOCATION) return undefined
     const segment = this.#segmentAt(location)
     if (segment.kind === 'long') {
       segment.isUsed ||= isUse
@@ -200,7 +200,7 @@ export class ValueCache {
   #append(key: ByteString, value: ByteString | null, bytes: number): number {
     let segment = this.#current
     if (segment === null || segment.end + bytes > this.#segmentBytes) segment = this.#nextSegment()
-    if (segment === null) return NOWHERE
+    if (segment === null) return NO_LOCATION
     const at = segment.end
     // At least half of a recycled segment is free, and a shared record is smaller than that.
     assert(at + bytes <= this.#segmentBytes)
@@ -215,7 +215,7 @@ export class ValueCache {
   }
 
   #addLong(key: ByteString, value: ByteString | null, bytes: number): number {
-    if (!this.#makeRoom(bytes + SEGMENT_OVERHEAD_BYTES)) return NOWHERE
+    if (!this.#evict(bytes + SEGMENT_OVERHEAD_BYTES)) return NO_LOCATION
     const number = this.#takeNumber()
     this.#admit({ number, kind: 'long', key, value, bytes, isUsed: false })
     return locationOf(number, 0)
@@ -244,7 +244,7 @@ export class ValueCache {
   }
 
   /** Evicts until `bytes` fit. Returns false if they do not fit in the empty cache. */
-  #makeRoom(bytes: number): boolean {
+  #evict(bytes: number): boolean {
     while (this.bytes + bytes > this.#limitBytes || !this.#hasNumber) {
       const oldest = this.#takeOldest()
       if (oldest === null) return false

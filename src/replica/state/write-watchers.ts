@@ -20,7 +20,7 @@ const BEGIN_CHARS = 2
 
 export class WriteWatchers {
   readonly #all = new Set<WriteWatcher>()
-  readonly #ofEverything = new Set<WriteWatcher>()
+  readonly #globalWatchers = new Set<WriteWatcher>()
   readonly #byPrefix = new Map<ByteString, Set<WriteWatcher>>()
   #prefixLength = 0
   #begin = ''
@@ -30,10 +30,10 @@ export class WriteWatchers {
     const { prefix } = watcher
     this.#all.add(watcher)
     if (prefix === undefined) {
-      this.#ofEverything.add(watcher)
+      this.#globalWatchers.add(watcher)
       return () => {
         this.#all.delete(watcher)
-        this.#ofEverything.delete(watcher)
+        this.#globalWatchers.delete(watcher)
       }
     }
     this.#expect(prefix)
@@ -46,26 +46,26 @@ export class WriteWatchers {
     }
   }
 
-  tell(writes: readonly Write[], clearsData: boolean, isScopeNew: boolean): void {
+  notify(writes: readonly Write[], clearsData: boolean, isScopeNew: boolean): void {
     if (this.#all.size === 0) return
     if (isScopeNew) {
       for (const watcher of this.#all) watcher.onWrites(writes, clearsData)
       return
     }
-    for (const watcher of this.#ofEverything) watcher.onWrites(writes, clearsData)
+    for (const watcher of this.#globalWatchers) watcher.onWrites(writes, clearsData)
     if (this.#byPrefix.size === 0) return
-    const told = new Set<WriteWatcher>()
+    const reported = new Set<WriteWatcher>()
     for (const { key } of writes) {
       if (!key.startsWith(this.#begin)) continue
       for (const watcher of this.#byPrefix.get(key.slice(0, this.#prefixLength)) ?? []) {
-        if (told.has(watcher)) continue
-        told.add(watcher)
+        if (reported.has(watcher)) continue
+        reported.add(watcher)
         watcher.onWrites(writes, clearsData)
       }
     }
   }
 
-  tellInstalled(): void {
+  notifyInstalled(): void {
     for (const watcher of this.#all) watcher.onInstalled?.()
   }
 

@@ -15,7 +15,7 @@ const LARGE_CORRECTION_MS = 500
 /** A peer is ignored if its last reading is this much older than the latest reading of any peer. */
 const SILENT_MS = 60_000
 /** How long a doubt lasts if no peer resolves it. Shorter than a gateway's write timeout. */
-const DOUBT_MS_MAX = 5_000
+const UNCERTAIN_MS_MAX = 5_000
 const NEVER = Number.NEGATIVE_INFINITY
 
 /** A peer's clock showed `wallMs` at some moment between `askedMs`, by this node's monotonic clock, and now. */
@@ -70,7 +70,7 @@ export class ClusterClock implements Clock {
     if (this.#middle === null) return false
     const nowMs = this.#own.monotonicMs()
     this.#aheadSinceMs = this.#aheadMs() < LARGE_CORRECTION_MS ? null : (this.#aheadSinceMs ?? nowMs)
-    return this.#aheadSinceMs !== null && nowMs - this.#aheadSinceMs < DOUBT_MS_MAX
+    return this.#aheadSinceMs !== null && nowMs - this.#aheadSinceMs < UNCERTAIN_MS_MAX
   }
 
   hear(peer: ReplicaId, { wallMs, askedMs }: ClockReading): void {
@@ -110,10 +110,10 @@ export class ClusterClock implements Clock {
     const ownMs = this.#own.wallMs() - this.#own.monotonicMs()
     this.#middle = middle
     this.#medianMs = middle === null ? null : clamp(ownMs, middle.lowMs, middle.highMs)
-    this.#tell()
+    this.#notify()
   }
 
-  #tell(): void {
+  #notify(): void {
     const aheadMs = this.#aheadMs()
     if (this.#isSkewed && aheadMs === 0) {
       this.#isSkewed = false

@@ -52,12 +52,12 @@ test('every bit flip is detected, and no corrupt frame is delivered', () => {
   const second = frameOf(FrameType.request, 'second, somewhat longer')
   const bytes = Buffer.concat([first, second])
   for (let bit = 0; bit < bytes.length * 8; bit++) {
-    const damaged = Buffer.from(bytes)
-    damaged[bit >>> 3] = (damaged[bit >>> 3] as number) ^ (1 << (bit & 7))
+    const corrupt = Buffer.from(bytes)
+    corrupt[bit >>> 3] = (corrupt[bit >>> 3] as number) ^ (1 << (bit & 7))
     const frames: string[] = []
     const splitter = new FrameSplitter()
     assert.throws(
-      () => splitter.feed(damaged, ({ body }) => frames.push(body.byteString())),
+      () => splitter.feed(corrupt, ({ body }) => frames.push(body.byteString())),
       FrameError,
       `bit ${bit}`,
     )

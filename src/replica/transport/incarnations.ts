@@ -9,7 +9,7 @@
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
 
-export type Meeting = 'first' | 'again' | 'restarted' | 'outdated'
+export type HandshakeKind = 'first' | 'again' | 'restarted' | 'outdated'
 
 export type PeerProcess = {
   readonly replicaId: ReplicaId
@@ -22,7 +22,7 @@ export class Incarnations {
   /** Keyed by cluster too: a node that has not joined yet accepts the hellos of any cluster. */
   readonly #newest = new Map<string, PeerProcess>()
 
-  meet(clusterId: string, process: PeerProcess): Meeting {
+  meet(clusterId: string, process: PeerProcess): HandshakeKind {
     const newest = this.newest(clusterId, process.replicaId)
     if (newest !== null && process.incarnation < newest.incarnation) return 'outdated'
     this.#newest.set(`${clusterId}/${process.replicaId}`, process)

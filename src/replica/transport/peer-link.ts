@@ -94,7 +94,7 @@ export class PeerLink {
     return { peer: this.#peer, address: this.#address, isUp: this.isUp, rejection: this.#rejection }
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#connection !== null && this.isUp && this.#connection.bufferedBytes < BULK_BUFFERED_BYTES_MAX
   }
 

@@ -93,8 +93,11 @@ test('the receiver is notified while a large message is arriving', () => {
     const [one, two] = await pair(wire)
     one.transport.sendRaft(GROUP, two.id, [Buffer.alloc(2_000_000)], asItIs)
     await wire.wait(1_000)
-    const told = withEvents('receiving', two)
-    assert.ok(told.length >= 1 && told.every((event) => event === 'receiving from 1'), told.join())
+    const reported = withEvents('receiving', two)
+    assert.ok(
+      reported.length >= 1 && reported.every((event) => event === 'receiving from 1'),
+      reported.join(),
+    )
     assert.equal(withEvents('raft', two).length, 1)
   })
 })
@@ -369,7 +372,7 @@ test('messages to a peer that does not read are dropped and reported above the b
     for (let count = 0; count < 8; count++) one.transport.sendRaft(GROUP, two.id, [large], asItIs)
     const dropped = withEvents('unreachable', one).length
     assert(dropped >= 2 && dropped < 8, `${dropped} of 8 dropped`)
-    assert.equal(one.transport.hasRoom(two.id), false)
+    assert.equal(one.transport.hasCapacity(two.id), false)
     assert.equal(await ask(one, 2, 'x'), null, 'queued requests are limited too')
   })
 })

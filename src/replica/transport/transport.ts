@@ -131,7 +131,7 @@ export class Transport {
   }
 
   /** See `ClusterClock.isInDoubt`. The peers' next clock readings resolve it. */
-  get isTimeInDoubt(): boolean {
+  get isTimeUncertain(): boolean {
     return this.#world.clock.isInDoubt()
   }
 
@@ -174,8 +174,8 @@ export class Transport {
   }
 
   /** False when bulk data (a snapshot) should wait because the peer reads slowly. */
-  hasRoom(to: ReplicaId): boolean {
-    return this.#links.get(to)?.hasRoom ?? false
+  hasCapacity(to: ReplicaId): boolean {
+    return this.#links.get(to)?.hasCapacity ?? false
   }
 
   request(kind: number, to: ReplicaId, write: (writer: ByteWriter) => void, onResponse: OnResponse): void {
@@ -259,31 +259,31 @@ export class Transport {
   }
 
   #accept(connection: Connection): void {
-    const patience = this.#world.clock.setTimer(HELLO_TIMEOUT_MS, () => {
+    const helloTimer = this.#world.clock.setTimer(HELLO_TIMEOUT_MS, () => {
       if (peer.hello !== null) return
       connection.limits?.report('handshake-timeout')
       peer.close()
     })
-    let toldMs = Number.NEGATIVE_INFINITY
+    let loggedMs = Number.NEGATIVE_INFINITY
     const peer: PeerConnection = new PeerConnection(connection, 'incoming', this.#speaker, {
       admit: (hello) =>
         hello.from !== null && hello.from === this.#identity.replicaId
           ? 'the caller has the replica ID of this node'
           : this.#admit(hello),
       onHello: (hello) => {
-        patience.cancel()
+        helloTimer.cancel()
         this.#learnAddress(hello)
       },
       onFrame: (type, body) => this.#onIncomingFrame(peer, type, body),
       onLargePart: () => {
         const nowMs = this.#world.clock.monotonicMs()
         const from = peer.hello?.from ?? null
-        if (from === null || nowMs - toldMs < RECEIVING_MS) return
-        toldMs = nowMs
+        if (from === null || nowMs - loggedMs < RECEIVING_MS) return
+        loggedMs = nowMs
         this.#callbacks.onReceiving(from)
       },
       onClosed: (wasUp) => {
-        patience.cancel()
+        helloTimer.cancel()
         this.#incoming.delete(peer)
         const from = peer.hello?.from ?? null
         if (wasUp && from !== null && !this.#isStopped) this.#callbacks.onPeerClosed(from)
@@ -304,12 +304,12 @@ export class Transport {
   /** Closes the connections of a peer's earlier incarnations before any frame of a later one is processed. */
   #admit({ clusterId, from, incarnation, nodeId, address }: Hello): string | null {
     if (from === null) return null
-    const meeting = this.#incarnations.meet(clusterId, { replicaId: from, incarnation, address })
+    const handshakeKind = this.#incarnations.meet(clusterId, { replicaId: from, incarnation, address })
     if (from === this.#identity.replicaId) return null
-    if (meeting === 'outdated') {
+    if (handshakeKind === 'outdated') {
       return `node ${nodeId} (replica ${from}) sent a stale incarnation; if this persists, its data directory was restored from an older copy`
     }
-    if (meeting !== 'restarted') return null
+    if (handshakeKind !== 'restarted') return null
     for (const peer of this.#incoming) {
       if (peer.hello?.from === from && peer.hello.incarnation < incarnation) peer.abandon()
     }

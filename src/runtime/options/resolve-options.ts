@@ -34,7 +34,7 @@ export type Resolution = {
   readonly warnings: readonly OptionProblem[]
 }
 
-type Given = { readonly text: string; readonly source: OptionSource }
+type OptionInput = { readonly text: string; readonly source: OptionSource }
 
 /** Secrets that can be given directly or in a file. Each pair is one setting for precedence. */
 const SECRET_PAIRS = [
@@ -59,7 +59,7 @@ export function mergeOptions(inputs: OptionInputs, names: readonly OptionName[])
   const values = Object.fromEntries(OPTION_NAMES.map((name) => [name, specOf(name).default]))
   const sources = new Map<OptionName, OptionSource>(OPTION_NAMES.map((name) => [name, { kind: 'default' }]))
   for (const name of names) {
-    const all = givenFor(name, inputs)
+    const all = inputsFor(name, inputs)
     for (const given of all) {
       const text = normalize(name, given.text, inputs)
       if (given === all.at(-1))
@@ -97,8 +97,8 @@ function normalize(name: OptionName, text: string, { expandPath }: OptionInputs)
 }
 
 /** In ascending precedence. */
-function givenFor(name: OptionName, inputs: OptionInputs): readonly Given[] {
-  const given: Given[] = []
+function inputsFor(name: OptionName, inputs: OptionInputs): readonly OptionInput[] {
+  const given: OptionInput[] = []
   const entry = inputs.file?.entries.get(name)
   if (inputs.file !== null && entry !== undefined) {
     const { line, column } = entry
@@ -113,7 +113,7 @@ function givenFor(name: OptionName, inputs: OptionInputs): readonly Given[] {
   return given
 }
 
-function invalidValue(name: OptionName, given: Given): OptionProblem {
+function invalidValue(name: OptionName, given: OptionInput): OptionProblem {
   const spec = specOf(name)
   const shown = spec.secret === true ? 'the value' : JSON.stringify(given.text)
   return {

@@ -43,11 +43,11 @@ export class AlertMonitor {
     this.#webhook = webhook
   }
 
-  look(metrics: readonly Metric[]): void {
+  poll(metrics: readonly Metric[]): void {
     const changes = this.#evaluator.evaluate(metrics, this.#clock.monotonicMs())
     if (changes.length === 0) return
     for (const change of changes) this.#log(change)
-    this.#webhook?.tell(changes)
+    this.#webhook?.notify(changes)
   }
 
   firing(): readonly AlertStatus[] {

@@ -29,7 +29,7 @@ export type AlertWebhookWorld = {
   readonly http: HttpClient
 }
 
-type News = {
+type Notification = {
   readonly change: AlertChange
   readonly startsAt: string
   readonly endsAt: string
@@ -41,7 +41,7 @@ export class AlertWebhook {
   readonly #url: string
   readonly #nodeId: string
   /** By alert, the oldest first. */
-  readonly #waiting = new Map<string, News>()
+  readonly #waiting = new Map<string, Notification>()
   /** The keys of the alerts that fire. The group is resolved only when there is none. */
   readonly #firing = new Set<string>()
   #failures = 0
@@ -55,7 +55,7 @@ export class AlertWebhook {
     this.#nodeId = nodeId
   }
 
-  tell(changes: readonly AlertChange[]): void {
+  notify(changes: readonly AlertChange[]): void {
     const { clock } = this.#world
     const [wallMs, nowMs] = [clock.wallMs(), clock.monotonicMs()]
     for (const change of changes) {
@@ -84,17 +84,20 @@ export class AlertWebhook {
     if (this.#waiting.size === 0) return
     const sent = [...this.#waiting]
     this.#isSending = true
-    this.#world.http.post(this.#url, this.#body(sent.map(([, news]) => news)), ANSWER_MS_MAX).then(
-      (status) => this.#answered(sent, status >= 200 && status < 300 ? null : refusal(status)),
-      (error: unknown) => this.#answered(sent, error),
-    )
+    this.#world.http
+      .post(this.#url, this.#body(sent.map(([, notification]) => notification)), ANSWER_MS_MAX)
+      .then(
+        (status) => this.#answered(sent, status >= 200 && status < 300 ? null : refusal(status)),
+        (error: unknown) => this.#answered(sent, error),
+      )
   }
 
-  #answered(sent: readonly (readonly [string, News])[], error: unknown): void {
+  #answered(sent: readonly (readonly [string, Notification])[], error: unknown): void {
     this.#isSending = false
     if (this.#isStopped) return
     if (error === null) {
-      for (const [key, news] of sent) if (this.#waiting.get(key) === news) this.#waiting.delete(key)
+      for (const [key, notification] of sent)
+        if (this.#waiting.get(key) === notification) this.#waiting.delete(key)
       this.#failures = 0
       this.#send()
       return
@@ -109,8 +112,8 @@ export class AlertWebhook {
     })
   }
 
-  #giveUp(isLost: (news: News, index: number) => boolean, because: string): void {
-    const lost = [...this.#waiting].filter(([, news], index) => isLost(news, index))
+  #giveUp(isLost: (notification: Notification, index: number) => boolean, because: string): void {
+    const lost = [...this.#waiting].filter(([, notification], index) => isLost(notification, index))
     for (const [key] of lost) this.#waiting.delete(key)
     if (lost.length === 0) return
     this.#world.logger.warning('dropped undelivered alert webhook notifications', {
@@ -119,8 +122,8 @@ export class AlertWebhook {
     })
   }
 
-  #body(news: readonly News[]): string {
-    const alerts = news.map(({ change: { kind, key, alert }, startsAt, endsAt }) => {
+  #body(notification: readonly Notification[]): string {
+    const alerts = notification.map(({ change: { kind, key, alert }, startsAt, endsAt }) => {
       const { rule, labels, value } = alert
       return {
         status: kind === 'fires' ? 'firing' : 'resolved',

@@ -12,13 +12,13 @@ import { decodeSnapshotState } from '../../vector/snapshot/snapshot-state.ts'
 import { areSlotsSteady } from '../backup/frozen-groups.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
 import { areIndependent } from './destructive-commands.ts'
-import type { EntryMark, FetchOutcome } from './log-protocol.ts'
+import type { EntryIdentity, FetchOutcome } from './log-protocol.ts'
 import type { LogSource } from './log-source.ts'
 
 /** The payload of one round, divided among the groups. A group always contributes at least one entry. */
 const ROUND_BYTES_MAX = 16 * 1024 * 1024
 /** A group that was added during the chain is archived from its first entry. */
-const ORIGIN: EntryMark = { index: 0, term: 0, checksum: null }
+const ORIGIN: EntryIdentity = { index: 0, term: 0, checksum: null }
 const CONTROL_UNAVAILABLE = { kind: 'unavailable', reason: 'the control group is unavailable' } as const
 
 export type Collected = {
@@ -53,12 +53,12 @@ export async function collectRound(
     .map(({ group }) => group)
   const bytesMax = Math.floor(roundBytes / dataGroups.length)
   const outcomes = new Map<GroupId, FetchOutcome>()
-  const markOf = (group: GroupId): EntryMark => {
+  const identityOf = (group: GroupId): EntryIdentity => {
     const range = previous?.find((one) => one.group === group)
     return range === undefined ? ORIGIN : { index: range.last, term: range.term, checksum: range.checksum }
   }
   const fetch = async (group: GroupId): Promise<void> => {
-    const after = previous === null ? null : markOf(group)
+    const after = previous === null ? null : identityOf(group)
     outcomes.set(group, await source.fetch({ kind: 'fetch', group, after, bytesMax }))
   }
   await Promise.all(dataGroups.map(fetch))
@@ -68,13 +68,13 @@ export async function collectRound(
     ? await readControlState(control)
     : null
   const change = after === null ? CONTROL_UNAVAILABLE.reason : findChange(before, after, outcomes)
-  return assemble(outcomes, previous === null ? null : markOf, change)
+  return assemble(outcomes, previous === null ? null : identityOf, change)
 }
 
-/** `markOf`: the last archived entry of a group; null at the start of a chain. */
+/** `identityOf`: the last archived entry of a group; null at the start of a chain. */
 function assemble(
   outcomes: ReadonlyMap<GroupId, FetchOutcome>,
-  markOf: ((group: GroupId) => EntryMark) | null,
+  identityOf: ((group: GroupId) => EntryIdentity) | null,
   change: string | null,
 ): Round {
   const ranges: ArchivedRange[] = []
@@ -96,8 +96,8 @@ function assemble(
       continue
     }
     obstacle = `group ${group} is unavailable`
-    if (markOf === null || group === CONTROL_GROUP) return { kind: 'unavailable', reason: obstacle }
-    const { index, term, checksum } = markOf(group)
+    if (identityOf === null || group === CONTROL_GROUP) return { kind: 'unavailable', reason: obstacle }
+    const { index, term, checksum } = identityOf(group)
     ranges.push({ group, after: index, last: index, term, checksum })
   }
   const own = outcomes.get(CONTROL_GROUP)

@@ -10,7 +10,7 @@ import { decodeCommand } from '../../kv/command-codec.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
 import { decodePayload, payloadTimeMs } from '../../replica/entry-payload.ts'
 import type { GroupLog } from '../../storage/archive/archive-body.ts'
-import { encodePiece } from '../../vector/piece.ts'
+import { encodeRecordBatch } from '../../vector/record-batch.ts'
 import { ShardStep } from '../../vector/shard/execute-shard.ts'
 import { parseShardId } from '../../vector/shard/shard-records.ts'
 import { type ControlCommand, createControlMachine } from '../control/control-machine.ts'
@@ -88,7 +88,8 @@ function markedCommands({ kind, payload }: Entry): readonly KvCommand[] {
 
 /** The entry has only IDs. A partition drop also truncates its partition. */
 function describeTruncation({ shard, args: [step, , ...batches] }: ShardCommand): readonly string[] {
-  const truncating = (partition: number): ByteString => encodePiece({ kind: 'droppedPartition', partition })
+  const truncating = (partition: number): ByteString =>
+    encodeRecordBatch({ kind: 'droppedPartition', partition })
   const [first] = batches
   // The first byte of a record batch is its kind.
   if (step !== ShardStep.write || first?.[0] !== truncating(0)[0]) return []

@@ -11,13 +11,17 @@ const RELEASE = 1
 const OUTCOMES = ['entries', 'unavailable', 'compacted', 'diverged'] as const
 
 /** Identifies an entry. Two copies of a data directory can reach the same index and term with different payloads. */
-export type EntryMark = { readonly index: number; readonly term: number; readonly checksum: number | null }
+export type EntryIdentity = {
+  readonly index: number
+  readonly term: number
+  readonly checksum: number | null
+}
 
 export type FetchRequest = {
   readonly kind: 'fetch'
   readonly group: GroupId
   /** The last archived entry. Null asks for no entries, only for the end of the log. */
-  readonly after: EntryMark | null
+  readonly after: EntryIdentity | null
   readonly bytesMax: number
 }
 
@@ -28,7 +32,7 @@ export type ArchiveRequest =
 export type FetchedLog = {
   readonly kind: 'entries'
   readonly log: GroupLog
-  readonly last: EntryMark
+  readonly last: EntryIdentity
   /** It includes every entry that was committed before the request. */
   readonly isComplete: boolean
   /** The group's scope after `last`, if `isComplete`. */
@@ -43,7 +47,7 @@ export function writeRequest(writer: ByteWriter, request: ArchiveRequest): void 
     writer.varint(request.group)
     writer.varint(request.bytesMax)
     writer.u8(request.after === null ? 0 : 1)
-    if (request.after !== null) writeMark(writer, request.after)
+    if (request.after !== null) writeEntryIdentity(writer, request.after)
     return
   }
   writer.varint(request.archived.size)
@@ -57,7 +61,7 @@ export function readRequest(reader: ByteReader): ArchiveRequest {
   const kind = reader.u8()
   if (kind === FETCH) {
     const [group, bytesMax] = [readGroupId(reader), reader.varint()]
-    return { kind: 'fetch', group, bytesMax, after: reader.u8() === 0 ? null : readMark(reader) }
+    return { kind: 'fetch', group, bytesMax, after: reader.u8() === 0 ? null : readEntryIdentity(reader) }
   }
   if (kind !== RELEASE) throw new MalformedBytes(`unknown archive request ${kind}`)
   const archived = new Map<number, number>()
@@ -68,7 +72,7 @@ export function readRequest(reader: ByteReader): ArchiveRequest {
 export function writeOutcome(writer: ByteWriter, outcome: FetchOutcome): void {
   writer.u8(OUTCOMES.indexOf(outcome.kind))
   if (outcome.kind !== 'entries') return
-  writeMark(writer, outcome.last)
+  writeEntryIdentity(writer, outcome.last)
   writer.u8(outcome.isComplete ? 1 : 0)
   writer.byteString(outcome.scope)
   writeGroupLog(writer, outcome.log)
@@ -78,17 +82,17 @@ export function readOutcome(reader: ByteReader): FetchOutcome {
   const kind = OUTCOMES[reader.u8()]
   if (kind === undefined) throw new MalformedBytes('unknown outcome of an archive request')
   if (kind !== 'entries') return { kind }
-  const [last, isComplete, scope] = [readMark(reader), reader.u8() === 1, reader.byteString()]
+  const [last, isComplete, scope] = [readEntryIdentity(reader), reader.u8() === 1, reader.byteString()]
   return { kind, last, isComplete, scope, log: readGroupLog(reader) }
 }
 
-function writeMark(writer: ByteWriter, { index, term, checksum }: EntryMark): void {
+function writeEntryIdentity(writer: ByteWriter, { index, term, checksum }: EntryIdentity): void {
   writer.varint(index)
   writer.varint(term)
   writer.varint(checksum === null ? 0 : checksum + 1)
 }
 
-function readMark(reader: ByteReader): EntryMark {
+function readEntryIdentity(reader: ByteReader): EntryIdentity {
   const [index, term, checksum] = [reader.varint(), reader.varint(), reader.varint()]
   return { index, term, checksum: checksum === 0 ? null : checksum - 1 }
 }

@@ -14,7 +14,7 @@ import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import type { LogHold } from './log-hold.ts'
 import {
-  type EntryMark,
+  type EntryIdentity,
   type FetchOutcome,
   type FetchRequest,
   readOutcome,
@@ -139,15 +139,16 @@ function readLog(group: AnyGroup, { after, bytesMax }: FetchRequest): FetchOutco
   const { position, scope } = store.applied
   // The log and the state disagree while a snapshot is being installed.
   if (raft.termAt(position.index) !== position.term) return UNAVAILABLE
-  const start = after ?? markOf(group, position.index)
+  const start = after ?? identityOf(group, position.index)
   if (start === null) return UNAVAILABLE
   if (start.index > position.index) return { kind: 'diverged' }
-  const own = markOf(group, start.index)
+  const own = identityOf(group, start.index)
   if (own === null) return { kind: 'compacted' }
   const isSamePayload = own.checksum === null || start.checksum === null || own.checksum === start.checksum
   if (own.term !== start.term || !isSamePayload) return { kind: 'diverged' }
   const entries = raft.entriesAfter(start.index as LogIndex, position.index, bytesMax)
-  const last = entries.length === 0 ? start : (markOf(group, start.index + entries.length) as EntryMark)
+  const last =
+    entries.length === 0 ? start : (identityOf(group, start.index + entries.length) as EntryIdentity)
   const isComplete = last.index === position.index
   // Under load, an entry is often partly applied. The latest state check then supplies the digest.
   const isExact = isComplete && entries.length > 0 && store.isBetweenEntries
@@ -163,7 +164,7 @@ function readLog(group: AnyGroup, { after, bytesMax }: FetchRequest): FetchOutco
 }
 
 /** Null if the log no longer reaches back to `index`. Of its base, the log keeps only the term. */
-function markOf({ raft }: AnyGroup, index: number): EntryMark | null {
+function identityOf({ raft }: AnyGroup, index: number): EntryIdentity | null {
   const term = raft.termAt(index as LogIndex)
   if (term === null) return null
   const previous = (index - 1) as LogIndex

@@ -12,10 +12,10 @@ import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { Run } from '../../storage/objects/run-records.ts'
 import { COLLECTIONS_KEY, type Collections, decodeCollections } from '../../vector/catalog/collections.ts'
 import {
+  batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   parseHead,
-  pieceKey,
   type ShardHead,
 } from '../../vector/shard/shard-records.ts'
 import { refuseNewerBackup } from './saved-state.ts'
@@ -42,11 +42,11 @@ export async function openBackupShard(
   const prefix = shardPrefix(shard)
   const stored = await readValue(source, runs, prefix + HEAD_KEY)
   const head = stored === null ? EMPTY_HEAD : parseHead(stored)
-  const end = prefix + pieceKey(head.next)
+  const end = prefix + batchKey(head.next)
   return {
     head,
     async *read(from) {
-      for await (const batch of readState(source, runs, prefix + pieceKey(from))) {
+      for await (const batch of readState(source, runs, prefix + batchKey(from))) {
         const own = batch.filter(({ key }) => key < end)
         yield own.map(({ key, value }) => ({ key: key.slice(prefix.length), value }))
         if (own.length < batch.length) return

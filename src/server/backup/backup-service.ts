@@ -199,7 +199,7 @@ export class BackupService {
             return frozen.sources
           },
           assertSound: async () => frozen?.assertSound(),
-          giveWay: this.#pacer(),
+          yieldLoop: this.#pacer(),
           onProgress: (progress) => {
             if (this.#running !== null) this.#running = { ...this.#running, ...progress }
           },

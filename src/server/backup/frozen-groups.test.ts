@@ -17,7 +17,7 @@ import { freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
 
 const GROUPS = [1, 2].map(makeGroupId)
-const FOUNDED: Catalog = {
+const INITIAL_SLOTS: Catalog = {
   clusterId: 'c',
   replicationFactor: 3,
   nextReplicaId: 2,
@@ -45,10 +45,10 @@ function stateWith(catalog: Catalog | null): FrozenState {
 
 test('a slot move between the freezes makes the backup freeze all groups again', async () => {
   const scheduler = createScheduler()
-  const moving = moveSlots(FOUNDED, 0, 9, GROUPS[1] as GroupId)
+  const moving = moveSlots(INITIAL_SLOTS, 0, 9, GROUPS[1] as GroupId)
   assert.ok('catalog' in moving)
   const moved = endMove(moving.catalog, 1, true)
-  let present = FOUNDED
+  let present = INITIAL_SLOTS
   const frozen: number[] = []
   const request = {
     catalog: () => present,
@@ -74,13 +74,13 @@ test('a slot move between the freezes makes the backup freeze all groups again',
 test('a restore that is published between the freezes makes the backup freeze again', async () => {
   const scheduler = createScheduler()
   const frozen: number[] = []
-  const control = stateWith(FOUNDED)
+  const control = stateWith(INITIAL_SLOTS)
   async function* pages(): ReturnType<typeof control.pages> {
     yield* control.pages()
     yield [{ key: SNAPSHOTS_KEY, value: encodeSnapshotState({ ...NO_SNAPSHOTS, published: 1 }) }]
   }
   const request = {
-    catalog: () => FOUNDED,
+    catalog: () => INITIAL_SLOTS,
     publishedRestores: () => (frozen.length === 0 ? 0 : 1),
     isStopped: () => false,
     clock: createSimClock(scheduler),
@@ -100,13 +100,13 @@ test('a remote state of a newer version fails the backup', async () => {
     machineVersion: CLUSTER_VERSION_MAX + 1,
   })
   const request = {
-    catalog: () => FOUNDED,
+    catalog: () => INITIAL_SLOTS,
     publishedRestores: () => 0,
     isStopped: () => false,
     clock: createSimClock(createScheduler()),
     machines: makeMachines(1),
     freeze: async (group: GroupId) =>
-      group === CONTROL_GROUP ? stateWith(FOUNDED) : { ...stateWith(null), encoded },
+      group === CONTROL_GROUP ? stateWith(INITIAL_SLOTS) : { ...stateWith(null), encoded },
   }
   await assert.rejects(freezeGroups(request), { name: 'newerFormat' })
 })

@@ -13,7 +13,7 @@ import type { Machines } from '../machines.ts'
 import type { FrozenState } from './frozen-state.ts'
 
 const PAUSE_MS = 100
-const MOVES_PATIENCE_MS = 600_000
+const MOVES_TIMEOUT_MS = 600_000
 
 export type FrozenGroups = {
   readonly sources: readonly StateSource[]
@@ -35,14 +35,14 @@ export type FreezeRequest = {
 
 /** Retries if slots move meanwhile, because they would appear in two of the states or in none. */
 export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups> {
-  const endMs = request.clock.monotonicMs() + MOVES_PATIENCE_MS
+  const endMs = request.clock.monotonicMs() + MOVES_TIMEOUT_MS
   for (;;) {
     const frozen = await freezeOnce(request)
     if (frozen !== null) return frozen
     if (request.isStopped()) throw storageError('cancelled', { message: 'the node is stopping' })
     if (request.clock.monotonicMs() >= endMs) {
       throw storageError('groupUnavailable', {
-        message: `backup failed: slots have been migrating for ${MOVES_PATIENCE_MS / 60_000} minutes`,
+        message: `backup failed: slots have been migrating for ${MOVES_TIMEOUT_MS / 60_000} minutes`,
       })
     }
     await sleep(request.clock, PAUSE_MS)
@@ -130,9 +130,9 @@ export function areSlotsSteady(
       const stored = storedScopeOf(group)
       if (stored === undefined) return false
       const scope = scopeOf(stored)
-      const isAtRest =
+      const isQuiescent =
         scope?.ranges.every(({ state: range }) => range === 'serving' || range === 'leaving') !== false
-      return isAtRest && (scope === null || servedSlots(scope) === formatSlots(slots))
+      return isQuiescent && (scope === null || servedSlots(scope) === formatSlots(slots))
     })
   )
 }

@@ -4,12 +4,12 @@ import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import { freezeElsewhere, type LenderWorld } from './frozen-elsewhere.ts'
-import { freezeHere } from './frozen-here.ts'
+import { freezeLocal } from './frozen-local.ts'
+import { freezeRemote, type RemoteStateWorld } from './frozen-remote.ts'
 import type { FrozenState } from './frozen-state.ts'
-import { StateLender } from './state-lender.ts'
+import { StateServer } from './state-server.ts'
 
-export type FreezingWorld = LenderWorld & {
+export type FreezingWorld = RemoteStateWorld & {
   readonly random: Random
   readonly transport: Pick<Transport, 'handle'>
   readonly groupHere: (group: GroupId) => AnyGroup | null
@@ -17,22 +17,22 @@ export type FreezingWorld = LenderWorld & {
 
 export class FrozenStates {
   readonly #world: FreezingWorld
-  readonly #lender: StateLender
+  readonly #server: StateServer
 
   constructor(world: FreezingWorld) {
     this.#world = world
-    this.#lender = new StateLender(world.clock, world.random, world.groupHere)
+    this.#server = new StateServer(world.clock, world.random, world.groupHere)
     world.transport.handle(RequestKind.frozenState, (_from, body, respond) =>
-      this.#lender.serve(body, respond),
+      this.#server.serve(body, respond),
     )
   }
 
   freeze(id: GroupId): Promise<FrozenState> {
     const group = this.#world.groupHere(id)
-    return group === null ? freezeElsewhere(this.#world, id) : freezeHere(group, this.#world.clock)
+    return group === null ? freezeRemote(this.#world, id) : freezeLocal(group, this.#world.clock)
   }
 
   stop(): Promise<void> {
-    return this.#lender.stop()
+    return this.#server.stop()
   }
 }

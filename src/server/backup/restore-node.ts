@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, makeReplicaId, type NodeId } from '../../base/ids.ts'
-import { decodeCatalog, encodeCatalog, type NodeRecord, refoundCatalog } from '../../cluster/catalog.ts'
+import { decodeCatalog, encodeCatalog, type NodeRecord, rebootstrapCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -25,8 +25,8 @@ import { partitionerOf } from '../machines.ts'
 import { RestoredState, type RestoreProgress } from './restored-state.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
-const FOUNDER = makeReplicaId(1)
-const MEMBERS = { voters: [FOUNDER], votersOutgoing: [], learners: [], learnersNext: [] }
+const BOOTSTRAP_REPLICA = makeReplicaId(1)
+const MEMBERS = { voters: [BOOTSTRAP_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
 
 export type RestoreWorld = {
   readonly disk: Disk
@@ -64,7 +64,7 @@ export async function restoreNode(world: RestoreWorld, request: RestoreRequest):
 
 /** Claims an empty directory, or one that an interrupted restore left. */
 export async function beginRestore({ disk, random }: RestoreWorld, nodeId: NodeId | null): Promise<Identity> {
-  const identity = await beginRestoredIdentity(disk, random, nodeId, FOUNDER)
+  const identity = await beginRestoredIdentity(disk, random, nodeId, BOOTSTRAP_REPLICA)
   await disk.removeDirectory(LOG_DIRECTORY)
   return identity
 }
@@ -99,8 +99,8 @@ function catalogChange({ clusterId, nodeId, directoryId }: Identity): RecordChan
   assert(clusterId !== null)
   // The node announces its real addresses at startup, like every member.
   const unknown = { host: '127.0.0.1', port: 0 }
-  const founder: NodeRecord = {
-    replicaId: FOUNDER,
+  const bootstrapNode: NodeRecord = {
+    replicaId: BOOTSTRAP_REPLICA,
     nodeId,
     joinToken: directoryId,
     peer: unknown,
@@ -112,7 +112,7 @@ function catalogChange({ clusterId, nodeId, directoryId }: Identity): RecordChan
   return {
     key: CATALOG_KEY,
     partition: partitionerOf(CONTROL_GROUP)(CATALOG_KEY),
-    change: (value) => encodeCatalog(refoundCatalog(decodeCatalog(value), clusterId, founder)),
+    change: (value) => encodeCatalog(rebootstrapCatalog(decodeCatalog(value), clusterId, bootstrapNode)),
   }
 }
 

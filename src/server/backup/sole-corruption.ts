@@ -36,8 +36,6 @@ function findCorruption({ host }: NodeContext, { troubles }: StorageStatus): Sto
   const waiting = [...(host?.groups.values() ?? [])].find(({ raft }) => raft.isRepairing)
   if (waiting !== undefined)
     return storageError('logDamaged', { message: `the WAL of group ${waiting.id} is corrupt` })
-  const trouble = troubles.find((one) => isCorruption(one) && !one.healsByItself)
-  return trouble === undefined
-    ? null
-    : storageError(trouble.name, { message: `${trouble.part}: ${trouble.message}` })
+  const fault = troubles.find((one) => isCorruption(one) && !one.healsByItself)
+  return fault === undefined ? null : storageError(fault.name, { message: `${fault.part}: ${fault.message}` })
 }

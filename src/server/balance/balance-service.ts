@@ -107,7 +107,7 @@ export class BalanceService {
     const nowMs = world.clock.monotonicMs()
     balancer.observer.record(self, this.#report(), nowMs)
     const request = balancer.runRound(catalog, nowMs)
-    this.#obey(request)
+    this.#execute(request)
     for (const { replicaId: peer } of catalog.nodes) {
       const isWaiting = nowMs - (this.#askedMs.get(peer) ?? Number.NEGATIVE_INFINITY) < RESPONSE_TIMEOUT_MS
       if (peer === self || isWaiting || !transport.isConnected(peer)) continue
@@ -120,11 +120,11 @@ export class BalanceService {
   }
 
   #answer(request: BalanceRequest): NodeReport {
-    this.#obey(request)
+    this.#execute(request)
     return this.#report()
   }
 
-  #obey(request: BalanceRequest): void {
+  #execute(request: BalanceRequest): void {
     this.#heard = { request, atMs: this.#node.world.clock.monotonicMs() }
     const { transfer } = request
     if (transfer === null || transfer.from !== this.#node.self) return

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { bootstrapCluster, type FoundingParts } from './bootstrap-cluster.ts'
+import { type BootstrapParts, bootstrapCluster } from './bootstrap-cluster.ts'
 
 test('failed bootstrap attempts are retried with a delay until one gets a reply', async () => {
   const scheduler = createScheduler()
   const attemptsMs: number[] = []
-  const parts: FoundingParts = {
+  const parts: BootstrapParts = {
     clock: createSimClock(scheduler),
     router: {
       submit: (_request, responder) => {

@@ -11,7 +11,7 @@ const BOOTSTRAP_BYTES = 512
 /** The delay between attempts, which fail at once while the WAL is failing. */
 const BOOTSTRAP_PAUSE_MS = 100
 
-export type FoundingParts = {
+export type BootstrapParts = {
   readonly clock: Clock
   readonly router: Pick<ControlRouter, 'submit'>
   readonly isStopping: () => boolean
@@ -19,7 +19,7 @@ export type FoundingParts = {
 }
 
 /** `isFirst`: no other node knows this cluster yet, so a failure aborts startup. Otherwise it retries until it succeeds. */
-export function bootstrapCluster(parts: FoundingParts, command: ClusterCommand, isFirst: boolean): void {
+export function bootstrapCluster(parts: BootstrapParts, command: ClusterCommand, isFirst: boolean): void {
   const { clock, router, isStopping, onFailure } = parts
   if (isStopping()) return
   router.submit(

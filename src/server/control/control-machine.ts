@@ -38,10 +38,10 @@ import {
 import type { GroupRouter } from '../routing/group-router.ts'
 import { grantMappingOf } from './grant-mapping.ts'
 import {
+  type CollectionSnapshotCommand,
+  type CollectionSnapshotReply,
   executeSnapshotCommand,
   isSnapshotCommand,
-  type SnapshotCommand,
-  type SnapshotReply,
   writesForDrop,
 } from './snapshot-machine.ts'
 
@@ -62,8 +62,8 @@ type CollectionsReply =
   | { readonly kind: 'knownCollections' }
   | ({ readonly kind: 'refusedChange' } & Refusal)
 
-export type ControlCommand = ClusterCommand | CollectionsCommand | SnapshotCommand | AccessCommand
-export type ControlReply = ClusterReply | CollectionsReply | SnapshotReply | AccessReply
+export type ControlCommand = ClusterCommand | CollectionsCommand | CollectionSnapshotCommand | AccessCommand
+export type ControlReply = ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply
 
 const NEED_COLLECTIONS: Need = { kind: 'need', keys: [COLLECTIONS_KEY], ranges: [] }
 const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const

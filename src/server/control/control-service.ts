@@ -38,7 +38,7 @@ const KEEP_MS = 100
  * A node without a control leader for this long may have been removed during a partition. No peer would notify it, so
  * it announces itself again to find out.
  */
-const FORSAKEN_MS = 5_000
+const ISOLATION_TIMEOUT_MS = 5_000
 /** Rough size of a control command in the log. */
 const COMMAND_BYTES = 512
 
@@ -59,19 +59,19 @@ export type ControlServiceOptions = {
   /** Added to the reply to a join. */
   readonly inherited: () => InheritedVersions
   /** This node was removed from the cluster. */
-  readonly onExpelled: (error: StorageError) => void
+  readonly onRemoved: (error: StorageError) => void
 }
 
 export class ControlService {
   readonly #options: ControlServiceOptions
   readonly #watcher: CatalogWatcher
   /** The addresses in peers' hellos, which may be newer than those in the catalog. */
-  readonly #heardAddresses = new Map<ReplicaId, Address>()
+  readonly #helloAddresses = new Map<ReplicaId, Address>()
   readonly #knownPeers: KnownPeers
   /** The addresses saved by an earlier process, used if no other source is available. */
   #recalled: ReadonlyMap<ReplicaId, Address> = new Map()
   /** The catalog including uncommitted log entries. Without it, the node could not request votes. */
-  #foreseen: Catalog | null = null
+  #predicted: Catalog | null = null
   /** The inputs from which the transport's peers were last computed. They rarely change. */
   #connectedBy: readonly unknown[] = []
   /** The previous catalog. */
@@ -81,15 +81,15 @@ export class ControlService {
   #timer: Timer | null = null
   #isAnnounced = false
   #isAnnouncing = false
-  #owesZone = false
-  #forsakenSinceMs: number | null = null
+  #isZonePending = false
+  #isolatedSinceMs: number | null = null
   #isStopped = false
 
   constructor(options: ControlServiceOptions) {
     this.#options = options
     this.#balance = new LeadershipBalance(options.self)
     this.#knownPeers = new KnownPeers(options)
-    this.#groups = new GroupReconciler({ ...options, tell: (command) => this.#tell(command) })
+    this.#groups = new GroupReconciler({ ...options, report: (command) => this.#report(command) })
     this.#watcher = new CatalogWatcher(
       options.self,
       (catalog) => this.#onCatalog(catalog),
@@ -109,9 +109,9 @@ export class ControlService {
    * to the peers that connected to it and the saved addresses.
    */
   get members(): readonly ReplicaId[] {
-    const catalog = this.catalog ?? this.#foreseen
+    const catalog = this.catalog ?? this.#predicted
     if (catalog !== null) return catalog.nodes.map((node) => node.replicaId)
-    return [...new Set([...this.#heardAddresses.keys(), ...this.#recalled.keys()])]
+    return [...new Set([...this.#helloAddresses.keys(), ...this.#recalled.keys()])]
   }
 
   /** The group's replicas according to the catalog, or all members if the group is unknown. */
@@ -149,11 +149,11 @@ export class ControlService {
     return repair === null && applied >= lastIndex
   }
 
-  start(seed: Catalog | null, foreseen: Catalog | null): void {
-    this.#foreseen = foreseen
+  start(seed: Catalog | null, predicted: Catalog | null): void {
+    this.#predicted = predicted
     if (seed !== null) this.#watcher.seed(seed)
     else this.#connectPeers()
-    if (seed === null && foreseen === null) void this.#recall()
+    if (seed === null && predicted === null) void this.#recall()
     this.onApplied(CONTROL_GROUP)
     this.#schedule()
   }
@@ -165,8 +165,8 @@ export class ControlService {
   }
 
   learnAddress(peer: ReplicaId, address: Address): void {
-    const known = this.#heardAddresses.get(peer)
-    if (known === undefined || !isSameAddress(known, address)) this.#heardAddresses.set(peer, address)
+    const known = this.#helloAddresses.get(peer)
+    if (known === undefined || !isSameAddress(known, address)) this.#helloAddresses.set(peer, address)
     // Connect even without a catalog: a new node receives one only by responding to its leader.
     this.#connectPeers()
   }
@@ -196,9 +196,10 @@ export class ControlService {
     const { catalog } = this
     this.#connectPeers()
     this.#knownPeers.retry()
-    if (this.#isForsaken()) this.#isAnnounced = false
+    if (this.#isIsolated()) this.#isAnnounced = false
     // The catalog records zones only from this version on.
-    if (this.#owesZone && this.#options.router.clusterVersion >= BALANCING_VERSION) this.#isAnnounced = false
+    if (this.#isZonePending && this.#options.router.clusterVersion >= BALANCING_VERSION)
+      this.#isAnnounced = false
     if (!this.#isAnnounced && !this.#isAnnouncing && this.members.length > 0) this.#announce()
     if (catalog === null) return
     for (const group of this.#options.host.groups.values())
@@ -226,18 +227,18 @@ export class ControlService {
     host.settleLosses([CONTROL_GROUP, ...groupsOf(catalog, self), ...retiring])
   }
 
-  /** Returns true once per `FORSAKEN_MS` while there is no control leader. */
-  #isForsaken(): boolean {
+  /** Returns true once per `ISOLATION_TIMEOUT_MS` while there is no control leader. */
+  #isIsolated(): boolean {
     const { clock, host } = this.#options
     const nowMs = clock.monotonicMs()
-    if (host.groups.get(CONTROL_GROUP)?.raft.leader !== null) this.#forsakenSinceMs = null
-    else this.#forsakenSinceMs ??= nowMs
-    if (this.#forsakenSinceMs === null || nowMs - this.#forsakenSinceMs < FORSAKEN_MS) return false
-    this.#forsakenSinceMs = nowMs
+    if (host.groups.get(CONTROL_GROUP)?.raft.leader !== null) this.#isolatedSinceMs = null
+    else this.#isolatedSinceMs ??= nowMs
+    if (this.#isolatedSinceMs === null || nowMs - this.#isolatedSinceMs < ISOLATION_TIMEOUT_MS) return false
+    this.#isolatedSinceMs = nowMs
     return true
   }
 
-  #tell(command: ClusterCommand): Promise<void> {
+  #report(command: ClusterCommand): Promise<void> {
     return new Promise((resolve) => {
       this.#options.router.submit(
         { group: CONTROL_GROUP, isWrite: true, command, bytes: COMMAND_BYTES, lane: null },
@@ -248,9 +249,9 @@ export class ControlService {
 
   /** Runs at every start, even if nothing changed, because the reply tells a replaced node of its removal. */
   #announce(): void {
-    const { self, facts, router, logger, onExpelled } = this.#options
+    const { self, facts, router, logger, onRemoved } = this.#options
     this.#isAnnouncing = true
-    this.#owesZone = facts.zone !== undefined && router.clusterVersion < BALANCING_VERSION
+    this.#isZonePending = facts.zone !== undefined && router.clusterVersion < BALANCING_VERSION
     const command: ClusterCommand = { kind: 'announce', replicaId: self, node: facts }
     router.submit(
       { group: CONTROL_GROUP, isWrite: true, command, bytes: COMMAND_BYTES, lane: null },
@@ -258,7 +259,7 @@ export class ControlService {
         reply: (reply) => {
           this.#isAnnouncing = false
           this.#isAnnounced = true
-          if (reply.kind === 'refused') onExpelled(expulsion(reply.reason))
+          if (reply.kind === 'refused') onRemoved(removalError(reply.reason))
           if (reply.kind === 'catalog') this.#checkRole(reply.catalog)
         },
         fail: (failure) => {
@@ -311,12 +312,12 @@ export class ControlService {
       const known = before.find((node) => node.replicaId === replicaId)
       // The announced address is newer than the one in a hello, unless this node is replaying an earlier move.
       const hasMoved = known !== undefined && !isSameAddress(known.peer, peer)
-      if (hasMoved && !this.#options.transport.isConnected(replicaId)) this.#heardAddresses.delete(replicaId)
+      if (hasMoved && !this.#options.transport.isConnected(replicaId)) this.#helloAddresses.delete(replicaId)
     }
-    const { self, onExpelled } = this.#options
+    const { self, onRemoved } = this.#options
     // An older catalog that is replayed at startup may predate this node.
     if (hasJoined(catalog, self) && !catalog.nodes.some((node) => node.replicaId === self))
-      onExpelled(expulsion(`replica ${self} does not belong to the cluster any more`))
+      onRemoved(removalError(`replica ${self} does not belong to the cluster any more`))
     else if (!this.#isStopped) this.#knownPeers.keep(catalog)
     this.#connectPeers()
   }
@@ -330,9 +331,9 @@ export class ControlService {
     const { catalog } = this
     const by = [
       catalog,
-      this.#foreseen,
+      this.#predicted,
       this.#recalled,
-      ...this.#heardAddresses.values(),
+      ...this.#helloAddresses.values(),
       ...this.#memberships(),
     ]
     if (by.length === this.#connectedBy.length && by.every((one, at) => one === this.#connectedBy[at])) return
@@ -340,15 +341,15 @@ export class ControlService {
     const peers = new Map<ReplicaId, Address>()
     const hints = [
       ...this.#recalled,
-      ...(this.#foreseen?.nodes ?? []).map(({ replicaId, peer }) => [replicaId, peer] as const),
-      ...this.#heardAddresses,
+      ...(this.#predicted?.nodes ?? []).map(({ replicaId, peer }) => [replicaId, peer] as const),
+      ...this.#helloAddresses,
     ]
     for (const [peer, address] of hints) {
       const isNeeded = catalog === null || this.#isMember(peer) || this.#hasJoinedSince(catalog, peer)
       if (isNeeded) peers.set(peer, address)
     }
     for (const { replicaId, peer } of catalog?.nodes ?? []) {
-      peers.set(replicaId, this.#heardAddresses.get(replicaId) ?? peer)
+      peers.set(replicaId, this.#helloAddresses.get(replicaId) ?? peer)
     }
     peers.delete(this.#options.self)
     this.#options.transport.setPeers(peers)
@@ -360,7 +361,7 @@ export class ControlService {
   }
 
   #hasJoinedSince(catalog: Catalog, replica: ReplicaId): boolean {
-    return !hasJoined(catalog, replica) && this.#heardAddresses.has(replica)
+    return !hasJoined(catalog, replica) && this.#helloAddresses.has(replica)
   }
 
   #isMember(replica: ReplicaId): boolean {
@@ -376,7 +377,7 @@ function isSameAddress(left: Address, right: Address): boolean {
   return left.host === right.host && left.port === right.port
 }
 
-function expulsion(reason: string): StorageError {
+function removalError(reason: string): StorageError {
   return storageError('joinRefused', {
     message: reason,
     context: { isRemoved: true },

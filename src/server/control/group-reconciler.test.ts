@@ -27,7 +27,7 @@ function proposalsAt(membership: Membership, membershipPending: boolean): readon
     self: first.replicaId,
     logger: recordingLogger([]),
     host: { groups: new Map([[GROUP, group]]), shareMemory: () => undefined } as never,
-    tell: (command) => {
+    report: (command) => {
       proposals.push(command)
       return Promise.resolve()
     },

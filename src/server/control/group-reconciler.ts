@@ -16,26 +16,26 @@ import type { GroupHost } from '../../replica/group-host.ts'
 import { isComplete } from './membership-reconciler.ts'
 
 /** How long a group keeps redirecting requests after its last slot has moved away. It exceeds the longest request timeout. */
-const FAREWELL_MS = 20_000
+const REDIRECT_GRACE_MS = 20_000
 
-export type GroupKeeperOptions = {
+export type GroupReconcilerOptions = {
   readonly self: ReplicaId
   readonly logger: Logger
   readonly host: Pick<GroupHost, 'groups' | 'found' | 'drop' | 'shareMemory'>
   /** Proposes a command. Resolves when it has succeeded or failed, and never rejects. */
-  readonly tell: (command: ClusterCommand) => Promise<void>
+  readonly report: (command: ClusterCommand) => Promise<void>
 }
 
 export class GroupReconciler {
-  readonly #options: GroupKeeperOptions
+  readonly #options: GroupReconcilerOptions
   /** When each locally led group became empty. */
   readonly #emptySinceMs = new Map<GroupId, number>()
   /** The last catalog seen, and the number of local groups at that time. */
   #seen: { readonly catalog: Catalog; readonly groups: number } | null = null
-  #isTelling = false
-  #isFounding = false
+  #isReporting = false
+  #isBootstrapping = false
 
-  constructor(options: GroupKeeperOptions) {
+  constructor(options: GroupReconcilerOptions) {
     this.#options = options
   }
 
@@ -52,19 +52,19 @@ export class GroupReconciler {
       if (founding?.by === self && !founding.isMade && isCurrent && !host.groups.has(group))
         this.#found(group)
     for (const id of host.groups.keys()) if (hasEnded(catalog, id)) void host.drop(id)
-    const news = this.#news(catalog, nowMs)
-    if (news !== null) this.#tell(news)
+    const nextReport = this.#nextReport(catalog, nowMs)
+    if (nextReport !== null) this.#report(nextReport)
   }
 
   /** The next change of a locally led group that the catalog does not reflect yet. */
-  #news(catalog: Catalog, nowMs: number): ClusterCommand | null {
+  #nextReport(catalog: Catalog, nowMs: number): ClusterCommand | null {
     const led = [...this.#options.host.groups.values()].filter((group) => group.isLeader)
     for (const group of led) {
       const { id } = group
       const founding = catalog.groups.find((one) => one.group === id)?.founding ?? null
       if (founding?.isMade === false) return { kind: 'groupMade', group: id }
       if (founding !== null && isComplete(catalog, group)) return { kind: 'groupFounded', group: id }
-      const gone = goneFrom(catalog, group)
+      const gone = removedMemberOf(catalog, group)
       if (gone !== null) return { kind: 'leaveGroup', replicaId: gone, group: id }
       const removal = finishedMove(catalog, group)
       if (removal !== null) return removal
@@ -74,35 +74,35 @@ export class GroupReconciler {
     for (const id of emptied) {
       const sinceMs = this.#emptySinceMs.get(id) ?? nowMs
       this.#emptySinceMs.set(id, sinceMs)
-      if (nowMs - sinceMs >= FAREWELL_MS) return { kind: 'endGroup', group: id }
+      if (nowMs - sinceMs >= REDIRECT_GRACE_MS) return { kind: 'endGroup', group: id }
     }
     return null
   }
 
-  #tell(news: ClusterCommand): void {
-    if (this.#isTelling) return
-    this.#isTelling = true
-    void this.#options.tell(news).finally(() => {
-      this.#isTelling = false
+  #report(nextReport: ClusterCommand): void {
+    if (this.#isReporting) return
+    this.#isReporting = true
+    void this.#options.report(nextReport).finally(() => {
+      this.#isReporting = false
     })
   }
 
   /** Bootstraps the group with this node as its only member. Others may join once the catalog records its creation. */
   #found(group: GroupId): void {
-    if (this.#isFounding) return
-    this.#isFounding = true
+    if (this.#isBootstrapping) return
+    this.#isBootstrapping = true
     const { host, self, logger } = this.#options
     host
       .found(group, { voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
       .catch((error: unknown) => logger.warning('creating a group failed; retrying', { group, error }))
       .finally(() => {
-        this.#isFounding = false
+        this.#isBootstrapping = false
       })
   }
 }
 
 /** Finds a node being removed that has left the Raft group, although the catalog still lists it there. */
-function goneFrom({ nodes }: Catalog, { id, raft }: AnyGroup): ReplicaId | null {
+function removedMemberOf({ nodes }: Catalog, { id, raft }: AnyGroup): ReplicaId | null {
   const leaving = nodes.filter((node) => node.leaving?.includes(id) === true)
   if (leaving.length === 0) return null
   const { membership, membershipPending } = raft.status()

@@ -23,23 +23,26 @@ type Placement = {
   readonly moves: readonly unknown[]
 }
 
-async function tell(seed: number, nodes: number, dataGroups: number): Promise<Growing> {
-  const story = await startScenario({ seed, nodes, node: { dataGroups } })
+async function beginScenario(seed: number, nodes: number, dataGroups: number): Promise<Growing> {
+  const scenario = await startScenario({ seed, nodes, node: { dataGroups } })
   const ask: Growing['ask'] = async (client, ...words) => {
-    const reply = await story.settle(words.join(' '), client.call('HOLDFAST.PLACEMENT', ...words.map(String)))
+    const reply = await scenario.settle(
+      words.join(' '),
+      client.call('HOLDFAST.PLACEMENT', ...words.map(String)),
+    )
     assert.ok(reply.kind === 'bulk', JSON.stringify(reply))
     return JSON.parse(reply.text) as Placement
   }
   return {
-    ...story,
+    ...scenario,
     ask,
     settled: async (client) => {
-      const endMs = story.cluster.scheduler.nowMs + 60_000
+      const endMs = scenario.cluster.scheduler.nowMs + 60_000
       for (;;) {
         const { changes, moves } = await ask(client, 'SHOW')
         if (changes.length === 0 && moves.length === 0) return
-        assert.ok(story.cluster.scheduler.nowMs < endMs, changes.join())
-        await story.cluster.run(100)
+        assert.ok(scenario.cluster.scheduler.nowMs < endMs, changes.join())
+        await scenario.cluster.run(100)
       }
     },
     count: (client) => {
@@ -55,7 +58,7 @@ async function tell(seed: number, nodes: number, dataGroups: number): Promise<Gr
       return {
         stop: () => {
           isOver = true
-          return story.settle('the client ends', counting)
+          return scenario.settle('the client ends', counting)
         },
       }
     },
@@ -80,129 +83,129 @@ function groupsOf(node: SimNode): readonly number[] {
 }
 
 test('removing a leading node replaces its replicas without client errors, and it stops', async () => {
-  const story = await tell(21, 4, 2)
-  const [n1, n2] = story.cluster.nodes as [SimNode, SimNode]
-  const [client, operator] = [await story.client(n2), await story.client(n2)]
-  const counting = story.count(client)
-  const asked = await story.ask(operator, 'REMOVENODE', 'n1')
+  const scenario = await beginScenario(21, 4, 2)
+  const [n1, n2] = scenario.cluster.nodes as [SimNode, SimNode]
+  const [client, operator] = [await scenario.client(n2), await scenario.client(n2)]
+  const counting = scenario.count(client)
+  const asked = await scenario.ask(operator, 'REMOVENODE', 'n1')
   assert.deepEqual(asked.nodes[0]?.leaving, [0, 1, 2])
-  await story.cluster.runUntil('the other nodes vote', () => votersOf(n2).join(' ') === 'n2,n3,n4', 10_000)
-  await story.cluster.runUntil('the node learns that it was removed', () => n1.failure !== null, 10_000)
+  await scenario.cluster.runUntil('the other nodes vote', () => votersOf(n2).join(' ') === 'n2,n3,n4', 10_000)
+  await scenario.cluster.runUntil('the node learns that it was removed', () => n1.failure !== null, 10_000)
   assert.match(String(n1.failure), /does not belong to the cluster any more/)
   n1.crash('close', false)
   assert.ok((await counting.stop()) > 20)
-  const { nodes } = await story.ask(operator, 'SHOW')
+  const { nodes } = await scenario.ask(operator, 'SHOW')
   assert.deepEqual(nodes.map(({ nodeId }) => nodeId).sort(), ['n2', 'n3', 'n4'])
 })
 
 test('a dead node is replaced by one of another name, after which another node may fail', async () => {
-  const story = await tell(22, 4, 1)
-  const [n1, n2, n3, n4] = story.cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
-  const [client, operator] = [await story.client(n4), await story.client(n4)]
-  const counting = story.count(client)
+  const scenario = await beginScenario(22, 4, 1)
+  const [n1, n2, n3, n4] = scenario.cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
+  const [client, operator] = [await scenario.client(n4), await scenario.client(n4)]
+  const counting = scenario.count(client)
   n2.crash('nothing', true)
-  await story.ask(operator, 'REMOVENODE', 'n2')
-  await story.cluster.runUntil('n4 votes', () => votersOf(n4).join(' ') === 'n1,n3,n4', 20_000)
+  await scenario.ask(operator, 'REMOVENODE', 'n2')
+  await scenario.cluster.runUntil('n4 votes', () => votersOf(n4).join(' ') === 'n1,n3,n4', 20_000)
   // The joint configuration already lists n4, but still needs a majority of the old voters.
-  await story.settled(operator)
+  await scenario.settled(operator)
   n3.crash('nothing', true)
-  const before = story.cluster.scheduler.nowMs
-  await story.cluster.run(5_000)
+  const before = scenario.cluster.scheduler.nowMs
+  await scenario.cluster.run(5_000)
   assert.ok((await counting.stop()) > 20)
-  assert.ok(n1.isUp && story.cluster.scheduler.nowMs - before < 10_000)
+  assert.ok(n1.isUp && scenario.cluster.scheduler.nowMs - before < 10_000)
 })
 
 test('groups are added and removed under client load, and removed groups leave no engine', async () => {
-  const story = await tell(23, 3, 1)
-  const { cluster } = story
+  const scenario = await beginScenario(23, 3, 1)
+  const { cluster } = scenario
   const [first, second] = cluster.nodes as [SimNode, SimNode]
-  const [client, operator] = [await story.client(first), await story.client(first)]
-  const counting = story.count(client)
+  const [client, operator] = [await scenario.client(first), await scenario.client(first)]
+  const counting = scenario.count(client)
   for (const added of [2, 3]) {
-    const { groups } = await story.ask(operator, 'ADDGROUP')
+    const { groups } = await scenario.ask(operator, 'ADDGROUP')
     assert.equal(groups.at(-1)?.group, added)
-    await story.settled(operator)
-    await story.ask(operator, 'REBALANCE')
-    await story.settled(operator)
+    await scenario.settled(operator)
+    await scenario.ask(operator, 'REBALANCE')
+    await scenario.settled(operator)
   }
   assert.ok(cluster.nodes.every((node) => groupsOf(node).length === 4))
-  for (const removed of [1, 2]) await story.ask(operator, 'REMOVEGROUP', removed)
-  while ((await story.ask(operator, 'SHOW')).moves.length > 0) await cluster.run(100)
+  for (const removed of [1, 2]) await scenario.ask(operator, 'REMOVEGROUP', removed)
+  while ((await scenario.ask(operator, 'SHOW')).moves.length > 0) await cluster.run(100)
   const rounds = await counting.stop()
-  await story.settled(operator)
+  await scenario.settled(operator)
   await cluster.run(1_000)
   for (const node of cluster.nodes) assert.deepEqual(await node.engines.list(), ['group-0', 'group-3'])
 
   // Keyspace-wide commands go straight to a single remaining group, and a replayed catalog lists the removed ones.
   const ask = (to: RedisClient, ...words: readonly string[]): Promise<ClientReply> =>
-    story.settle(words.join(' '), to.call(...words), 2_000)
+    scenario.settle(words.join(' '), to.call(...words), 2_000)
   assert.deepEqual(await ask(client, 'DBSIZE'), { kind: 'integer', value: KEYS.length })
   second.crash('close', true)
   second.start()
   await cluster.runUntil('the node serves again', () => second.running !== null, 10_000)
-  const other = await story.client(second)
+  const other = await scenario.client(second)
   for (const key of KEYS)
     assert.deepEqual(await ask(other, 'GET', key), { kind: 'bulk', text: String(rounds) })
 })
 
 test('a new group is placed on empty nodes, serves all clients and moves when they leave', async () => {
-  const story = await tell(26, 6, 1)
-  const { cluster } = story
+  const scenario = await beginScenario(26, 6, 1)
+  const { cluster } = scenario
   const [first, , , fourth, fifth, sixth] = cluster.nodes as readonly SimNode[]
   assert.ok(first !== undefined && fourth !== undefined && fifth !== undefined && sixth !== undefined)
-  const [client, operator] = [await story.client(first), await story.client(first)]
-  const counting = story.count(client)
+  const [client, operator] = [await scenario.client(first), await scenario.client(first)]
+  const counting = scenario.count(client)
   for (const change of ['ADDGROUP', 'REBALANCE']) {
-    await story.ask(operator, change)
-    await story.settled(operator)
+    await scenario.ask(operator, change)
+    await scenario.settled(operator)
   }
   const spread = cluster.nodes.map((node) => groupsOf(node).join()).sort()
   assert.deepEqual(spread, ['0,1', '0,1', '0,1', '0,2', '0,2', '0,2'])
-  const other = await story.client(sixth)
-  const size = await story.settle('DBSIZE', other.call('DBSIZE'))
+  const other = await scenario.client(sixth)
+  const size = await scenario.settle('DBSIZE', other.call('DBSIZE'))
   assert.deepEqual(size, { kind: 'integer', value: KEYS.length })
   for (const gone of [fourth, fifth, sixth]) {
-    await story.ask(operator, 'REMOVENODE', gone.host)
+    await scenario.ask(operator, 'REMOVENODE', gone.host)
     await cluster.runUntil('the node learns that it was removed', () => gone.failure !== null, 30_000)
     gone.crash('close', false)
   }
-  await story.settled(operator)
+  await scenario.settled(operator)
   assert.ok((await counting.stop()) > 50)
   assert.deepEqual(groupsOf(first), [0, 1, 2])
 })
 
 test('a new group is created on a live node, and requests do not wait for an empty group', async () => {
-  const story = await tell(24, 3, 1)
-  const { cluster } = story
+  const scenario = await beginScenario(24, 3, 1)
+  const { cluster } = scenario
   const [first, second] = cluster.nodes as [SimNode, SimNode]
   first.crash('nothing', true)
-  const client = await story.client(second)
-  await story.settle('SET', client.call('SET', 'foo', '1'))
-  await story.ask(client, 'ADDGROUP')
-  const size = await story.settle('DBSIZE', client.call('DBSIZE'), 1_000)
+  const client = await scenario.client(second)
+  await scenario.settle('SET', client.call('SET', 'foo', '1'))
+  await scenario.ask(client, 'ADDGROUP')
+  const size = await scenario.settle('DBSIZE', client.call('DBSIZE'), 1_000)
   assert.deepEqual(size, { kind: 'integer', value: 1 })
   // The group gets slots only once it has a third replica.
   await cluster.run(3_000)
-  assert.deepEqual((await story.ask(client, 'SHOW')).changes, ['group 2 is being created'])
+  assert.deepEqual((await scenario.ask(client, 'SHOW')).changes, ['group 2 is being created'])
   first.start()
-  await story.settled(client)
+  await scenario.settled(client)
 })
 
 test("a node's removal completes even if a group that depended on it is removed first", async () => {
-  const story = await tell(25, 4, 2)
-  const { nodes } = story.cluster
+  const scenario = await beginScenario(25, 4, 2)
+  const { nodes } = scenario.cluster
   const spare = nodes.find((node) => groupsOf(node).length === 1) ?? assert.fail('every node has keys')
   const [gone, , gateway] = nodes.filter((node) => node !== spare) as [SimNode, SimNode, SimNode]
-  const client = await story.client(gateway)
+  const client = await scenario.client(gateway)
   spare.crash('nothing', true)
-  await story.ask(client, 'REMOVENODE', gone.host)
-  await story.ask(client, 'REMOVEGROUP', 2)
-  await story.cluster.run(30_000)
-  const { changes } = await story.ask(client, 'SHOW')
+  await scenario.ask(client, 'REMOVENODE', gone.host)
+  await scenario.ask(client, 'REMOVEGROUP', 2)
+  await scenario.cluster.run(30_000)
+  const { changes } = await scenario.ask(client, 'SHOW')
   assert.match(
     changes.join(),
     new RegExp(`node ${gone.host} is being removed: groups .*1 still depend on it`),
   )
   spare.start()
-  await story.settled(client)
+  await scenario.settled(client)
 })

@@ -36,10 +36,10 @@ export type JoinWorld = { readonly transport: Transport; readonly clock: Clock; 
 export type JoinPlan = {
   readonly addresses: () => readonly Address[]
   /** Called when no cluster has answered: why the node keeps waiting, or null if it may bootstrap instead. */
-  readonly findObstacle: () => Promise<string | null>
+  readonly findBlocker: () => Promise<string | null>
 }
 
-/** Asks the addresses in turn until the node is admitted, rejected or stopped. Null: see `findObstacle`. */
+/** Asks the addresses in turn until the node is admitted, rejected or stopped. Null: see `findBlocker`. */
 export async function joinCluster(
   world: JoinWorld,
   node: { readonly facts: NodeFacts; readonly isStopping: boolean },
@@ -65,7 +65,7 @@ export async function joinCluster(
       const isFinal = world.clock.monotonicMs() - refusedSinceMs >= REFUSED_MS_MAX
       if (reply.mayPass !== true || isFinal) throw storageError('joinRefused', { message: reason })
     }
-    reason ??= await plan.findObstacle()
+    reason ??= await plan.findBlocker()
     if (reason === null) return null
     if (round % ROUNDS_PER_WARNING === FIRST_WARNING_ROUND)
       world.logger.warning(`${reason}; retrying`, { addresses, rounds: round + 1 })

@@ -35,14 +35,14 @@ export class LeadershipBalance {
     this.#nextMs ??= nowMs + PAUSE_MS
     if (groups.length < 2 || nowMs < this.#nextMs) return
     this.#nextMs = nowMs + PAUSE_MS
-    this.#judge(groups, nowMs)
+    this.#evaluate(groups, nowMs)
     const offer = this.#choose(groups, mayLead, nowMs)
     if (offer === null || !offer.group.raft.transferLeadership(offer.to)) return
     offer.group.schedule()
     this.#lastOffer = { to: offer.to, group: offer.group.id, atMs: nowMs }
   }
 
-  #judge(groups: readonly AnyGroup[], nowMs: number): void {
+  #evaluate(groups: readonly AnyGroup[], nowMs: number): void {
     const last = this.#lastOffer
     if (last === null) return
     this.#lastOffer = null

@@ -103,8 +103,8 @@ test('a departing replica is removed in the change that promotes its successor',
 })
 
 test('no new quorum depends on a replica that waits for the term of a dead voter', () => {
-  const next = (voters: number[], dead: number[], repairing: number[], ...wish: number[]) => {
-    const learners = wish.filter((id) => !voters.includes(id))
+  const next = (voters: number[], dead: number[], repairing: number[], ...desired: number[]) => {
+    const learners = desired.filter((id) => !voters.includes(id))
     const status = statusOf(
       voters,
       learners,
@@ -113,7 +113,7 @@ test('no new quorum depends on a replica that waits for the term of a dead voter
     const progress = new Map(status.progress)
     for (const [id, peer] of progress)
       progress.set(id, { ...peer, recentlyActive: !dead.includes(id), isRepairing: repairing.includes(id) })
-    return nextMembership({ ...status, progress }, wanted(...wish))
+    return nextMembership({ ...status, progress }, wanted(...desired))
   }
   assert.deepEqual(
     next([1, 2, 3], [3], [4], 1, 2, 4),

@@ -17,7 +17,7 @@ const CAUGHT_UP_ENTRIES = 1_000
 
 export type Members = { readonly voters: readonly ReplicaId[]; readonly learners: readonly ReplicaId[] }
 
-const NOBODY: Members = { voters: [], learners: [] }
+const NOOP_RESPONDER: Members = { voters: [], learners: [] }
 
 /** The desired membership; empty if the catalog has none. All other nodes are control group learners, to get the catalog. */
 export function wantedMembers(catalog: Catalog, group: GroupId): Members {
@@ -28,7 +28,7 @@ export function wantedMembers(catalog: Catalog, group: GroupId): Members {
   }
   // The bootstrap node stays the only member until the catalog records the group's creation.
   const found = catalog.groups.find((one) => one.group === group && one.founding?.isMade !== false)
-  return found === undefined ? NOBODY : { voters: found.replicas, learners: [] }
+  return found === undefined ? NOOP_RESPONDER : { voters: found.replicas, learners: [] }
 }
 
 /** The next change to propose, or null when there is nothing to do (yet). */
@@ -49,13 +49,13 @@ export function nextMembership(status: RaftStatus, wanted: Members): Members | n
     isRepairing(status, one) &&
     (status.progress?.get(one)?.match ?? 0) < status.commit
   if (wanted.voters.some(isFilling)) return null
-  const hasDoubtfulNewcomer = wanted.voters.some((one) => !voters.includes(one) && isRepairing(status, one))
-  if (hasDoubtfulNewcomer && !canCommit(status, wanted.voters)) return withoutDeadVoters(status, wanted)
+  const hasRepairingNewVoter = wanted.voters.some((one) => !voters.includes(one) && isRepairing(status, one))
+  if (hasRepairingNewVoter && !canCommit(status, wanted.voters)) return withoutDeadVoters(status, wanted)
   // While all voters answer, the newcomer's repair will end, and until then it would replace a vote with none.
-  if (hasDoubtfulNewcomer && voters.every((one) => isAlive(status, one) && !isRepairing(status, one)))
+  if (hasRepairingNewVoter && voters.every((one) => isAlive(status, one) && !isRepairing(status, one)))
     return null
-  const isThere = isSame(voters, wanted.voters) && isSame(learners, wanted.learners)
-  return isThere ? null : { voters: sorted(wanted.voters), learners: sorted(wanted.learners) }
+  const isPresent = isSame(voters, wanted.voters) && isSame(learners, wanted.learners)
+  return isPresent ? null : { voters: sorted(wanted.voters), learners: sorted(wanted.learners) }
 }
 
 /**
@@ -95,8 +95,8 @@ export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   const status = raft.status()
   const wanted = wantedMembers(catalog, id)
   const { membership, membershipPending } = status
-  const isThere = isSame(membership.voters, wanted.voters) && isSame(membership.learners, wanted.learners)
-  if (isThere && !membershipPending && membership.votersOutgoing.length === 0) {
+  const isPresent = isSame(membership.voters, wanted.voters) && isSame(membership.learners, wanted.learners)
+  if (isPresent && !membershipPending && membership.votersOutgoing.length === 0) {
     settled.set(group, { catalog, membership: present })
     return
   }

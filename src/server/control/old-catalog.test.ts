@@ -65,19 +65,19 @@ function startingNode(hasLosses: boolean = false) {
     reachable: () => [],
     balancesOwnLeaders: () => true,
     inherited: () => assert.fail('no node joins in these tests'),
-    onExpelled: () => seen.expulsions++,
+    onRemoved: () => seen.expulsions++,
     // The cast hides missing options from the compiler; `satisfies` reports them.
   } satisfies Record<keyof ControlServiceOptions, unknown> as unknown as ControlServiceOptions
   return { scheduler, seen, groups, options, control: new ControlService(options) }
 }
 
 test('a catalog from before a node joined does not expel it; a later one without it does', () => {
-  const expulsions = [SELF, SELF + 1].map((nextReplicaId) => {
+  const removals = [SELF, SELF + 1].map((nextReplicaId) => {
     const { control, seen } = startingNode()
     control.start({ ...EARLY, nextReplicaId }, null)
     return seen.expulsions
   })
-  assert.deepEqual(expulsions, [0, 1])
+  assert.deepEqual(removals, [0, 1])
 })
 
 test('only a current catalog creates a group, which may have been removed since', async () => {
@@ -90,7 +90,7 @@ test('only a current catalog creates a group, which may have been removed since'
   control.start(catalog, null)
   await scheduler.run({ untilMs: 1_000 })
   assert.deepEqual(seen.founded, [])
-  new GroupReconciler({ ...options, tell: async () => {} }).keep(catalog, true, 0)
+  new GroupReconciler({ ...options, report: async () => {} }).keep(catalog, true, 0)
   assert.deepEqual(seen.founded, [GROUP])
 })
 

@@ -20,34 +20,34 @@ import { changeSnapshots, markDropped } from '../../vector/snapshot/change-snaps
 import type { SnapshotChange } from '../../vector/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
+  type CollectionSnapshotState,
   decodeSnapshotState,
   encodeSnapshotState,
-  type SnapshotState,
 } from '../../vector/snapshot/snapshot-state.ts'
 
 export const SNAPSHOTS_KEY: ByteString = `${META_PREFIX}snapshots`
 
-export type SnapshotCommand =
+export type CollectionSnapshotCommand =
   | { readonly kind: 'changeSnapshots'; readonly change: SnapshotChange }
   /** `known`: the version that the sender already has. */
   | { readonly kind: 'readSnapshots'; readonly known: number }
   | { readonly kind: 'readSnapshotDescriptor'; readonly snapshot: number }
 
-export type SnapshotReply =
+export type CollectionSnapshotReply =
   /** Null: the sender's version is current. */
-  | { readonly kind: 'snapshots'; readonly state: SnapshotState | null }
+  | { readonly kind: 'snapshots'; readonly state: CollectionSnapshotState | null }
   | { readonly kind: 'snapshotDescriptor'; readonly descriptor: CollectionDescriptor | null }
   | ({ readonly kind: 'refusedChange' } & Refusal)
 
-export function isSnapshotCommand(command: { readonly kind: string }): command is SnapshotCommand {
+export function isSnapshotCommand(command: { readonly kind: string }): command is CollectionSnapshotCommand {
   return ['changeSnapshots', 'readSnapshots', 'readSnapshotDescriptor'].includes(command.kind)
 }
 
 export function executeSnapshotCommand(
   view: MachineView,
-  command: SnapshotCommand,
+  command: CollectionSnapshotCommand,
   timeMs: number,
-): Done<SnapshotReply> | Need {
+): Done<CollectionSnapshotReply> | Need {
   const key = command.kind === 'readSnapshotDescriptor' ? descriptorKey(command.snapshot) : SNAPSHOTS_KEY
   const stored = view.get(key)
   if (stored === undefined) return need(key)
@@ -77,10 +77,10 @@ export function writesForDrop(
 
 function change(
   view: MachineView,
-  before: SnapshotState,
+  before: CollectionSnapshotState,
   wanted: SnapshotChange,
   timeMs: number,
-): Done<SnapshotReply> | Need {
+): Done<CollectionSnapshotReply> | Need {
   const stored = view.get(COLLECTIONS_KEY)
   if (stored === undefined) return need(COLLECTIONS_KEY)
   const outcome = changeSnapshots({ state: before, collections: decodeCollections(stored), timeMs }, wanted)
@@ -108,6 +108,6 @@ function write(key: ByteString, value: ByteString | null): Write {
   return { partition: META_PARTITION, key, value }
 }
 
-function done(reply: SnapshotReply, writes: readonly Write[] = []): Done<SnapshotReply> {
+function done(reply: CollectionSnapshotReply, writes: readonly Write[] = []): Done<CollectionSnapshotReply> {
   return { kind: 'done', writes, clearsData: false, reply }
 }

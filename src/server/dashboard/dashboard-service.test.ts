@@ -13,43 +13,43 @@ import { clusterViews } from './cluster-views.ts'
 import { type ReportOutcome, trafficOf } from './node-reports.ts'
 
 async function begin(): Promise<Scenario & { state(): Promise<DashboardState> }> {
-  const story = await startScenario({ seed: 3, nodes: 3, node: { dataGroups: 2 } })
-  const dashboard = story.cluster.nodes[0]?.running?.dashboard ?? assert.fail()
-  return { ...story, state: () => story.settle('the state', dashboard.state()) }
+  const scenario = await startScenario({ seed: 3, nodes: 3, node: { dataGroups: 2 } })
+  const dashboard = scenario.cluster.nodes[0]?.running?.dashboard ?? assert.fail()
+  return { ...scenario, state: () => scenario.settle('the state', dashboard.state()) }
 }
 
 test('the plots add up the requests of all nodes, and skip a node that restarted', async () => {
-  const story = await begin()
-  const [, second, third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
-  const clients = [await story.client(second), await story.client(third)]
-  const before = await story.state()
-  assert.equal(await story.state(), before, 'pages share one collection round')
+  const scenario = await begin()
+  const [, second, third] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
+  const clients = [await scenario.client(second), await scenario.client(third)]
+  const before = await scenario.state()
+  assert.equal(await scenario.state(), before, 'pages share one collection round')
   for (let write = 0; write < 15; write++)
-    for (const client of clients) await story.settle('SET', client.call('SET', 'k', 'v'))
-  await story.cluster.run(3_000)
-  const after = await story.state()
+    for (const client of clients) await scenario.settle('SET', client.call('SET', 'k', 'v'))
+  await scenario.cluster.run(3_000)
+  const after = await scenario.state()
   const { perSecond, p99Ms } = pointBetween(before, after, 0)
   assert.equal(Math.round((Number(perSecond.keyWrites) * (after.timeMs - before.timeMs)) / 1_000), 30)
   assert.deepEqual([perSecond.keyReads, p99Ms.keyReads], [0, null])
   assert.ok(Number(p99Ms.keyWrites) > 0.1 && Number(p99Ms.keyWrites) < 100, String(p99Ms.keyWrites))
   third.crash('nothing', true)
   third.start()
-  await story.cluster.run(6_000)
-  assert.equal(pointBetween(after, await story.state(), 0).perSecond.keyWrites, 0)
+  await scenario.cluster.run(6_000)
+  assert.equal(pointBetween(after, await scenario.state(), 0).perSecond.keyWrites, 0)
 })
 
 test('a move shows its progress, and a node that is cut off still shows its view', async () => {
-  const story = await begin()
-  const client = await story.client(story.cluster.nodes[0] as SimNode)
-  await story.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
-  for (const { disk } of story.cluster.nodes) disk.setFaults(() => ({ kind: 'stall' }))
-  await story.cluster.run(1_000)
-  const [{ progress, ...move } = assert.fail()] = (await story.state()).moves
+  const scenario = await begin()
+  const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
+  await scenario.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
+  for (const { disk } of scenario.cluster.nodes) disk.setFaults(() => ({ kind: 'stall' }))
+  await scenario.cluster.run(1_000)
+  const [{ progress, ...move } = assert.fail()] = (await scenario.state()).moves
   assert.deepEqual(move, { id: 1, first: 0, last: 99, from: 1, to: 2, isCancelled: false })
   assert.ok(Number(progress?.stalledMs) > 500)
-  story.cluster.network.partition([['n1'], ['n2', 'n3']])
-  await story.cluster.run(1_000)
-  const { health, nodes, problems } = await story.state()
+  scenario.cluster.network.partition([['n1'], ['n2', 'n3']])
+  await scenario.cluster.run(1_000)
+  const { health, nodes, problems } = await scenario.state()
   assert.deepEqual(
     [health, ...nodes.map(({ state }) => state)],
     ['unavailable', 'serving', 'unreachable', 'unreachable'],

@@ -16,70 +16,70 @@ const findings = (statuses: readonly NodeStatus[]): string =>
     .map(({ severity, about, what }) => `${severity} ${about}: ${what}`)
     .join('\n')
 
-const fires = (story: Scenario, alert: string): boolean =>
-  statusesOf(story).some(({ alerts }) => alerts.some(({ name }) => name === alert))
+const fires = (scenario: Scenario, alert: string): boolean =>
+  statusesOf(scenario).some(({ alerts }) => alerts.some(({ name }) => name === alert))
 
 /** Fewer heartbeats make a simulated minute cheap. */
 const TIMING = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 
 test('a slow link is reported from both ends, and no other link', async () => {
-  const story = await startScenario({ seed: 1, nodes: 3, node: TIMING })
-  await story.cluster.run(9_000)
-  assert.equal(findings(statusesOf(story)), '')
-  story.cluster.network.setLink('n1', 'n3', { minLatencyMs: 80, maxLatencyMs: 81 })
-  await story.cluster.run(9_000)
-  const [n1, , n3] = statusesOf(story).map(({ nodeId }) => nodeId)
+  const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
+  await scenario.cluster.run(9_000)
+  assert.equal(findings(statusesOf(scenario)), '')
+  scenario.cluster.network.setLink('n1', 'n3', { minLatencyMs: 80, maxLatencyMs: 81 })
+  await scenario.cluster.run(9_000)
+  const [n1, , n3] = statusesOf(scenario).map(({ nodeId }) => nodeId)
   const slow = (from?: string, to?: string): string =>
     `warning node ${from}: slow peer: the median round trip to ${to} is 8\\d.\\d ms \\(limit 50 ms\\)`
-  assert.match(findings(statusesOf(story)), new RegExp(`^${slow(n1, n3)}\n${slow(n3, n1)}$`))
-  story.cluster.network.heal()
-  await story.cluster.run(9_000)
-  assert.equal(findings(statusesOf(story)), '')
+  assert.match(findings(statusesOf(scenario)), new RegExp(`^${slow(n1, n3)}\n${slow(n3, n1)}$`))
+  scenario.cluster.network.heal()
+  await scenario.cluster.run(9_000)
+  assert.equal(findings(statusesOf(scenario)), '')
 })
 
 test('commits that wait for stalled disks are reported and raise an alert; an idle group does not', async () => {
-  const story = await startScenario({ seed: 1, nodes: 3, node: TIMING })
-  const { nodes } = story.cluster
-  await story.cluster.run(25_000)
-  assert.deepEqual([findings(statusesOf(story)), fires(story, 'HoldfastCommitStalled')], ['', false])
-  const client = await story.client(nodes[0] as SimNode)
+  const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
+  const { nodes } = scenario.cluster
+  await scenario.cluster.run(25_000)
+  assert.deepEqual([findings(statusesOf(scenario)), fires(scenario, 'HoldfastCommitStalled')], ['', false])
+  const client = await scenario.client(nodes[0] as SimNode)
   for (const { disk } of nodes) disk.setFaults(() => ({ kind: 'stall' }))
   void client.call('SET', 'k', 'v')
-  await story.cluster.run(30_000)
-  assert.ok(fires(story, 'HoldfastCommitStalled'))
-  assert.match(findings(statusesOf(story)), /^critical group 1: commits are stalled: .* waited 2\d s$/m)
+  await scenario.cluster.run(30_000)
+  assert.ok(fires(scenario, 'HoldfastCommitStalled'))
+  assert.match(findings(statusesOf(scenario)), /^critical group 1: commits are stalled: .* waited 2\d s$/m)
   for (const { disk } of nodes) {
     disk.setFaults(null)
     disk.releaseStalls()
   }
-  await story.cluster.run(15_000)
-  assert.deepEqual([findings(statusesOf(story)), fires(story, 'HoldfastCommitStalled')], ['', false])
+  await scenario.cluster.run(15_000)
+  assert.deepEqual([findings(statusesOf(scenario)), fires(scenario, 'HoldfastCommitStalled')], ['', false])
 })
 
 test('a move whose target cannot apply it is reported and raises an alert at the configured threshold', async () => {
   const alertThresholds = new Map([['HoldfastSlotMoveStuck', 20_000]])
-  const story = await startScenario({
+  const scenario = await startScenario({
     seed: 1,
     nodes: 1,
     node: { ...TIMING, dataGroups: 2, alertThresholds },
   })
-  const [node] = story.cluster.nodes as [SimNode]
-  const client = await story.client(node)
-  await story.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
+  const [node] = scenario.cluster.nodes as [SimNode]
+  const client = await scenario.client(node)
+  await scenario.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
   node.disk.setFaults(() => ({ kind: 'stall' }))
-  await story.cluster.run(15_000)
-  assert.equal(fires(story, 'HoldfastSlotMoveStuck'), false)
-  await story.cluster.run(20_000)
+  await scenario.cluster.run(15_000)
+  assert.equal(fires(scenario, 'HoldfastSlotMoveStuck'), false)
+  await scenario.cluster.run(20_000)
   const alert = node.running?.status().alerts.find(({ name }) => name === 'HoldfastSlotMoveStuck')
   assert.equal(alert?.summary, 'A slot migration has made no progress for 20 seconds')
   assert.match(
-    findings(statusesOf(story)),
+    findings(statusesOf(scenario)),
     /^warning move 1: slots 0-99 have made no progress from group 1 to group 2 for 3\d s$/m,
   )
   node.disk.setFaults(null)
   node.disk.releaseStalls()
-  await story.cluster.run(15_000)
-  assert.deepEqual([node.running?.status().migrations, fires(story, 'HoldfastSlotMoveStuck')], [[], false])
+  await scenario.cluster.run(15_000)
+  assert.deepEqual([node.running?.status().migrations, fires(scenario, 'HoldfastSlotMoveStuck')], [[], false])
 })
 
 test('a slow disk is reported by its median sync, not by one outlier', async () => {

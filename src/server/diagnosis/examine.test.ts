@@ -77,7 +77,7 @@ test('reports unserved slots, missing replicas, storage faults, alerts, versions
   const whats = examine(few).map(({ severity, what }) => `${severity} ${what}`)
   assert.match(whats[0] ?? '', /critical 16284 of 16384 slots/)
   assert.match(whats[1] ?? '', /warning only 2 voters/)
-  const trouble = {
+  const fault = {
     part: 'disk',
     code: 3001,
     name: 'diskFull',
@@ -86,7 +86,7 @@ test('reports unserved slots, missing replicas, storage faults, alerts, versions
     healsByItself: true,
     attempts: 0,
   } as const
-  const storage = { ...WHOLE.storage, troubles: [trouble] }
+  const storage = { ...WHOLE.storage, troubles: [fault] }
   assert.equal(only(examine(cluster(2, { storage }))), 'warning node n3, disk: no space')
   const alert = {
     name: 'HoldfastNoLeader',

@@ -28,7 +28,7 @@ export type Examined = {
   readonly closedPorts: readonly string[]
 }
 
-const CLOCKS_APART_MS = 3_000
+const CLOCK_SKEW_MS = 3_000
 const VOTERS_WANTED = 3
 
 export function examine(
@@ -201,7 +201,7 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
     .map(({ id, clockMs, ownClockMs }) => ({ id, ms: clockMs - ownClockMs }))
     .sort((left, right) => left.ms - right.ms)
   const [slowest, fastest] = [offsets[0], offsets.at(-1)]
-  if (slowest !== undefined && fastest !== undefined && fastest.ms - slowest.ms > CLOCKS_APART_MS)
+  if (slowest !== undefined && fastest !== undefined && fastest.ms - slowest.ms > CLOCK_SKEW_MS)
     found.push({
       severity: 'warning',
       about: 'cluster',

@@ -60,8 +60,8 @@ function findVoterProblem(voter: ReplicaStatus, leader: GroupStatus, round: Stat
   const state = status.nodes.find(({ id }) => id === nodeId)?.state ?? 'starting'
   if (state !== 'serving') return `${nodeId} is ${state}`
   const { gid } = leader
-  const trouble = status.storage.troubles.find(({ part }) => part === 'log' || part === `group ${gid}`)
-  if (trouble !== undefined) return `${nodeId}: ${trouble.message}`
+  const fault = status.storage.troubles.find(({ part }) => part === 'log' || part === `group ${gid}`)
+  if (fault !== undefined) return `${nodeId}: ${fault.message}`
   const unready = status.unreadyReplicas?.find((replica) => replica.gid === gid)
   if (unready !== undefined) return `${nodeId}: ${unready.reason}`
   const group = groupOf(status, gid)

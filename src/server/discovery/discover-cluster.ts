@@ -61,7 +61,7 @@ export async function discoverCluster(
 function joinListed(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
   return joinCluster(discovery, discovery.node, {
     addresses: () => addresses,
-    findObstacle: async () =>
+    findBlocker: async () =>
       'no node of the cluster to join answers (a new cluster needs members on every node, or one node without join)',
   })
 }
@@ -69,7 +69,7 @@ function joinListed(discovery: Discovery, addresses: readonly Address[]): Promis
 function rejoin(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
   return joinCluster(discovery, discovery.node, {
     addresses: () => withoutAddresses(addresses, [discovery.transport.address]),
-    findObstacle: async () =>
+    findBlocker: async () =>
       'this node quarantined its stale data, and the cluster needs a quorum of the other nodes to readmit it',
   })
 }
@@ -80,10 +80,10 @@ async function joinOrBootstrap(discovery: Discovery, members: readonly Address[]
   const list = new MemberList(discovery, members, node.identity.directoryId, !(await hasData(discovery)))
   const joined = await joinCluster(discovery, node, {
     addresses: () => members,
-    findObstacle: async () => {
+    findBlocker: async () => {
       // The cluster may have grown beyond the list.
       await sleep(clock, Math.max(0, dialledByMs - clock.monotonicMs()))
-      return list.findObstacle()
+      return list.findBlocker()
     },
   })
   list.close()
@@ -114,7 +114,7 @@ async function rejoinIfDialled(discovery: Discovery, waitMs: number): Promise<Jo
   })
   return joinCluster(discovery, node, {
     addresses: () => transport.foreignPeers.map(({ address }) => address),
-    findObstacle: async () =>
+    findBlocker: async () =>
       `cluster ${clusterId} has a member at this address, but needs a quorum to readmit it (a new cluster needs another peer-port and an empty data directory)`,
   })
 }

@@ -43,7 +43,7 @@ export class MemberList {
   }
 
   /** Why this node must not bootstrap now; null if it may. */
-  async findObstacle(): Promise<string | null> {
+  async findBlocker(): Promise<string | null> {
     const answers = await Promise.all(this.#members.map((address) => discover(this.#world, address)))
     const [peer] = this.#world.transport.foreignPeers
     if (peer !== undefined)

@@ -26,7 +26,7 @@ export class StaleDirectory {
   #rebuild: RebuildRecord | null = null
   #recalled: readonly Address[] = []
   #evidenceWatch: Timer | null = null
-  #condemning: Promise<StorageError> | null = null
+  #markingStale: Promise<StorageError> | null = null
 
   constructor(node: NodeContext) {
     this.#node = node
@@ -54,7 +54,7 @@ export class StaleDirectory {
     const known = [...(await new KnownPeers(world).recall())].filter(([peer]) => peer !== replicaId)
     this.#recalled = known.map(([, address]) => address)
     const lists = await askAddresses(this.#node, this.#addresses())
-    const failure = await this.#judge(replicaId, lists, incarnation)
+    const failure = await this.#evaluate(replicaId, lists, incarnation)
     if (failure !== null) throw failure
   }
 
@@ -64,22 +64,26 @@ export class StaleDirectory {
     const isLater = ({ processes, hasQuorum }: ProcessList): boolean =>
       hasQuorum && processes.some((one) => one.replicaId === self && one.incarnation > identity.incarnation)
     if (self === null || !lists.some(isLater)) return
-    const failure = await this.#judge(self, lists, identity.incarnation + 1)
+    const failure = await this.#evaluate(self, lists, identity.incarnation + 1)
     if (failure !== null) this.#node.fail(failure)
   }
 
   /** Fails the node. */
   report(cause: StaleCause, reason: string): void {
-    void this.#condemn(cause, reason).then((error) => this.#node.fail(error))
+    void this.#markStale(cause, reason).then((error) => this.#node.fail(error))
   }
 
   async stop(): Promise<void> {
     this.#evidenceWatch?.cancel()
-    await this.#condemning
+    await this.#markingStale
   }
 
   /** `unused`: the lowest incarnation that no other process of this replica can have had. */
-  async #judge(self: ReplicaId, lists: readonly ProcessList[], unused: number): Promise<StorageError | null> {
+  async #evaluate(
+    self: ReplicaId,
+    lists: readonly ProcessList[],
+    unused: number,
+  ): Promise<StorageError | null> {
     const { transport, identity } = this.#node
     const seen = lists.flatMap(({ processes }) => processes).filter(({ replicaId }) => replicaId === self)
     await askAddresses(
@@ -93,15 +97,15 @@ export class StaleDirectory {
       return duplicateError(identity.nodeId, running.address)
     const newest = Math.max(0, ...seen.map(({ incarnation }) => incarnation))
     if (newest < unused) return null
-    return this.#condemn(
+    return this.#markStale(
       'rollback',
       `a peer has seen start ${newest} of this node, but the directory records only ${identity.incarnation - 1} before this one`,
     )
   }
 
-  #condemn(cause: StaleCause, reason: string): Promise<StorageError> {
-    this.#condemning ??= this.#record(cause, reason)
-    return this.#condemning
+  #markStale(cause: StaleCause, reason: string): Promise<StorageError> {
+    this.#markingStale ??= this.#record(cause, reason)
+    return this.#markingStale
   }
 
   async #record(cause: StaleCause, reason: string): Promise<StorageError> {
@@ -129,7 +133,7 @@ export class StaleDirectory {
   async #watchEvidence(record: RebuildRecord): Promise<void> {
     const { disk, clock, logger } = this.#node.world
     this.#recalled = record.peers
-    const look = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       try {
         const isKept = (await disk.exists(DATA_EVIDENCE)) && (await disk.list(DATA_EVIDENCE)).length > 0
         this.#rebuild = isKept ? record : null
@@ -137,8 +141,8 @@ export class StaleDirectory {
         logger.warning('listing the quarantined data failed; retrying', { error })
       }
     }
-    await look()
-    this.#evidenceWatch = startPeriodicTask(clock, EVIDENCE_POLL_MS, look)
+    await poll()
+    this.#evidenceWatch = startPeriodicTask(clock, EVIDENCE_POLL_MS, poll)
   }
 }
 

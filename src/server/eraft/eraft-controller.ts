@@ -30,7 +30,7 @@ export type ControllerSources = {
 }
 
 /** eRaft clients time out after 500 ms. */
-const PATIENCE_MS = 400
+const TIMEOUT_MS = 400
 const POLL_MS = 25
 /** From this cluster version on, a join may choose the group's number. */
 const CHOSEN_NUMBER_VERSION = 3
@@ -56,7 +56,7 @@ export class EraftController {
   }
 
   async #change({ op, servers, gids, shard, gid }: ConfigRequest): Promise<Outcome> {
-    const endMs = this.#sources.clock.monotonicMs() + PATIENCE_MS
+    const endMs = this.#sources.clock.monotonicMs() + TIMEOUT_MS
     for (;;) {
       const before = await this.#ask({ kind: 'read' }, false)
       if ('err' in before) return before
@@ -138,20 +138,20 @@ export class EraftController {
     if ('err' in present) return present
     const { catalog } = present
     if (num < 0 || num >= catalog.configuration) return { err: Err.ok, config: configOf(catalog) }
-    const reply = await this.#tell({ kind: 'readConfiguration', configuration: num }, false)
+    const reply = await this.#submit({ kind: 'readConfiguration', configuration: num }, false)
     if (reply.kind !== 'configuration') return { err: Err.timeout }
     return { err: Err.ok, config: earlierConfig(catalog, reply.configuration) }
   }
 
   async #ask(command: ClusterCommand, isWrite: boolean): Promise<Outcome> {
-    const reply = await this.#tell(command, isWrite)
+    const reply = await this.#submit(command, isWrite)
     if (reply.kind === 'refused') return refusal(reply.reason)
     if (reply.kind === 'catalog') return { catalog: reply.catalog }
     // A write may have taken effect, and ErrWrongLeader would claim that it did not.
     return { err: isWrite ? Err.timeout : Err.wrongLeader }
   }
 
-  #tell(command: ClusterCommand, isWrite: boolean): Promise<ClusterReply | { readonly kind: 'error' }> {
+  #submit(command: ClusterCommand, isWrite: boolean): Promise<ClusterReply | { readonly kind: 'error' }> {
     return askCluster(this.#sources.router(), command, isWrite)
   }
 }

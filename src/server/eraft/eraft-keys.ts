@@ -8,7 +8,7 @@ import { type ByteString, bufferToBytes, bytesToUtf8, utf8ToBytes } from '../../
 import type { GroupId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
 import type { Clock } from '../../env/clock.ts'
-import type { KvCommand, SessionTag } from '../../kv/command.ts'
+import type { DedupTag, KvCommand } from '../../kv/command.ts'
 import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
@@ -125,7 +125,7 @@ export class EraftKeys {
     return kv
   }
 
-  #ask(slot: number, args: readonly ByteString[], session: SessionTag | null): Promise<Answer> {
+  #ask(slot: number, args: readonly ByteString[], session: DedupTag | null): Promise<Answer> {
     const { router, catalog } = this.#sources
     const [keys, known] = [router(), catalog()]
     const group: GroupId | null = known === null ? null : groupOfSlot(known, slot)
@@ -149,7 +149,7 @@ function sequenceOf({ command_id }: KeyRequest): number | null {
 }
 
 /** Each command acknowledges the replies to all earlier commands of its client. */
-function sessionOf({ client_id }: KeyRequest, sequence: number, startedMs: number): SessionTag {
+function sessionOf({ client_id }: KeyRequest, sequence: number, startedMs: number): DedupTag {
   return {
     id: sessionIdOf(client_id),
     startedMs,

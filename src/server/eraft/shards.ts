@@ -38,8 +38,8 @@ export type ShardMove = { readonly shard: number; readonly to: number }
 
 /** The fewest moves after which the groups differ by at most one shard. A migration in progress counts as complete. */
 export function evenShards(catalog: Catalog): readonly ShardMove[] {
-  const takers = catalog.groups.filter(({ founding, isLeaving }) => founding === null && !isLeaving)
-  const shardsOf = new Map<number, number[]>(takers.map(({ group }) => [group, []]))
+  const targets = catalog.groups.filter(({ founding, isLeaving }) => founding === null && !isLeaving)
+  const shardsOf = new Map<number, number[]>(targets.map(({ group }) => [group, []]))
   for (const shard of SHARDS) shardsOf.get(ownerToBe(catalog, shard))?.push(shard)
   const moves: ShardMove[] = []
   for (;;) {

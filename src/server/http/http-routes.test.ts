@@ -8,7 +8,7 @@ import type { HttpRequest, HttpResponse } from '../../env/http.ts'
 import { HealthHistory, healthOf } from '../monitoring/health.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import { renderMetrics } from '../monitoring/metrics-text.ts'
-import type { LocalReplicaStatus, NodeStatus, StorageTrouble } from '../monitoring/node-status.ts'
+import type { LocalReplicaStatus, NodeStatus, StorageFault } from '../monitoring/node-status.ts'
 import { makeHttpRoutes } from './http-routes.ts'
 
 type Asking = {
@@ -108,7 +108,7 @@ test('/status returns the node status as JSON', async () => {
   assert.deepEqual(JSON.parse(String(body)), STATUS)
 })
 
-const FULL_DISK: StorageTrouble = {
+const FULL_DISK: StorageFault = {
   part: 'log',
   code: 2002,
   name: 'diskFull',
@@ -118,13 +118,13 @@ const FULL_DISK: StorageTrouble = {
   attempts: 3,
 }
 
-function withTroubles(...troubles: readonly StorageTrouble[]): NodeStatus {
+function withFaults(...troubles: readonly StorageFault[]): NodeStatus {
   const state = troubles.length === 0 ? 'healthy' : 'degraded'
   return { ...STATUS, storage: { ...STATUS.storage, state, reason: troubles[0]?.message ?? null, troubles } }
 }
 
 test('health in JSON lists each part with its code, start time and remedy', async () => {
-  const damaged = {
+  const corrupt = {
     ...FULL_DISK,
     part: 'group 1',
     code: 1006,
@@ -132,7 +132,7 @@ test('health in JSON lists each part with its code, start time and remedy', asyn
     healsByItself: false,
   } as const
   const headers = new Map([['accept', 'application/json']])
-  const asked = await ask('/healthz', withTroubles(FULL_DISK, damaged), { headers })
+  const asked = await ask('/healthz', withFaults(FULL_DISK, corrupt), { headers })
   const { state, parts } = JSON.parse(String(asked.body))
   assert.deepEqual([asked.status, state], [503, 'unhealthy'])
   const since = '2026-01-01T00:00:00.000Z'
@@ -153,7 +153,7 @@ test('health in JSON lists each part with its code, start time and remedy', asyn
 test('a part keeps its start time while its state is unchanged', () => {
   const time = { ms: 0 }
   const history = new HealthHistory({ wallMs: () => time.ms })
-  const full = withTroubles(FULL_DISK)
+  const full = withFaults(FULL_DISK)
   const seen = [STATUS, STATUS, full, full, STATUS].map((status) => {
     time.ms += 1_000
     return history.date(healthOf(status)).map(({ since }) => since.slice(17, 19))

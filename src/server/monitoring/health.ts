@@ -11,10 +11,10 @@ export function healthOf({ storage, groups }: NodeStatus): readonly PartHealth[]
   const replicas = groups.flatMap(({ gid, local }) => (local === null ? [] : [`group ${gid}`]))
   const parts = new Set(['disk', 'memory', 'log', ...replicas, ...storage.troubles.map(({ part }) => part)])
   return [...parts].map((part) => {
-    const trouble = storage.troubles.find((found) => found.part === part)
-    if (trouble === undefined)
+    const fault = storage.troubles.find((found) => found.part === part)
+    if (fault === undefined)
       return { part, state: 'healthy', code: null, name: null, message: null, hint: null }
-    const { code, name, message, hint, healsByItself } = trouble
+    const { code, name, message, hint, healsByItself } = fault
     return { part, state: healsByItself ? 'degraded' : 'needs-operator', code, name, message, hint }
   })
 }

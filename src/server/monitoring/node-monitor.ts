@@ -60,7 +60,7 @@ export class NodeMonitor {
     if (this.#timer === null) return
     const status = this.#status()
     this.#health.date(healthOf(status))
-    this.#alerts.look(this.#readings(status))
+    this.#alerts.poll(this.#readings(status))
   }
 
   stop(): void {

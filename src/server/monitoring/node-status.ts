@@ -172,7 +172,7 @@ export type LocalReplicaStatus = {
 export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
 
 /** A fault that keeps a part of the node from writing, or makes its data untrustworthy. */
-export type StorageTrouble = {
+export type StorageFault = {
   /** `log`, `group 1`, `disk`. */
   readonly part: string
   readonly code: number
@@ -216,7 +216,7 @@ export type StorageStatus = {
   readonly state: StorageState
   /** The worst fault in one line; null if storage is healthy. */
   readonly reason: string | null
-  readonly troubles: readonly StorageTrouble[]
+  readonly troubles: readonly StorageFault[]
   readonly logBytes: number
   readonly freeBytes: number
   /** Free space beyond the space budget; zero while the disk is full. Absent on nodes of the first release. */

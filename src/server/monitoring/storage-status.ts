@@ -8,7 +8,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { RecoveryStatus } from '../../replica/recovery/recovery-scheduler.ts'
 import { reportRepair } from '../../replica/recovery/repair-report.ts'
 import type { LogMetrics } from '../../storage/log/shared-log.ts'
-import type { ScrubStatus, StorageStatus, StorageTrouble } from './node-status.ts'
+import type { ScrubStatus, StorageFault, StorageStatus } from './node-status.ts'
 
 export type StorageSources = {
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
@@ -27,8 +27,8 @@ export type StorageSources = {
 
 export function storageStatus(sources: StorageSources): StorageStatus {
   const { log, space } = sources
-  const troubles = findTroubles(sources)
-  const worst = troubles.find((trouble) => !trouble.healsByItself) ?? troubles[0] ?? null
+  const troubles = findFaults(sources)
+  const worst = troubles.find((fault) => !fault.healsByItself) ?? troubles[0] ?? null
   return {
     state: worst === null ? 'healthy' : worst.healsByItself ? 'degraded' : 'needs-operator',
     reason: worst === null ? null : `${worst.part}: ${worst.message}`,
@@ -45,14 +45,14 @@ export function storageStatus(sources: StorageSources): StorageStatus {
   }
 }
 
-function findTroubles({
+function findFaults({
   groups,
   recoveryOf,
   logFailure,
   logRecovery = { attempts: 0, needsOperator: false },
   shortage,
-}: StorageSources): readonly StorageTrouble[] {
-  const troubles: StorageTrouble[] = []
+}: StorageSources): readonly StorageFault[] {
+  const troubles: StorageFault[] = []
   if (shortage !== null)
     troubles.push(describe(shortage.name === 'memoryExhausted' ? 'memory' : 'disk', shortage, true, 0))
   if (logFailure !== null)
@@ -60,25 +60,25 @@ function findTroubles({
       describe('log', toStorageError(logFailure), !logRecovery.needsOperator, logRecovery.attempts),
     )
   for (const [id, group] of groups) {
-    const trouble = replicaTrouble(group, recoveryOf(id)) ?? repairTrouble(group)
-    if (trouble !== null) troubles.push(trouble)
+    const fault = replicaFault(group, recoveryOf(id)) ?? repairFault(group)
+    if (fault !== null) troubles.push(fault)
   }
   return troubles
 }
 
-function replicaTrouble(group: AnyGroup, renewal: RecoveryStatus | null): StorageTrouble | null {
+function replicaFault(group: AnyGroup, renewal: RecoveryStatus | null): StorageFault | null {
   const { health, id, isSoleVoter } = group
   if (health.kind === 'healthy') return null
   const error = errorOf(health) ?? storageError('groupUnavailable', { message: health.reason })
   // The only copy may still be readable; the first attempt finds out.
   const isReading = renewal?.attempts === 0
-  const hasCopy = health.kind !== 'unfit' || health.trouble.kind === 'refused' || !isSoleVoter || isReading
+  const hasCopy = health.kind !== 'unfit' || health.fault.kind === 'refused' || !isSoleVoter || isReading
   const heals = renewal !== null && !renewal.needsOperator && hasCopy
   return describe(`group ${id}`, error, heals, renewal?.attempts ?? 0)
 }
 
 /** Reports a corrupt WAL, and what its replica needs for the repair. */
-function repairTrouble({ id, raft, logRepair }: AnyGroup): StorageTrouble | null {
+function repairFault({ id, raft, logRepair }: AnyGroup): StorageFault | null {
   const report = raft.isRepairing && !logRepair.isReturning ? reportRepair(raft.status()) : null
   if (report === null) return null
   return describe(
@@ -94,6 +94,6 @@ function describe(
   { code, name, message, hint }: StorageError,
   healsByItself: boolean,
   attempts: number,
-): StorageTrouble {
+): StorageFault {
   return { part, code, name, message, hint, healsByItself, attempts }
 }

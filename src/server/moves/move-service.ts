@@ -208,8 +208,8 @@ export class MoveService {
    * it.
    */
   async #end({ number, from, to }: SlotMove, source: MoveSource, isDone: boolean): Promise<void> {
-    const told = this.#tellCluster({ kind: 'endMove', move: number, isDone })
-    const reply = await this.#transferLeadershipIfStalled(number, source, told, () => isDone)
+    const reported = this.#submitToCluster({ kind: 'endMove', move: number, isDone })
+    const reply = await this.#transferLeadershipIfStalled(number, source, reported, () => isDone)
     const open = reply.kind === 'catalog' ? reply.catalog.moves.map((move) => move.number) : []
     const floor = Math.min(...open, reply.kind === 'catalog' ? reply.catalog.nextMove : number)
     for (const group of [from, to])
@@ -232,7 +232,7 @@ export class MoveService {
     })
   }
 
-  #tellCluster(command: ClusterCommand): Promise<ClusterReply> {
+  #submitToCluster(command: ClusterCommand): Promise<ClusterReply> {
     return new Promise((resolve, reject) => {
       this.#options.cluster.submit(
         { group: CONTROL_GROUP, isWrite: true, command, bytes: COMMAND_BYTES, lane: null },

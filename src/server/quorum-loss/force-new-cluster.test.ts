@@ -20,14 +20,14 @@ function statusOf({ running }: SimNode): NodeStatus | undefined {
 }
 
 test('the survivor of three nodes forms a new cluster with its data, which empty nodes join', async () => {
-  const story = await startScenario({
+  const scenario = await startScenario({
     seed: 41,
     nodes: 3,
     node: { dataGroups: 2, logSegmentBytes: SEGMENT_BYTES },
   })
-  const { cluster, settle } = story
+  const { cluster, settle } = scenario
   const [first, second, third] = cluster.nodes as [SimNode, SimNode, SimNode]
-  const client = await story.client(first)
+  const client = await scenario.client(first)
   for (let at = 0; at < 200; at++) await settle('SET', client.call('SET', `k${at}`, `v${at}`))
   await settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
   await cluster.run(2_000)
@@ -35,14 +35,14 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
 
   const survivors: Survivor[] = []
   const recovering =
-    (isMeant: boolean): SimProgram =>
+    (matchesName: boolean): SimProgram =>
     async (world, options) => {
       const confirm = (survivor: Survivor): boolean => {
         survivors.push(survivor)
-        return isMeant
+        return matchesName
       }
       const clusterId = await forceNewCluster(world, confirm, SEGMENT_BYTES)
-      assert.equal(clusterId !== null, isMeant)
+      assert.equal(clusterId !== null, matchesName)
       return startUnwatched(world, options)
     }
   // Without confirmation nothing changes, and the node keeps waiting for its peers.
@@ -52,7 +52,7 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
   first.crash('nothing', true)
   first.start(recovering(true))
   await cluster.runUntil('the node serves alone', () => first.running !== null, 10_000)
-  const again = await story.client(first)
+  const again = await scenario.client(first)
   const ask = (...words: readonly string[]): Promise<ClientReply> =>
     settle(words.join(' '), again.call(...words))
   for (let at = 0; at < 200; at++)
@@ -77,13 +77,13 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
   // Until then, the first node's vote may still be needed.
   await cluster.run(1_000)
   first.crash('nothing', true)
-  const last = await story.client(second)
+  const last = await scenario.client(second)
   assert.deepEqual(await settle('GET', last.call('GET', 'new')), { kind: 'bulk', text: '1' })
 })
 
 test('a directory without a member, or with a lost WAL, is refused and left unchanged', async () => {
-  const story = await startScenario({ seed: 42, nodes: 1 })
-  const [node] = story.cluster.nodes as [SimNode]
+  const scenario = await startScenario({ seed: 42, nodes: 1 })
+  const [node] = scenario.cluster.nodes as [SimNode]
   node.crash('nothing', true)
   for (const path of node.disk.paths()) if (path.endsWith('.segment')) node.disk.loseFile(path)
   const before = node.disk.paths().filter((path) => path === 'identity')
@@ -91,7 +91,7 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
     await forceNewCluster(world, () => true)
     return startNode(world, options)
   })
-  await story.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
+  await scenario.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
   assert.match(String(node.startFailure), /its WAL is missing/)
   assert.deepEqual(
     node.disk.paths().filter((path) => path === 'identity'),
@@ -103,7 +103,7 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
     await forceNewCluster(world, () => true)
     return startNode(world, options)
   })
-  await story.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
+  await scenario.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
   assert.match(String(node.startFailure), /does not belong to a cluster member/)
 })
 
@@ -140,8 +140,8 @@ test('a repaired but unsettled WAL loss blocks recovery only if it may hide a gr
 })
 
 test('a node without a data replica is refused, and an interrupted recovery blocks startup', async () => {
-  const story = await startScenario({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
-  const { cluster } = story
+  const scenario = await startScenario({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const { cluster } = scenario
   for (const node of cluster.nodes) node.crash('nothing', true)
   const recover =
     (isStarted: boolean): SimProgram =>
@@ -150,15 +150,15 @@ test('a node without a data replica is refused, and an interrupted recovery bloc
       if (!isStarted) throw new Error('recovered')
       return startUnwatched(world, options)
     }
-  const fates = new Map<string, SimNode>()
+  const outcomes = new Map<string, SimNode>()
   for (const node of cluster.nodes.slice(1)) {
     node.start(recover(false))
     await cluster.runUntil('the start succeeds or fails', () => node.startFailure !== null, 10_000)
-    fates.set(String(node.startFailure), node)
+    outcomes.set(String(node.startFailure), node)
     node.crash('nothing', true)
   }
-  const spare = [...fates.keys()].find((fate) => /it has no replica of group 1/.test(fate))
-  assert.ok(spare !== undefined && fates.has('Error: recovered'), [...fates.keys()].join())
+  const spare = [...outcomes.keys()].find((fate) => /it has no replica of group 1/.test(fate))
+  assert.ok(spare !== undefined && outcomes.has('Error: recovered'), [...outcomes.keys()].join())
 
   // Simulate a crash between the two steps: the identity is new, and the WAL is not.
   const [node] = cluster.nodes as [SimNode]

@@ -13,7 +13,7 @@ import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../base/log-entry.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
-import type { Refounding } from '../../cluster/members.ts'
+import type { Rebootstrap } from '../../cluster/members.ts'
 import { groupsOf } from '../../cluster/replicas.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -41,7 +41,7 @@ import {
 import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
 import { openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { LogRecord, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
-import { foreseeCatalog } from '../control/foresee-catalog.ts'
+import { predictCatalog } from '../control/predict-catalog.ts'
 import { refuseLostLog } from '../lost-log.ts'
 import { makeMachines, newestVersionOf } from '../machines.ts'
 
@@ -123,7 +123,8 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
   if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its WAL has lost records')
   for (const found of recovered) {
     const { group } = found
-    if (found.damage !== null) throw refusal(`its log of group ${group} is corrupt: ${found.damage.detail}`)
+    if (found.corruption !== null)
+      throw refusal(`its log of group ${group} is corrupt: ${found.corruption.detail}`)
     if (names.includes(droppedEngineName(group))) throw unfinished(group)
     // Check first, because opening a missing engine would create it.
     if (!names.includes(groupEngineName(group))) throw refusal(`the engine of group ${group} is missing`)
@@ -159,7 +160,7 @@ async function readCatalog(
   const key = makeEngineKeys(applied.epochs).of(CATALOG_KEY)
   const [stored = null] = await withEngine(engines, CONTROL_GROUP, (engine) => engine.getMany([key]))
   const { machine } = makeMachines(ANY_VALUE_BYTES).cluster
-  const catalog = foreseeCatalog(machine, stored, applied, control.found.entries)
+  const catalog = predictCatalog(machine, stored, applied, control.found.entries)
   if (catalog === null || !catalog.nodes.some(({ replicaId }) => replicaId === self))
     throw refusal('it had only just joined its cluster, or was removed from it')
   const lacking = catalog.groups.filter(({ group, founding }) => {
@@ -202,12 +203,16 @@ async function carryOut(
       // A partly applied entry may never have reached this log. A different entry will then take its index.
       const hasNext = found.base.index + found.entries.length > applied.position.index
       const commandsAhead = hasNext ? applied.commandsAhead : 0
-      await rewriteApplied(world, found.group, { ...applied, commandsAhead, membership: alone(self) })
+      await rewriteApplied(world, found.group, {
+        ...applied,
+        commandsAhead,
+        membership: soleMembership(self),
+      })
     }
   await append(log, records)
 }
 
-function alone(self: ReplicaId): Uint8Array {
+function soleMembership(self: ReplicaId): Uint8Array {
   return encodeMembership({ voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
 }
 
@@ -242,14 +247,14 @@ function rewrite(groups: readonly Whole[], clusterId: string, self: ReplicaId): 
     )
     if (group === CONTROL_GROUP) {
       const present = groups.map((one) => one.found.group).filter((id) => id !== CONTROL_GROUP)
-      changed.push(refounding(changed, base, { clusterId, replicaId: self, groups: present }))
+      changed.push(rebootstrapEntry(changed, base, { clusterId, replicaId: self, groups: present }))
     }
-    return { kind: 'whole', group, base, membership: alone(self), entries: changed, hardState }
+    return { kind: 'whole', group, base, membership: soleMembership(self), entries: changed, hardState }
   })
 }
 
 /** Builds a final entry that removes the other nodes from the catalog. */
-function refounding(entries: readonly Entry[], base: LogPosition, what: Refounding): Entry {
+function rebootstrapEntry(entries: readonly Entry[], base: LogPosition, what: Rebootstrap): Entry {
   const { index, term } = entries.at(-1) ?? base
   const { machine } = makeMachines(ANY_VALUE_BYTES).cluster
   const payload = encodePayload(machine, {

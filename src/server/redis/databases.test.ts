@@ -5,9 +5,9 @@ import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 
 async function begin(nodes: number, node = {}) {
-  const story = await startScenario({ seed: 'databases', nodes, node })
-  const connect = () => connectScenarioClient(story, story.cluster.nodes.at(-1) as SimNode)
-  return { story, one: await connect(), other: await connect() }
+  const scenario = await startScenario({ seed: 'databases', nodes, node })
+  const connect = () => connectScenarioClient(scenario, scenario.cluster.nodes.at(-1) as SimNode)
+  return { scenario, one: await connect(), other: await connect() }
 }
 
 test('SELECT holds through pipelines, MULTI and WATCH on a follower', async () => {
@@ -25,13 +25,13 @@ test('SELECT holds through pipelines, MULTI and WATCH on a follower', async () =
 })
 
 test('keys, expiries and their counts follow a slot migration in every database', async () => {
-  const { story, one } = await begin(1, { dataGroups: 2 })
+  const { scenario, one } = await begin(1, { dataGroups: 2 })
   for (const database of [0, 5]) await one.call(`SELECT ${database}`, 'SET b 1 EX 1000', 'SET c 1')
   await one.call('SELECT 6', 'WATCH b')
   await one.call('HOLDFAST.PLACEMENT MOVE 0 8191 2')
-  await story.cluster.run(3_000)
+  await scenario.cluster.run(3_000)
   assert.deepEqual(
-    story.cluster.nodes[0]?.running?.status().groups.map(({ slots }) => slots),
+    scenario.cluster.nodes[0]?.running?.status().groups.map(({ slots }) => slots),
     [[], [], [[0, 16_383]]],
   )
   assert.deepEqual(await one.call('MULTI', 'EXISTS b', 'EXEC'), [0])

@@ -24,7 +24,7 @@ const PAUSE_MS_MAX = 50
 const CONGESTED_MS = 250
 const CONGESTED_PAUSE_MS_MAX = 1_500
 /** After this timeout the command fails. */
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 
 export type Destination = {
   /** The owner that the refusal named; null: look it up in the catalog. */
@@ -73,7 +73,7 @@ export class MovedCommands implements RedirectQueue {
     const peer = peerOfRefusal(refusal)
     const first = this.#commands[0]
     if (!this.#isSending || first?.command !== command) {
-      const untilMs = clock.monotonicMs() + PATIENCE_MS
+      const untilMs = clock.monotonicMs() + TIMEOUT_MS
       this.#commands.push({ command, untilMs, refusal, to: { peer, marked }, pauseMs: 0 })
       return
     }

@@ -152,7 +152,7 @@ export class RedisService {
     const endMs = clock.monotonicMs() + timeoutMs
     while (this.#clients.size > 0 && clock.monotonicMs() < endMs) {
       for (const { connection, protocol } of this.#clients.values()) {
-        if (protocol.isAtRest) connection.end()
+        if (protocol.isQuiescent) connection.end()
       }
       await sleep(clock, DRAIN_POLL_MS)
     }
@@ -175,7 +175,7 @@ export class RedisService {
       const sinceMs = clock.monotonicMs() - limitMs
       for (const { session, connection, protocol } of limitMs === 0 ? [] : this.#clients.values()) {
         const isListening = session.subscribed !== null || session.isMonitor
-        if (session.lastActiveAtMs < sinceMs && protocol.isAtRest && !isListening) connection.destroy()
+        if (session.lastActiveAtMs < sinceMs && protocol.isQuiescent && !isListening) connection.destroy()
       }
       this.#watchIdle()
     })
@@ -243,7 +243,7 @@ export class RedisService {
     })
     connection.limits?.attach({
       isAuthenticated: () => !needsAuthentication(session, facts),
-      encodeRefusal: (message) => (protocol.owedReplies === 0 ? `-ERR ${message}\r\n` : ''),
+      encodeRefusal: (message) => (protocol.pendingReplies === 0 ? `-ERR ${message}\r\n` : ''),
       memory: protocol.memory,
     })
   }
@@ -270,7 +270,7 @@ export class RedisService {
       submit: (command) => {
         if (isInternal || !this.#executesHere(command)) this.#submit(command, lanes)
       },
-      refusal: (failure) => this.#tell(failureError(failure)),
+      refusal: (failure) => this.#toErrorReply(failureError(failure)),
       moved: new MovedCommands({
         clock,
         submit: (command, to) => this.#submit(command, lanes, to),
@@ -345,7 +345,7 @@ export class RedisService {
     const catalog = this.#options.catalog()
     // Also park while earlier commands are parked, to preserve the order.
     if (router === null || catalog === null || this.#options.facts.isLoading() || this.#parked.length > 0) {
-      this.#park({ command, lanes, to, untilMs: this.#options.clock.monotonicMs() + LOADING_PATIENCE_MS })
+      this.#park({ command, lanes, to, untilMs: this.#options.clock.monotonicMs() + LOADING_TIMEOUT_MS })
       return
     }
     const request = to === ANYWHERE ? command.request : ofNow(command.request)
@@ -367,7 +367,7 @@ export class RedisService {
       // The command may have executed before its slots were split between groups.
       router.giveUp(marked)
       command.fail({ kind: 'unknown' })
-    } else if (route === null) command.refuse(this.#tell(storageError('slotNotServed')))
+    } else if (route === null) command.refuse(this.#toErrorReply(storageError('slotNotServed')))
     else if (route.kind === 'refused') command.reply(route.reply)
     else if (route.kind === 'group')
       router.submit(operationOf(route.request, isWrite, route.group, lanes, marked), command)
@@ -383,7 +383,7 @@ export class RedisService {
     }
   }
 
-  #tell(failure: StorageError): ErrorReply {
+  #toErrorReply(failure: StorageError): ErrorReply {
     this.#options.onError(failure)
     return error(redisErrorLine(failure))
   }
@@ -400,7 +400,7 @@ export class RedisService {
 
   #refuseParked({ command, to: { marked } }: Parked): void {
     const failure = this.#options.loadingFailure()
-    if (marked === undefined) command.refuse(failure === null ? LOADING : this.#tell(failure))
+    if (marked === undefined) command.refuse(failure === null ? LOADING : this.#toErrorReply(failure))
     else {
       this.#options.router()?.giveUp(marked)
       command.fail({ kind: 'unknown' })
@@ -483,7 +483,7 @@ const LAST_REPLIES_MS_MAX = 30_000
 /** Limits on the commands that wait until the node serves. */
 const PARKED_MAX = 10_000
 const PARKED_POLL_MS = 5
-const LOADING_PATIENCE_MS = 10_000
+const LOADING_TIMEOUT_MS = 10_000
 const LOADING = error('LOADING Holdfast is waiting for its cluster')
 
 const writeCommands = new WeakMap<CommandInfo, boolean>()

@@ -5,10 +5,10 @@ import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-c
 import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 
 test('sentinels name the leader, announce its successor, and refuse without a majority', async () => {
-  const story = await startScenario({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })
-  const old = leaderOf(story)
-  const [sentinel, third] = story.cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode]
-  const connect = () => connectScenarioClient(story, sentinel)
+  const scenario = await startScenario({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })
+  const old = leaderOf(scenario)
+  const [sentinel, third] = scenario.cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode]
+  const connect = () => connectScenarioClient(scenario, sentinel)
   const [client, listener, application] = [await connect(), await connect(), await connect()]
   const ask = () => client.call('SENTINEL GET-MASTER-ADDR-BY-NAME main')
   assert.deepEqual(await ask(), [old.host, String(REDIS_PORT)])
@@ -19,8 +19,8 @@ test('sentinels name the leader, announce its successor, and refuse without a ma
   await application.call('PSUBSCRIBE *')
 
   old.crash('reset', false)
-  await story.cluster.run(3_000)
-  const [from, to] = [old, leaderOf(story)].map(({ host }) => `${host} ${REDIS_PORT}`)
+  await scenario.cluster.run(3_000)
+  const [from, to] = [old, leaderOf(scenario)].map(({ host }) => `${host} ${REDIS_PORT}`)
   assert.deepEqual(await ask(), to?.split(' '))
   assert.deepEqual(listener.messages, [
     ['message', '+switch-master', `main ${from} ${to}`],
@@ -32,14 +32,14 @@ test('sentinels name the leader, announce its successor, and refuse without a ma
   assert.deepEqual(new Set(flags), new Set(['s_down,slave,disconnected', 'slave']))
 
   third.crash('reset', false)
-  await story.cluster.run(1_000)
+  await scenario.cluster.run(1_000)
   assert.match((await ask()) as string, /^MASTERDOWN /)
   assert(((await client.call('SENTINEL MASTERS')) as string[][])[0]?.includes('s_down,master,disconnected'))
 })
 
 test('a standalone node reports no cluster', async () => {
-  const story = await startScenario({ seed: 'standalone', nodes: 1, node: { redisMode: 'standalone' } })
-  const { call } = await connectScenarioClient(story, leaderOf(story))
+  const scenario = await startScenario({ seed: 'standalone', nodes: 1, node: { redisMode: 'standalone' } })
+  const { call } = await connectScenarioClient(scenario, leaderOf(scenario))
   assert.match((await call('INFO')) as string, /redis_mode:standalone\r[\s\S]*cluster_enabled:0\r/)
   assert(((await call('HELLO')) as string[]).includes('standalone'))
   for (const subcommand of ['SLOTS', 'SHARDS', 'INFO', 'KEYSLOT k', 'COUNTKEYSINSLOT 1'])
@@ -47,11 +47,11 @@ test('a standalone node reports no cluster', async () => {
 })
 
 test('PUBLISH refuses only the messages that would redirect a Sentinel client', async () => {
-  const story = await startScenario({ seed: 'forged', nodes: 2, node: { sentinelName: 'main' } })
-  const [first, second] = story.cluster.nodes as [SimNode, SimNode]
+  const scenario = await startScenario({ seed: 'forged', nodes: 2, node: { sentinelName: 'main' } })
+  const [first, second] = scenario.cluster.nodes as [SimNode, SimNode]
   const [client, listener] = [
-    await connectScenarioClient(story, first),
-    await connectScenarioClient(story, second),
+    await connectScenarioClient(scenario, first),
+    await connectScenarioClient(scenario, second),
   ]
   await listener.call('SUBSCRIBE +switch-master', 'SUBSCRIBE +sentinel', 'SUBSCRIBE +reboot')
   for (const [channel, payload, isForged] of [
@@ -71,7 +71,7 @@ test('PUBLISH refuses only the messages that would redirect a Sentinel client', 
       ['EXEC'],
       ['EVAL', 'return redis.pcall(unpack(ARGV))', '0', ...words],
     ]
-    const [plain, , , exec, script] = await story.settle(
+    const [plain, , , exec, script] = await scenario.settle(
       'the replies',
       Promise.all(requests.map((args) => client.redis.call(...args))),
     )
@@ -79,28 +79,28 @@ test('PUBLISH refuses only the messages that would redirect a Sentinel client', 
       if (isForged) assert.match(JSON.stringify(reply), /ERR this message would redirect/, payload)
       else assert.deepEqual(reply, { kind: 'integer', value: 1 }, payload)
     }
-    await story.cluster.run(100)
+    await scenario.cluster.run(100)
     assert.deepEqual(listener.messages.splice(0), Array(isForged ? 0 : 3).fill(['message', channel, payload]))
   }
 })
 
 test('sentinels do not name a node of an older release, even if it is the leader', async () => {
-  const story = await startScenario({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
-  const [old, ...upgraded] = story.cluster.nodes as [SimNode, SimNode, SimNode]
+  const scenario = await startScenario({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
+  const [old, ...upgraded] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
   old.crash('reset', false)
   old.release = 3
   old.start()
-  await story.cluster.run(5_000)
-  for (let crashes = 0; leaderOf(story) !== old; crashes++) {
+  await scenario.cluster.run(5_000)
+  for (let crashes = 0; leaderOf(scenario) !== old; crashes++) {
     assert(crashes < 20, 'the older node was never elected')
-    const leader = leaderOf(story)
+    const leader = leaderOf(scenario)
     leader.crash('reset', false)
-    await story.cluster.run(1_000)
+    await scenario.cluster.run(1_000)
     leader.start()
-    await story.cluster.run(2_000)
+    await scenario.cluster.run(2_000)
   }
   for (const node of upgraded) {
-    const { call } = await connectScenarioClient(story, node)
+    const { call } = await connectScenarioClient(scenario, node)
     assert.deepEqual(await call('SENTINEL GET-MASTER-ADDR-BY-NAME mymaster'), [
       upgraded[0].host,
       String(REDIS_PORT),

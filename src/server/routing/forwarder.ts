@@ -37,7 +37,7 @@ export type ForwarderOptions<Command, Reply> = {
   readonly codec: MachineCodec<Command, Reply>
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
   /** Receives the term and leader that the responding node reported. */
-  readonly onHeard: (group: GroupId, term: number, leader: ReplicaId | null) => void
+  readonly onPeerActive: (group: GroupId, term: number, leader: ReplicaId | null) => void
 }
 
 type Batch<Command, Reply> = {
@@ -99,7 +99,7 @@ export class Forwarder<Command, Reply> {
       }
       try {
         const { term, leader, answers } = readAnswers(body, operations.length, codec.decodeReply)
-        this.#options.onHeard(header.group, term, leader)
+        this.#options.onPeerActive(header.group, term, leader)
         operations.forEach((operation, at) => settle(operation, attempts[at] as number, answers[at]))
       } catch (error) {
         if (error instanceof MalformedBytes) failAll()

@@ -37,10 +37,10 @@ test('the number of open writes is bounded', () => {
   const { clock, random } = new Hands()
   const session = new GatewaySession(clock, random)
   const first = session.open()
-  while (session.hasRoom) session.open()
+  while (session.hasCapacity) session.open()
   assert.throws(() => session.open())
   session.release(first)
-  assert.equal(session.hasRoom, true)
+  assert.equal(session.hasCapacity, true)
   assert.equal(session.open().sequence, OPEN_SEQUENCES_MAX + 1)
 })
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
-import type { SessionTag } from '../../kv/command.ts'
+import type { DedupTag } from '../../kv/command.ts'
 
 const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
@@ -34,12 +34,12 @@ export class GatewaySession {
     this.#renewAtMs = clock.monotonicMs() + RENEW_MS
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#lastSequence + 1 - this.#lowest < OPEN_SEQUENCES_MAX
   }
 
-  open(): SessionTag {
-    assert(this.hasRoom)
+  open(): DedupTag {
+    assert(this.hasCapacity)
     if (this.#isOld()) this.renew()
     this.#lastSequence += 1
     return {
@@ -57,17 +57,17 @@ export class GatewaySession {
     return isAdjusted || this.#clock.monotonicMs() >= this.#renewAtMs
   }
 
-  owns(tag: SessionTag): boolean {
+  owns(tag: DedupTag): boolean {
     return tag.id === this.#id
   }
 
   /** The tag for a retry, updated with the latest acknowledgements. */
-  refresh(tag: SessionTag): SessionTag {
+  refresh(tag: DedupTag): DedupTag {
     return tag.id === this.#id ? { ...tag, lowestUnacknowledged: Math.min(this.#lowest, tag.sequence) } : tag
   }
 
   /** Acknowledges a write, so that the group can drop its stored reply. */
-  release(tag: SessionTag): void {
+  release(tag: DedupTag): void {
     if (tag.id !== this.#id) return
     this.#released.add(tag.sequence)
     while (this.#released.delete(this.#lowest)) this.#lowest += 1

@@ -73,8 +73,8 @@ export type RouterOptions<Command, Reply> = {
 export const OPEN_OPERATIONS_MAX = 100_000
 export const OPEN_BYTES_MAX = 512 * 1024 * 1024
 /** Above these levels, callers that support backpressure wait, so that the hard limits are not reached. */
-const CROWDED_OPERATIONS = 32_768
-const CROWDED_BYTES = 64 * 1024 * 1024
+const CONGESTED_OPERATIONS = 32_768
+const CONGESTED_BYTES = 64 * 1024 * 1024
 /** The delay after an attempt that failed at once. It doubles with each attempt, with full jitter. */
 const RETRY_MS_MIN = 4
 const RETRY_MS_MAX = 64
@@ -90,7 +90,7 @@ const SWEEP_MS = 50
 const NO_TERM = 0
 
 /** A leader and its term. With NO_TERM, a node that may be the leader or know it. */
-type Heard = { readonly term: number; readonly leader: ReplicaId }
+type LeaderHint = { readonly term: number; readonly leader: ReplicaId }
 type Sent<Command, Reply> = {
   readonly operation: Operation<Command, Reply>
   readonly attempt: number
@@ -106,7 +106,7 @@ export class GroupRouter<Command, Reply> {
   #waiting: Operation<Command, Reply>[] = []
   #sent: Sent<Command, Reply>[] = []
   /** The leaders that other nodes last reported. Used unless the local replica has newer information. */
-  readonly #heard = new Map<GroupId, Heard>()
+  readonly #leaderHint = new Map<GroupId, LeaderHint>()
   #retryTimer: Timer | null = null
   #sweepTimer: Timer | null = null
   #isStopped = false
@@ -120,7 +120,7 @@ export class GroupRouter<Command, Reply> {
   }
 
   get isCrowded(): boolean {
-    return this.#open.count >= CROWDED_OPERATIONS || this.#open.bytes >= CROWDED_BYTES
+    return this.#open.count >= CONGESTED_OPERATIONS || this.#open.bytes >= CONGESTED_BYTES
   }
 
   get openOperations(): number {
@@ -184,14 +184,14 @@ export class GroupRouter<Command, Reply> {
   }
 
   /** The leader as far as this node knows. */
-  leaderOf(group: GroupId): Heard | null {
+  leaderOf(group: GroupId): LeaderHint | null {
     return this.#knownLeader(group)
   }
 
   /** Records another node's report that `leader` leads the group in `term`. */
   hear(group: GroupId, term: number, leader: ReplicaId | null): void {
-    const known = this.#heard.get(group)
-    if (leader !== null && term >= (known?.term ?? 0)) this.#heard.set(group, { term, leader })
+    const known = this.#leaderHint.get(group)
+    if (leader !== null && term >= (known?.term ?? 0)) this.#leaderHint.set(group, { term, leader })
   }
 
   stop(): void {
@@ -224,7 +224,7 @@ export class GroupRouter<Command, Reply> {
     operation.awaitsCompaction = failure.kind === 'unhealthy' && failure.isFinal === false
     switch (failure.kind) {
       case 'notLeader':
-        this.#doubtHeard(operation)
+        this.#dropLeaderHint(operation)
         this.#return(operation)
         if (operation.attempt <= FOLLOW_HINTS_MAX && this.#knownLeader(operation.group) !== null)
           this.#attempt(operation)
@@ -265,14 +265,15 @@ export class GroupRouter<Command, Reply> {
   }
 
   #onUnknown(operation: Operation<Command, Reply>): void {
-    this.#doubtHeard(operation)
+    this.#dropLeaderHint(operation)
     this.#takeBack(operation)
   }
 
   /** Forgets the cached leader, which did not respond as one, unless there is newer information. */
-  #doubtHeard({ group, sentTo, sentTerm }: Operation<Command, Reply>): void {
-    const heard = this.#heard.get(group)
-    if (heard !== undefined && heard.leader === sentTo && heard.term <= sentTerm) this.#heard.delete(group)
+  #dropLeaderHint({ group, sentTo, sentTerm }: Operation<Command, Reply>): void {
+    const leaderHint = this.#leaderHint.get(group)
+    if (leaderHint !== undefined && leaderHint.leader === sentTo && leaderHint.term <= sentTerm)
+      this.#leaderHint.delete(group)
   }
 
   /** Abandons an attempt with an unknown outcome, and retries if that is safe. An untagged write is never sent twice. */
@@ -316,7 +317,7 @@ export class GroupRouter<Command, Reply> {
       group.query(operation.command, operation)
       return
     }
-    const route = this.#knownLeader(id) ?? this.#anybody(operation, isHealthy)
+    const route = this.#knownLeader(id) ?? this.#anyReplica(operation, isHealthy)
     if (route === null) {
       const failure = this.#soleFailure(operation, group)
       if (failure === null) this.#wait(operation)
@@ -328,7 +329,7 @@ export class GroupRouter<Command, Reply> {
     const isFollowed = this.#isFollowed(operation, group, route)
     if (!isHere && !this.#options.transport.isConnected(leader)) {
       // The leader may be gone for good, and this node would never learn of its successor.
-      if (this.#heard.get(id)?.leader === leader) this.#heard.delete(id)
+      if (this.#leaderHint.get(id)?.leader === leader) this.#leaderHint.delete(id)
       this.#wait(operation)
     } else if (isHere && !isWrite) {
       // This replica leads but cannot serve reads. Another will take over soon, if there is one.
@@ -351,7 +352,7 @@ export class GroupRouter<Command, Reply> {
   #isFollowed(
     { isWrite, isTagged, refusal }: Operation<Command, Reply>,
     group: Group<Command, Reply> | null,
-    { leader, term }: Heard,
+    { leader, term }: LeaderHint,
   ): boolean {
     // A stream does not say why the leader refused a write; a forwarded retry does.
     if (refusal?.kind === 'unhealthy') return false
@@ -391,23 +392,24 @@ export class GroupRouter<Command, Reply> {
     this.#sent.push({ operation, attempt: operation.attempt, untilMs })
   }
 
-  #knownLeader(id: GroupId): Heard | null {
+  #knownLeader(id: GroupId): LeaderHint | null {
     const group = this.#options.localGroup(id)
     const { self } = this.#options
-    const heard = this.#heard.get(id)
+    const leaderHint = this.#leaderHint.get(id)
     if (group?.isRunning === true) {
       const { leader, term } = group.raft
-      const isNews = heard !== undefined && (heard.term > term || (leader === null && heard.term === term))
+      const isNews =
+        leaderHint !== undefined && (leaderHint.term > term || (leader === null && leaderHint.term === term))
       if (leader !== null && !isNews) return leader === self && !group.isLeader ? null : { leader, term }
     }
-    return heard !== undefined && heard.leader !== self ? heard : null
+    return leaderHint !== undefined && leaderHint.leader !== self ? leaderHint : null
   }
 
   /** Picks a node that may know the leader, if this node cannot learn it or has not for a while. */
-  #anybody({ group, deadlineMs }: Operation<Command, Reply>, isHealthy: boolean): Heard | null {
+  #anyReplica({ group, deadlineMs }: Operation<Command, Reply>, isHealthy: boolean): LeaderHint | null {
     const { self, clock, random, transport, operationTimeoutMs } = this.#options
-    const soughtMs = clock.monotonicMs() - (deadlineMs - operationTimeoutMs)
-    if (isHealthy && soughtMs < ASK_OTHERS_AFTER_MS) return null
+    const searchedMs = clock.monotonicMs() - (deadlineMs - operationTimeoutMs)
+    if (isHealthy && searchedMs < ASK_OTHERS_AFTER_MS) return null
     const others = this.#options
       .candidates(group)
       .filter((replica) => replica !== self && transport.isConnected(replica))
@@ -536,7 +538,7 @@ export class GroupRouter<Command, Reply> {
       // Completing one operation may complete others.
       if (operation.isDone) continue
       // It has no attempt timeout, so only its expiry reveals that the leader is silent.
-      if (operation.isOnce) this.#doubtHeard(operation)
+      if (operation.isOnce) this.#dropLeaderHint(operation)
       if (withdrawn.has(operation)) operation.giveUp({ kind: 'overloaded' })
       else operation.giveUp(mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation))
     }

@@ -67,7 +67,7 @@ class Hands {
       clock: this.clock,
       codec: { machine: createTinyMachine() },
       incarnation: 1,
-      onHeard: () => {},
+      onPeerActive: () => {},
       answerTimeoutMs: ANSWER_TIMEOUT_MS,
     }
     this.#gateway = new ProposalSender({

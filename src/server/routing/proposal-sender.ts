@@ -42,7 +42,7 @@ export type ProposalSenderOptions<Command, Reply> = {
   readonly incarnation: number
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
   /** Receives the term and leader that the responding node reported. */
-  readonly onHeard: (group: GroupId, term: number, leader: ReplicaId | null) => void
+  readonly onPeerActive: (group: GroupId, term: number, leader: ReplicaId | null) => void
   /** The retransmission timeout. */
   readonly answerTimeoutMs: number
 }
@@ -180,7 +180,7 @@ export class ProposalSender<Command, Reply> {
     { term, leader, taken }: ProposalAnswer,
   ): void {
     const { group, stream } = transmission
-    this.#options.onHeard(group.id, term, leader)
+    this.#options.onPeerActive(group.id, term, leader)
     transmission.quietSinceMs = this.#options.clock.monotonicMs()
     // The stream's term has ended or is about to. The local log will show the outcome.
     if (taken.kind === 'refused') return
@@ -210,12 +210,12 @@ export class ProposalSender<Command, Reply> {
     if (this.#repeatTimer !== null || this.#transmissions.size === 0) return
     this.#repeatTimer = this.#options.clock.setTimer(REPEAT_POLL_MS, () => {
       this.#repeatTimer = null
-      for (const transmission of this.#transmissions.values()) this.#look(transmission)
+      for (const transmission of this.#transmissions.values()) this.#poll(transmission)
       this.#scheduleRepeat()
     })
   }
 
-  #look(transmission: Transmission<Command, Reply>): void {
+  #poll(transmission: Transmission<Command, Reply>): void {
     const { group, stream } = transmission
     const { clock, transport, answerTimeoutMs } = this.#options
     const isOver = stream.isClosed || stream.taken > stream.lastPlace || group.raft.term > stream.term

@@ -67,12 +67,12 @@ export class Routers {
     }
     const ofCluster = {
       codec: machines.cluster,
-      onHeard: (group: GroupId, term: number, leader: ReplicaId | null) =>
+      onPeerActive: (group: GroupId, term: number, leader: ReplicaId | null) =>
         this.cluster.hear(group, term, leader),
     }
     const ofKeys = {
       codec: machines.keys,
-      onHeard: (group: GroupId, term: number, leader: ReplicaId | null) =>
+      onPeerActive: (group: GroupId, term: number, leader: ReplicaId | null) =>
         this.keys.hear(group, term, leader),
     }
     const clusterForwarder = new Forwarder({ clock, transport, localGroup, ...ofCluster })
@@ -138,19 +138,19 @@ function usableReplicas({ localGroup, isMovingAway }: RoutersOptions): RoutersOp
 }
 
 /** The group no longer accepts this session's commands (kv/session.ts). */
-function isSessionError(reply: Reply): boolean {
+function isDedupError(reply: Reply): boolean {
   return isError(reply) && reply.text.startsWith('SESSION')
 }
 
 function tag(session: GatewaySession, command: KvCommand): KvCommand | null {
   if (!('session' in command)) return command
   if (command.session !== null) return { ...command, session: session.refresh(command.session) }
-  return session.hasRoom ? { ...command, session: session.open() } : null
+  return session.hasCapacity ? { ...command, session: session.open() } : null
 }
 
 function release(session: GatewaySession, command: KvCommand, reply: Reply | null): void {
   // A client's own session (HOLDFAST.ONCE) says nothing about the gateway's.
   if (!('session' in command) || command.session === null || !session.owns(command.session)) return
   session.release(command.session)
-  if (reply !== null && isSessionError(reply)) session.renew()
+  if (reply !== null && isDedupError(reply)) session.renew()
 }

@@ -11,7 +11,7 @@ const SLICE_MS = 2
  * Nine times a slice, unless a caller is waiting. This limits CPU time, which many small frames use more than
  * bytes.
  */
-const REST_MS = 18
+const PAUSE_MS = 18
 /** Shorter pauses are accumulated, because each costs a timer. */
 const PAUSE_MS_MIN = 4
 
@@ -22,7 +22,7 @@ export class ScrubPace {
   /** The time at which the bytes read so far are due at the configured rate. */
   #dueMs = Number.NEGATIVE_INFINITY
   #bytes = 0
-  #isHurried = false
+  #isUnthrottled = false
   #isStopped = false
 
   constructor(clock: Clock, bytesPerSecond: number) {
@@ -36,8 +36,8 @@ export class ScrubPace {
   }
 
   /** If hurried, ignores the byte rate and only yields between slices. */
-  hurry(isHurried: boolean): void {
-    this.#isHurried = isHurried
+  setUnthrottled(isUnthrottled: boolean): void {
+    this.#isUnthrottled = isUnthrottled
   }
 
   /** Makes the next `step` throw. */
@@ -49,13 +49,13 @@ export class ScrubPace {
     this.#throwIfStopped()
     const nowMs = this.#clock.monotonicMs()
     this.#bytes += bytes
-    const costMs = this.#isHurried ? 0 : (bytes * 1_000) / this.#bytesPerSecond
+    const costMs = this.#isUnthrottled ? 0 : (bytes * 1_000) / this.#bytesPerSecond
     this.#dueMs = Math.max(this.#dueMs, nowMs) + costMs
     const aheadMs = this.#dueMs - nowMs
     const isSliceOver = nowMs - this.#sliceStartMs >= SLICE_MS
     if (aheadMs < PAUSE_MS_MIN && !isSliceOver) return undefined
-    if (this.#isHurried) return this.#pause(0)
-    return this.#pause(isSliceOver ? Math.max(aheadMs, REST_MS) : aheadMs)
+    if (this.#isUnthrottled) return this.#pause(0)
+    return this.#pause(isSliceOver ? Math.max(aheadMs, PAUSE_MS) : aheadMs)
   }
 
   async #pause(pauseMs: number): Promise<void> {

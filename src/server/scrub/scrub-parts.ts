@@ -8,12 +8,12 @@ import { type Identity, repairIdentity } from '../../storage/identity.ts'
 import type { Pace, SharedLog } from '../../storage/log/shared-log.ts'
 import type { ScrubFinding } from '../monitoring/node-status.ts'
 
-export type FoundDamage = Pick<ScrubFinding, 'what' | 'fate'>
+export type FoundCorruption = Pick<ScrubFinding, 'what' | 'fate'>
 
 export type ScrubPart = {
   readonly name: string
   /** Rejects with the reason if the part cannot be read at present. */
-  readonly check: (pace: Pace) => Promise<readonly FoundDamage[]>
+  readonly check: (pace: Pace) => Promise<readonly FoundCorruption[]>
 }
 
 export type ScrubSources = {
@@ -39,12 +39,12 @@ export function scrubParts({ disk, log, host, identity }: ScrubSources): readonl
   ]
 }
 
-async function checkIdentity(disk: Disk, identity: Identity): Promise<readonly FoundDamage[]> {
+async function checkIdentity(disk: Disk, identity: Identity): Promise<readonly FoundCorruption[]> {
   const what = await repairIdentity(disk, identity)
   return what === null ? [] : [{ what, fate: 'repaired' }]
 }
 
-async function checkLog(log: SharedLog, host: GroupHost, pace: Pace): Promise<readonly FoundDamage[]> {
+async function checkLog(log: SharedLog, host: GroupHost, pace: Pace): Promise<readonly FoundCorruption[]> {
   if (log.status.kind === 'failed') throw log.status.error
   const { corrupt, waiting } = await scrubLog(log, host.groups, pace)
   const fate = waiting.length === 0 ? 'repaired' : 'replacing'
@@ -52,9 +52,9 @@ async function checkLog(log: SharedLog, host: GroupHost, pace: Pace): Promise<re
 }
 
 /** By the time this returns, corruption has been reported to the replica, which rebuilds from the leader. */
-async function checkEngine(replica: AnyGroup, pace: Pace): Promise<readonly FoundDamage[]> {
+async function checkEngine(replica: AnyGroup, pace: Pace): Promise<readonly FoundCorruption[]> {
   const { health } = replica
-  if (health.kind === 'unfit') throw health.trouble.error
+  if (health.kind === 'unfit') throw health.fault.error
   if (health.kind !== 'healthy') {
     throw storageError('groupUnavailable', {
       message: `the replica of group ${replica.id} is not in use: ${health.reason}`,
@@ -67,7 +67,7 @@ async function checkEngine(replica: AnyGroup, pace: Pace): Promise<readonly Foun
     reached = bytesChecked
     return pace(bytes)
   })
-  const found: FoundDamage[] = repaired.map((what) => ({ what, fate: 'repaired' }))
+  const found: FoundCorruption[] = repaired.map((what) => ({ what, fate: 'repaired' }))
   if (fault !== null) {
     found.push({ what: fault.message, fate: replica.isSoleVoter ? 'only-copy' : 'replacing' })
   }

@@ -8,7 +8,7 @@ import { createSimLog } from '../../../sim/world/logger.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { sleep } from '../../env/clock.ts'
-import type { FoundDamage, ScrubPart } from './scrub-parts.ts'
+import type { FoundCorruption, ScrubPart } from './scrub-parts.ts'
 import { SCRUB_FILE } from './scrub-record.ts'
 import { Scrubber } from './scrubber.ts'
 
@@ -16,14 +16,14 @@ const MIB = 1024 * 1024
 const HOUR_MS = 3_600_000
 const OPTIONS = { intervalMs: 24 * HOUR_MS, bytesPerSecond: 32 * MIB }
 
-/** Runs with parts of the given sizes in MiB. `damage` sets what the next scrub finds in each. */
+/** Runs with parts of the given sizes in MiB. `corruption` sets what the next scrub finds in each. */
 async function withNode(
   sizes: Readonly<Record<string, number>>,
   run: (node: {
     readonly clock: SimClock
     readonly disk: ReturnType<typeof createSimDisk>
     readonly read: string[]
-    readonly damage: Map<string, FoundDamage | Error>
+    readonly corruption: Map<string, FoundCorruption | Error>
     readonly start: () => Scrubber
   }) => Promise<void>,
 ): Promise<void> {
@@ -32,15 +32,15 @@ async function withNode(
     const clock = createSimClock(scheduler)
     const disk = createSimDisk({ random: createSimRandom(1) })
     const read: string[] = []
-    const damage = new Map<string, FoundDamage | Error>()
+    const corruption = new Map<string, FoundCorruption | Error>()
     const parts = Object.entries(sizes).map(
       ([name, size]): ScrubPart => ({
         name,
         check: async (pace) => {
           for (let at = 0; at < size; at++) await pace(MIB)
           read.push(name)
-          const found = damage.get(name)
-          damage.delete(name)
+          const found = corruption.get(name)
+          corruption.delete(name)
           if (found instanceof Error) throw found
           return found === undefined ? [] : [found]
         },
@@ -52,7 +52,7 @@ async function withNode(
       scrubber.start()
       return scrubber
     }
-    await run({ clock, disk, read, damage, start })
+    await run({ clock, disk, read, corruption, start })
   })
 }
 
@@ -77,18 +77,18 @@ test('each part is scrubbed a few minutes after the first start, then daily, eve
   }))
 
 test('runNow scrubs everything immediately, and reports each finding with its outcome', () =>
-  withNode({ identity: 0, log: 3_200 }, async ({ clock, read, damage, start }) => {
+  withNode({ identity: 0, log: 3_200 }, async ({ clock, read, corruption, start }) => {
     const scrubber = start()
     assert.equal(await scrubber.runNow(), null)
     assert.deepEqual(read, ['identity', 'log'])
     assert(clock.monotonicMs() < 10_000, 'the rate limit does not apply')
-    damage.set('log', { what: 'log/7 at 512: bad checksum', fate: 'repaired' })
+    corruption.set('log', { what: 'log/7 at 512: bad checksum', fate: 'repaired' })
     const error = await scrubber.runNow()
     assert.match(error?.message ?? '', /^corruption in log: log\/7 at 512: bad checksum \(rewritten\)$/)
     assert.equal(error?.healsByItself, true)
     assert.equal(scrubber.status.found, 1)
     assert.deepEqual(scrubber.status.findings[0]?.part, 'log')
-    damage.set('identity', new Error('EMFILE'))
+    corruption.set('identity', new Error('EMFILE'))
     assert.match((await scrubber.runNow())?.message ?? '', /EMFILE/)
     assert.equal(read.at(-1), 'log', 'the other parts are still scrubbed')
     await scrubber.stop()

@@ -66,16 +66,16 @@ export class Scrubber {
 
   /** Scrubs everything as fast as the node's other work allows. Returns null if no problem was found. */
   async runNow(): Promise<StorageError | null> {
-    this.#pace.hurry(true)
+    this.#pace.setUnthrottled(true)
     try {
       while (this.#running !== null) await this.#running
-      this.#pace.hurry(true)
+      this.#pace.setUnthrottled(true)
       const parts = this.#parts()
       if (parts.length === 0)
         return storageError('groupUnavailable', { message: 'the node is not serving yet' })
       return describe(await this.#run(parts))
     } finally {
-      this.#pace.hurry(false)
+      this.#pace.setUnthrottled(false)
     }
   }
 
@@ -170,7 +170,7 @@ export class Scrubber {
   }
 }
 
-const FATES: Readonly<Record<ScrubFinding['fate'], string>> = {
+const OUTCOME_TEXTS: Readonly<Record<ScrubFinding['fate'], string>> = {
   repaired: 'rewritten',
   replacing: 'rebuilding from the leader',
   'only-copy': 'no other replica exists; copying the readable data',
@@ -186,7 +186,7 @@ function describe({ findings, failures }: Outcome): StorageError | null {
   const others = more.length === 0 ? '' : `, and ${more.length} more`
   const healsByItself = worst.fate !== 'only-copy'
   return storageError('checksumMismatch', {
-    message: `corruption in ${worst.part}: ${worst.what} (${FATES[worst.fate]})${others}`,
+    message: `corruption in ${worst.part}: ${worst.what} (${OUTCOME_TEXTS[worst.fate]})${others}`,
     healsByItself,
     hint: healsByItself ? HEALED_HINT : OPERATOR_HINT,
   })

@@ -23,7 +23,7 @@ const MIB = 1024 * 1024
 const CONFIRMATIONS = 2
 const CONFIRM_DELAY_MS = 25
 /** With this much available the reserve is not urgent, so a short-lived node never writes it. */
-const AMPLE_BYTES = 4_096 * MIB
+const SUFFICIENT_BYTES = 4_096 * MIB
 const RESERVE_DELAY_MS = 60_000
 /** While it is being stored, a write is also in the node's WAL and in the engine's. */
 const PEAK_COST_FACTOR = STORED_COST_FACTOR + 2
@@ -83,7 +83,7 @@ export class DiskBudget {
 
   /** A second of writes could use up a large part of the budget. */
   get isTight(): boolean {
-    return this.#latest !== null && this.#latest.availableBytes < AMPLE_BYTES
+    return this.#latest !== null && this.#latest.availableBytes < SUFFICIENT_BYTES
   }
 
   /** The writes since the latest measurement may have used up half of what was available. */

@@ -17,12 +17,12 @@ const LARGE_VALUE = 'x'.repeat(2_000)
 type Nodes = readonly [SimNode, SimNode, SimNode]
 
 async function begin(nodes: number, node: Partial<NodeOptions> = {}): Promise<readonly [Scenario, ...Nodes]> {
-  const story = await startScenario({ seed: 'upgrade', nodes, node })
-  return [story, ...(story.cluster.nodes as Nodes)]
+  const scenario = await startScenario({ seed: 'upgrade', nodes, node })
+  return [scenario, ...(scenario.cluster.nodes as Nodes)]
 }
 
 async function restart(
-  story: Scenario,
+  scenario: Scenario,
   node: SimNode,
   changes: Partial<NodeOptions>,
   release: number | null = null,
@@ -31,14 +31,14 @@ async function restart(
   node.changes = changes
   node.release = release
   node.start()
-  await story.cluster.runUntil('a restart', () => (node.running ?? node.startFailure) !== null, 30_000)
+  await scenario.cluster.runUntil('a restart', () => (node.running ?? node.startFailure) !== null, 30_000)
 }
 
 /** The reply to the last command. */
-async function call(story: Scenario, node: SimNode, ...commands: readonly string[]): Promise<ClientReply> {
-  const client = await story.client(node)
+async function call(scenario: Scenario, node: SimNode, ...commands: readonly string[]): Promise<ClientReply> {
+  const client = await scenario.client(node)
   const replies = Promise.all(commands.map((command) => client.call(...command.split(' '))))
-  return (await story.settle('replies', replies)).at(-1) as ClientReply
+  return (await scenario.settle('replies', replies)).at(-1) as ClientReply
 }
 
 async function settledVersions({ cluster }: Scenario): Promise<readonly (number | undefined)[]> {
@@ -47,34 +47,34 @@ async function settledVersions({ cluster }: Scenario): Promise<readonly (number 
 }
 
 test('the version rises only when no member is older, unreachable or held', async () => {
-  const [story, n1, n2, n3] = await begin(3, { holdClusterVersion: 1 })
+  const [scenario, n1, n2, n3] = await begin(3, { holdClusterVersion: 1 })
   const blockers = (): unknown => n1.running?.status().upgrade?.blockers
-  await restart(story, n3, NO_HOLD, 1)
-  await call(story, n1, 'HOLDFAST.UPGRADE RELEASE')
-  assert.deepEqual(await settledVersions(story), [1, 1, 1])
+  await restart(scenario, n3, NO_HOLD, 1)
+  await call(scenario, n1, 'HOLDFAST.UPGRADE RELEASE')
+  assert.deepEqual(await settledVersions(scenario), [1, 1, 1])
   assert.deepEqual(blockers(), ['n3 runs an older release'])
   n3.crash('reset', true)
-  assert.deepEqual(await settledVersions(story), [1, 1, undefined])
+  assert.deepEqual(await settledVersions(scenario), [1, 1, undefined])
   assert.deepEqual(blockers(), ['n3 is unreachable'])
 
-  await call(story, n2, 'HOLDFAST.UPGRADE HOLD')
-  for (const node of [n3, n2, n1]) await restart(story, node, NO_HOLD)
-  assert.deepEqual(await settledVersions(story), [1, 1, 1])
+  await call(scenario, n2, 'HOLDFAST.UPGRADE HOLD')
+  for (const node of [n3, n2, n1]) await restart(scenario, node, NO_HOLD)
+  assert.deepEqual(await settledVersions(scenario), [1, 1, 1])
   assert.deepEqual(blockers(), ['n1 has a hold', 'n2 has a hold'])
-  await call(story, n3, 'HOLDFAST.UPGRADE RELEASE')
-  assert.deepEqual(await settledVersions(story), [NEWEST, NEWEST, NEWEST])
+  await call(scenario, n3, 'HOLDFAST.UPGRADE RELEASE')
+  assert.deepEqual(await settledVersions(scenario), [NEWEST, NEWEST, NEWEST])
 })
 
 test('a joining node is refused if it is too old, and otherwise serves at the cluster version at once', async () => {
-  const [story, , , n3] = await begin(3)
+  const [scenario, , , n3] = await begin(3)
   n3.crash('reset', true)
   n3.wipe([{ host: 'n1', port: 7400 }])
-  await restart(story, n3, {}, 1)
+  await restart(scenario, n3, {}, 1)
   assert.match(
     String(n3.startFailure),
     new RegExp(`at version ${NEWEST}, but node n3 supports only cluster versions up to 1`),
   )
-  await restart(story, n3, {})
+  await restart(scenario, n3, {})
   assert.equal(n3.running?.status().upgrade?.clusterVersion, NEWEST)
 })
 
@@ -83,34 +83,34 @@ test('a command above the cluster version is refused, and so is its whole transa
   const incr = kvCommands.get('incr') as { minimumVersion?: number }
   incr.minimumVersion = 2
   t.after(() => delete incr.minimumVersion)
-  const [story, node] = await begin(1, { holdClusterVersion: 1 })
+  const [scenario, node] = await begin(1, { holdClusterVersion: 1 })
   for (const commands of [['INCR n'], ['MULTI', 'SET a 1', 'INCR n', 'EXEC']]) {
-    const reply = JSON.stringify(await call(story, node, ...commands))
+    const reply = JSON.stringify(await call(scenario, node, ...commands))
     assert.match(reply, /ERR 9011 clusterVersionTooLow: .* version 2, but the cluster is at version 1/)
   }
-  assert.deepEqual(await call(story, node, 'DBSIZE'), { kind: 'integer', value: 0 })
-  await restart(story, node, NO_HOLD)
-  assert.deepEqual(await call(story, node, 'INCR n'), { kind: 'integer', value: 1 })
+  assert.deepEqual(await call(scenario, node, 'DBSIZE'), { kind: 'integer', value: 0 })
+  await restart(scenario, node, NO_HOLD)
+  assert.deepEqual(await call(scenario, node, 'INCR n'), { kind: 'integer', value: 1 })
 })
 
 test("the gateway's value limit decides a write on every replica", async () => {
-  const [story, n1, n2, n3] = await begin(3)
-  await restart(story, n2, SMALL)
+  const [scenario, n1, n2, n3] = await begin(3)
+  await restart(scenario, n2, SMALL)
   const half = 'x'.repeat(600)
-  await call(story, n2, `SET c ${half}`)
+  await call(scenario, n2, `SET c ${half}`)
   for (const write of [
     `SET a ${LARGE_VALUE}`,
     'SETRANGE b 1999 x',
     `APPEND c ${half}`,
     `HSET d f ${LARGE_VALUE}`,
   ]) {
-    assert.deepEqual(await call(story, n2, write), TOO_LONG)
-    assert.deepEqual(await call(story, n2, 'MULTI', write, 'EXEC'), { kind: 'array', items: [TOO_LONG] })
-    assert.notEqual((await call(story, n1, write)).kind, 'error')
+    assert.deepEqual(await call(scenario, n2, write), TOO_LONG)
+    assert.deepEqual(await call(scenario, n2, 'MULTI', write, 'EXEC'), { kind: 'array', items: [TOO_LONG] })
+    assert.notEqual((await call(scenario, n1, write)).kind, 'error')
   }
   for (const node of [n1, n2, n3]) {
-    assert.deepEqual(await call(story, node, 'DBSIZE'), { kind: 'integer', value: 4 })
-    assert.deepEqual(await call(story, node, 'STRLEN c'), { kind: 'integer', value: 1_200 })
+    assert.deepEqual(await call(scenario, node, 'DBSIZE'), { kind: 'integer', value: 4 })
+    assert.deepEqual(await call(scenario, node, 'STRLEN c'), { kind: 'integer', value: 1_200 })
   }
 })
 
@@ -120,22 +120,22 @@ for (const holdClusterVersion of [1, 2]) {
       [4_096, 1_024, OK, LARGE_VALUE.length],
       [1_024, 4_096, TOO_LONG, 0],
     ] as const) {
-      const [story, node] = await begin(1, { holdClusterVersion, maxValueBytes: before })
-      assert.deepEqual(await call(story, node, `SET a ${LARGE_VALUE}`), reply)
-      await restart(story, node, { maxValueBytes: after })
-      assert.deepEqual(await call(story, node, 'STRLEN a'), { kind: 'integer', value: length })
+      const [scenario, node] = await begin(1, { holdClusterVersion, maxValueBytes: before })
+      assert.deepEqual(await call(scenario, node, `SET a ${LARGE_VALUE}`), reply)
+      await restart(scenario, node, { maxValueBytes: after })
+      assert.deepEqual(await call(scenario, node, 'STRLEN a'), { kind: 'integer', value: length })
     }
   })
 }
 
 test("a joining node replays version-1 entries under the cluster's value limit", async () => {
-  const [story, n1, , n3] = await begin(3, { holdClusterVersion: 1 })
-  assert.deepEqual(await call(story, n1, `SET a ${LARGE_VALUE}`), OK)
+  const [scenario, n1, , n3] = await begin(3, { holdClusterVersion: 1 })
+  assert.deepEqual(await call(scenario, n1, `SET a ${LARGE_VALUE}`), OK)
   n3.crash('reset', true)
   n3.wipe([{ host: 'n1', port: 7400 }])
-  await restart(story, n3, SMALL)
-  await story.cluster.run(2_000)
-  await restart(story, n3, SMALL)
+  await restart(scenario, n3, SMALL)
+  await scenario.cluster.run(2_000)
+  await restart(scenario, n3, SMALL)
   assert.equal(n3.running?.status().upgrade?.maxValueBytes, 1024 * 1024)
-  assert.deepEqual(await call(story, n3, 'STRLEN a'), { kind: 'integer', value: LARGE_VALUE.length })
+  assert.deepEqual(await call(scenario, n3, 'STRLEN a'), { kind: 'integer', value: LARGE_VALUE.length })
 })

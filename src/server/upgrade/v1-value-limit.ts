@@ -18,8 +18,8 @@ import { decodeCommand } from '../../kv/command-codec.ts'
 import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
 import { decodePayload } from '../../replica/entry-payload.ts'
 import { groupEngineName, readApplied } from '../../replica/open-group.ts'
+import { toReplicaFault } from '../../replica/replica-fault.ts'
 import type { AppliedRecord } from '../../replica/state/engine-records.ts'
-import { engineTrouble } from '../../replica/trouble.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 import { openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
@@ -82,7 +82,7 @@ async function appliedOf(engines: EngineStore, { group }: RecoveredGroup): Promi
       await engine.close()
     }
   } catch (error) {
-    if (engineTrouble('the engine cannot be opened', error)?.kind === 'damaged') return null
+    if (toReplicaFault('the engine cannot be opened', error)?.kind === 'damaged') return null
     throw error
   }
 }

@@ -30,7 +30,7 @@ import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
 import { ScriptService } from '../scripts/script-service.ts'
 import { UpgradeService } from '../upgrade/upgrade-service.ts'
-import type { SnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
+import type { CollectionSnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
 import { watchAccess, wireAccess } from './wire-access.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
@@ -55,7 +55,7 @@ export class NodeContext {
   routers: Routers | null = null
   control: ControlService | null = null
   moves: MoveService | null = null
-  snapshots: SnapshotService | null = null
+  snapshots: CollectionSnapshotService | null = null
   events: EventListener | null = null
   archiver: Archiver | null = null
   logRetention: LogRetention | null = null

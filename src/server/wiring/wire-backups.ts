@@ -83,7 +83,7 @@ export function wireArchive(
     clusterId: () => node.clusterId as string,
     blocker: () => {
       if (!isSupported()) return `log archiving needs cluster version ${ARCHIVE_VERSION}; finish the upgrade`
-      return node.transport.isTimeInDoubt ? "this node's clock disagrees with its peers'" : null
+      return node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null
     },
   })
   return source

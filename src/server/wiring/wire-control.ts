@@ -28,7 +28,7 @@ export function wireControl(node: NodeContext, facts: NodeFacts, balance: Balanc
       clusterVersion: node.upgrade.clusterVersion,
       v1MaxValueBytes: node.upgrade.v1MaxValueBytes,
     }),
-    onExpelled: (error) => node.fail(error),
+    onRemoved: (error) => node.fail(error),
   })
 }
 

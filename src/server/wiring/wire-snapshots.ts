@@ -3,16 +3,16 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import type { CollectionService } from '../vector/collections/collection-service.ts'
 import { SNAPSHOT_DEFAULTS } from '../vector/collections/snapshots/snapshot-options.ts'
-import { SnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
+import { CollectionSnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
 import type { NodeContext } from './node-context.ts'
 
-export function wireSnapshots(
+export function wireCollectionSnapshots(
   node: NodeContext,
   collections: CollectionService,
   storage: StorageMonitor,
-): SnapshotService {
+): CollectionSnapshotService {
   const { clock, random, logger, backups, measurements } = node.world
-  return new SnapshotService({
+  return new CollectionSnapshotService({
     clock,
     random,
     logger,

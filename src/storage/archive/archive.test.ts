@@ -48,14 +48,14 @@ async function readAll(archive: Archive): Promise<readonly Uint8Array[]> {
 }
 
 const SMALL = ['a', 'b', 'c', 'd'].map((text) => Buffer.from(`secret ${text}`))
-const DAMAGED = { name: 'backupDamaged' }
+const CORRUPT = { name: 'backupDamaged' }
 
 test('an entry above the object size limit overflows into further objects', async () => {
   const large = Buffer.alloc(OBJECT_BYTES_MAX + 1, 'payload')
   const { bucket, archive } = await archiveOf([large])
   assert(large.equals((await readAll(archive))[0] as Uint8Array))
   bucket.lose(bucket.names().find((name) => name.startsWith('log-overflow/')) as string)
-  await assert.rejects(readAll(archive), DAMAGED)
+  await assert.rejects(readAll(archive), CORRUPT)
 })
 
 test('a flipped bit anywhere in an encrypted object is detected', async () => {
@@ -65,7 +65,7 @@ test('a flipped bit anywhere in an encrypted object is detected', async () => {
   assert(!bytes.includes('secret'))
   for (let offset = 0; offset < bytes.length; offset++) {
     bucket.flipBit(name, offset, offset % 8)
-    await assert.rejects(readAll(archive), DAMAGED, `byte ${offset}`)
+    await assert.rejects(readAll(archive), CORRUPT, `byte ${offset}`)
     bucket.flipBit(name, offset, offset % 8)
   }
   await assert.rejects(readAll(new Archive({ store, codec: { compression, key: null } }, CLUSTER)), {

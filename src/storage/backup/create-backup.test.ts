@@ -220,10 +220,10 @@ test('a backup resumed after a crash writes only the missing chunks', async () =
     return null
   })
   const { manifest } = await workload.backup()
-  const pieces = manifest.groups.flatMap(({ runs }) => runs).reduce((sum, run) => sum + run.pieces, 0)
+  const chunks = manifest.groups.flatMap(({ runs }) => runs).reduce((sum, run) => sum + run.pieces, 0)
   assert(
-    pieces - puts > written.length / 2,
-    `${puts} of ${pieces} chunks were written, ${written.length} already existed`,
+    chunks - puts > written.length / 2,
+    `${puts} of ${chunks} chunks were written, ${written.length} already existed`,
   )
   await workload.assertAllIntact()
   assert.deepEqual(await workload.garbage(), [])

@@ -49,7 +49,7 @@ export type BackupWorld = {
   readonly clock: Clock
   readonly random: Random
   readonly codec: ChunkCodec
-  readonly pieceBytes?: number
+  readonly chunkBytes?: number
 }
 
 export type BackupProgress = {
@@ -78,7 +78,7 @@ export type BackupRequest = {
   /** Throws if the source has reported corruption, which invalidates the data read from it. */
   readonly assertSound: () => Promise<void>
   /** Called every few milliseconds of work to yield. Throws to cancel the job. */
-  readonly giveWay: () => Promise<void>
+  readonly yieldLoop: () => Promise<void>
   readonly onProgress: (progress: BackupProgress) => void
 }
 
@@ -255,12 +255,12 @@ class Attempt {
     const keys = await this.#createKeyFile(group)
     const run = this.#openRun(group)
     try {
-      const giveWay = async (records: number): Promise<void> => {
+      const yieldLoop = async (records: number): Promise<void> => {
         this.#records += records
         this.#report('writing')
-        await this.#request.giveWay()
+        await this.#request.yieldLoop()
       }
-      const records = await writeGroup({ source, run, before, keys, giveWay })
+      const records = await writeGroup({ source, run, before, keys, yieldLoop })
       const made = await run.finish()
       if (made !== null && this.#resumed.has(made.id)) this.#resumed.set(made.id, run.objects)
       const runs = [...(known?.runs ?? []), ...(made === null ? [] : [made])]
@@ -276,7 +276,7 @@ class Attempt {
   }
 
   #openRun(group: number): RunWriter {
-    const { store, codec, pieceBytes } = this.#world
+    const { store, codec, chunkBytes } = this.#world
     const announced = this.#runs.find((run) => run.group === group)
     assert(announced !== undefined)
     return new RunWriter({
@@ -284,8 +284,8 @@ class Attempt {
       codec,
       id: announced.id,
       isResumed: this.#resumed.has(announced.id),
-      pieceBytes,
-      beforePiece: () => this.#lease.renewIfDue(),
+      chunkBytes,
+      beforeChunk: () => this.#lease.renewIfDue(),
       onStored: (bytes) => {
         this.#storedBytes += bytes
       },
@@ -320,7 +320,7 @@ class Attempt {
     this.#report('verifying')
     return verifyRuns(this.#world, runs, async () => {
       await this.#lease.renewIfDue()
-      await this.#request.giveWay()
+      await this.#request.yieldLoop()
     })
   }
 

@@ -67,8 +67,8 @@ export function encodeManifest(manifest: Manifest, key: BackupKey | null): Buffe
 
 /** `object` and `location` are used only in error messages. */
 export function decodeManifest(bytes: Buffer, location: string, object: string): Manifest {
-  const damaged = (detail: string): Error => backupError.damaged(location, object, detail)
-  const { format, ...fields } = unframeManifest(bytes, JSON.parse, damaged) as Manifest & {
+  const corrupt = (detail: string): Error => backupError.damaged(location, object, detail)
+  const { format, ...fields } = unframeManifest(bytes, JSON.parse, corrupt) as Manifest & {
     readonly format: unknown
   }
   if (!Number.isSafeInteger(format) || (format as number) > MANIFEST_FORMAT) {
@@ -77,7 +77,7 @@ export function decodeManifest(bytes: Buffer, location: string, object: string):
     })
   }
   const wrong = findWrongField(fields, object)
-  if (wrong !== null) throw damaged(`the checksum is valid, but field ${wrong} is not`)
+  if (wrong !== null) throw corrupt(`the checksum is valid, but field ${wrong} is not`)
   return fields
 }
 

@@ -32,11 +32,11 @@ export type GroupParts = {
   /** Receives the keys of the current state; null if no key file is saved. */
   readonly keys: KeyFileWriter | null
   /** Called after each page to yield to other work. */
-  readonly giveWay: (records: number) => Promise<void>
+  readonly yieldLoop: (records: number) => Promise<void>
 }
 
 /** Returns the number of records in the state. */
-export async function writeGroup({ source, run, before, keys, giveWay }: GroupParts): Promise<number> {
+export async function writeGroup({ source, run, before, keys, yieldLoop }: GroupParts): Promise<number> {
   const hash = new StateHash()
   let records = 0
   for await (const page of source.pages()) {
@@ -53,7 +53,7 @@ export async function writeGroup({ source, run, before, keys, giveWay }: GroupPa
       if (keys?.add(key, fingerprint) === true) await keys.flush()
     }
     records += page.length
-    await giveWay(page.length)
+    await yieldLoop(page.length)
   }
   if (before !== null) await skipTo(run, before, null)
   const digest = hash.digest()

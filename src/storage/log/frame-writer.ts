@@ -24,7 +24,7 @@ import {
   SECTOR_BYTES,
   sectorsFor,
 } from './log-format.ts'
-import type { Cause, LogDamage } from './shared-log.ts'
+import type { Cause, LogCorruption } from './shared-log.ts'
 
 const INITIAL_BYTES = 16 * 1024
 /** A buffer that grew beyond this size for one large batch is released. */
@@ -137,12 +137,12 @@ export class FrameWriter {
     this.#beginOf(RecordTag.dropGroup, group)
   }
 
-  damage(group: GroupId, lastKept: number, damage: LogDamage): void {
-    this.#beginOf(RecordTag.damage, group)
+  corruption(group: GroupId, lastKept: number, corruption: LogCorruption): void {
+    this.#beginOf(RecordTag.corruption, group)
     this.#varint(lastKept)
-    this.#varint(damage.lastSyncedIndex === null ? 0 : damage.lastSyncedIndex + 1)
-    this.#varint(damage.isVoteLost ? 1 : 0)
-    this.#cause(damage)
+    this.#varint(corruption.lastSyncedIndex === null ? 0 : corruption.lastSyncedIndex + 1)
+    this.#varint(corruption.isVoteLost ? 1 : 0)
+    this.#cause(corruption)
   }
 
   repaired(group: GroupId, index: number, term: number): void {

@@ -17,7 +17,7 @@ import { INDEX_ZERO, TERM_ZERO } from '../../base/log-entry.ts'
 import { GroupIndex } from './group-index.ts'
 import type { GroupRecord } from './record-reader.ts'
 import type { Cause } from './shared-log.ts'
-import { type LogDamage, type RecoveredGroup, UNKNOWN_PLACE } from './shared-log.ts'
+import { type LogCorruption, type RecoveredGroup, UNKNOWN_PLACE } from './shared-log.ts'
 
 export type Place = { readonly path: string; readonly segment: number; readonly offset: number }
 
@@ -51,7 +51,7 @@ export class GroupReplay {
   #hasReplayedLoss = false
   #lacksHardState = false
   /** An earlier startup reported the group as corrupt, and it has not been repaired since. */
-  #wasDamaged = false
+  #wasCorrupt = false
   /** That report included a lost vote. A hard state written since does not recover it. */
   #wasVoteLost = false
   #cause: Cause | null = null
@@ -67,7 +67,7 @@ export class GroupReplay {
     this.#hadLoss = true
     this.#hasReplayedLoss = true
     this.#lacksHardState = true
-    this.#cause = this.#wasDamaged ? this.#cause : cause
+    this.#cause = this.#wasCorrupt ? this.#cause : cause
   }
 
   apply(record: Exclude<GroupRecord, { kind: 'dropGroup' }>, place: Place): void {
@@ -81,7 +81,7 @@ export class GroupReplay {
       case 'base':
         return this.#applyBase(record, place)
       case 'damage':
-        return this.#applyDamage(record)
+        return this.#applyCorruption(record)
       case 'repaired':
         return this.#applyRepaired(record)
     }
@@ -89,7 +89,7 @@ export class GroupReplay {
 
   /** Returns the recovered group for the replica host, and the WAL's own index of it. */
   finish(): { readonly recovered: RecoveredGroup; readonly index: GroupIndex } {
-    const damage = this.#isIntact() ? null : this.#damage()
+    const corruption = this.#isIntact() ? null : this.#corruption()
     const { index, entries } = this.#baseFragment() ?? this.#newFragment(this.#base?.position ?? ORIGIN)
     assert(entries.length === index.last - index.base.index)
     const hardState = this.#hardState?.value ?? FRESH
@@ -98,20 +98,20 @@ export class GroupReplay {
       index.setBase(this.#base.position, this.#base.membership, this.#base.segment, true)
     }
     // The lost entries may include committed ones.
-    const isBeyond = damage !== null && hardState.commit > index.last
+    const isBeyond = corruption !== null && hardState.commit > index.last
     const recovered = {
       group: this.#group,
       hardState: isBeyond ? { ...hardState, commit: index.last } : hardState,
       base: index.base,
       membership: index.membership,
       entries,
-      damage,
+      corruption,
     }
     return { recovered, index }
   }
 
   #isIntact(): boolean {
-    if (this.#wasDamaged || this.#lacksHardState) return false
+    if (this.#wasCorrupt || this.#lacksHardState) return false
     if (this.#base === null && (this.#hadLoss || this.#hasReplayedLoss)) return false
     const main = this.#baseFragment()
     if (main === null) return this.#fragments.length === 0 && this.#base === null
@@ -125,7 +125,7 @@ export class GroupReplay {
     return found?.index.base.term === term ? found : null
   }
 
-  #damage(): LogDamage {
+  #corruption(): LogCorruption {
     const last = this.#fragments.at(-1)?.index.base.index ?? 0
     const cause = this.#cause ?? { ...UNKNOWN_PLACE, detail: `no records before entry ${last + 1}` }
     const highest = Math.max(this.#highestSeen, this.#fragments.at(-1)?.index.last ?? 0)
@@ -174,7 +174,7 @@ export class GroupReplay {
     this.#base = { position, membership: Buffer.from(membership), segment: place.segment }
     if (discardsTail) {
       this.#fragments = [this.#newFragment(position)]
-      this.#hadLoss = this.#wasDamaged
+      this.#hadLoss = this.#wasCorrupt
       return
     }
     const at = this.#fragments.findLastIndex(({ index }) => index.termAt(position.index) === position.term)
@@ -191,10 +191,10 @@ export class GroupReplay {
     this.#fragments.splice(0, at)
   }
 
-  #applyDamage(record: Record<'damage'>): void {
-    const { path, offset, detail, lastSyncedIndex } = record.damage
-    this.#wasDamaged = true
-    this.#wasVoteLost = record.damage.isVoteLost
+  #applyCorruption(record: Record<'damage'>): void {
+    const { path, offset, detail, lastSyncedIndex } = record.corruption
+    this.#wasCorrupt = true
+    this.#wasVoteLost = record.corruption.isVoteLost
     this.#hadLoss = true
     this.#cause = { path, offset, detail }
     this.#highestSeen = Math.max(this.#highestSeen, lastSyncedIndex ?? 0)
@@ -213,7 +213,7 @@ export class GroupReplay {
     if (isCollected) this.#fragments.push(this.#newFragment(position))
     else if (last.index.last !== position.index || last.index.lastTerm !== position.term) return
     for (const fragment of this.#fragments) fragment.isSuspect = false
-    this.#wasDamaged = false
+    this.#wasCorrupt = false
     this.#wasVoteLost = false
     this.#hadLoss = false
     this.#lacksHardState = false

@@ -25,7 +25,7 @@ import {
   takeTags,
 } from './log-format.ts'
 import { readRecords } from './record-reader.ts'
-import type { LogDamage } from './shared-log.ts'
+import type { LogCorruption } from './shared-log.ts'
 
 const IDENTITY = { number: 7, low: 0x11223344, high: 0x55667788 }
 const GROUP = 3 as GroupId
@@ -136,18 +136,18 @@ test('records round-trip', () => {
         })
         const hardState = { term: term as Term, vote: vote as ReplicaId | null, commit: index as LogIndex }
         const position = { index: index as LogIndex, term: term as Term }
-        const damage = damageAt(index, vote)
+        const corruption = corruptionAt(index, vote)
         const start = { predecessor: 6, low: 1, high: 2, end: index, crc: 0xffff_ffff, floor: 3 }
         const frame = finished((writer) => {
           writer.start(start)
           writer.entries(GROUP, term, entries)
           writer.hardState(GROUP, hardState)
           writer.base(GROUP, position, membership, true)
-          writer.damage(GROUP, index, damage)
+          writer.corruption(GROUP, index, corruption)
           writer.repaired(GROUP, index, term)
           writer.dropGroup(GROUP)
           writer.floor(5)
-          writer.loss(damage)
+          writer.loss(corruption)
           writer.seal(8)
         })
         const read = recordsOf(frame).map((one) => one.record)
@@ -162,11 +162,14 @@ test('records round-trip', () => {
             { kind: 'entries', group: 3, previous: position, entries },
             { kind: 'hardState', group: 3, hardState },
             { kind: 'base', group: 3, position, discardsTail: true, membership },
-            { kind: 'damage', group: 3, lastKept: index, damage },
+            { kind: 'damage', group: 3, lastKept: index, corruption },
             { kind: 'repaired', group: 3, position },
             { kind: 'dropGroup', group: 3 },
             { kind: 'floor', floor: 5 },
-            { kind: 'loss', loss: { path: damage.path, offset: damage.offset, detail: damage.detail } },
+            {
+              kind: 'loss',
+              loss: { path: corruption.path, offset: corruption.offset, detail: corruption.detail },
+            },
             { kind: 'seal', next: 8 },
           ]),
         )
@@ -227,7 +230,7 @@ test('the worked example of docs/internals/formats/log.md', () => {
   )
 })
 
-function damageAt(offset: number, synced: number | null): LogDamage {
+function corruptionAt(offset: number, synced: number | null): LogCorruption {
   const lastSyncedIndex = synced as LogIndex | null
   return { path: 'log/x', offset, lastSyncedIndex, isVoteLost: synced === null, detail: 'ä' }
 }

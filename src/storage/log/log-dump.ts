@@ -113,7 +113,7 @@ function describe(record: FileRecord | GroupRecord): string {
     case 'dropGroup':
       return `group ${record.group}: dropped`
     case 'damage': {
-      const { path, offset, lastSyncedIndex, isVoteLost, detail } = record.damage
+      const { path, offset, lastSyncedIndex, isVoteLost, detail } = record.corruption
       const synced = lastSyncedIndex === null ? '' : `, synced up to ${lastSyncedIndex}`
       return `group ${record.group}: damaged after entry ${record.lastKept}${synced}${isVoteLost ? ', votes lost' : ''} (${path} at ${offset}: ${detail})`
     }

@@ -34,7 +34,7 @@ export const RecordTag = {
   hardState: 5,
   base: 6,
   dropGroup: 7,
-  damage: 8,
+  corruption: 8,
   repaired: 9,
   loss: 10,
 } as const
@@ -94,7 +94,7 @@ export function decodeSegmentHeader(sector: Buffer): { identity: SegmentIdentity
 }
 
 /** Whether an invalid sector looks like a corrupted header of this segment. */
-export function resemblesHeader(sector: Buffer, number: number): boolean {
+export function looksLikeHeader(sector: Buffer, number: number): boolean {
   return sector.readBigUInt64BE(0) === MAGIC || sector.readUInt32LE(12) === number
 }
 

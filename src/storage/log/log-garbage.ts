@@ -66,14 +66,14 @@ async function removeOldest(context: GarbageContext, oldest: SegmentInfo): Promi
   assert(pinnedBy(context, oldest).length === 0, `segment ${oldest.number} is needed again`)
   // The file is already gone if an earlier attempt failed to sync the directory.
   if (await context.disk.exists(context.files.path(oldest.number))) {
-    if (oldest.isDamaged) await context.files.keepAsEvidence(oldest.number)
+    if (oldest.isCorrupt) await context.files.keepAsEvidence(oldest.number)
     else await context.files.remove(oldest.number)
   } else {
     await context.disk.syncDirectory(context.files.directory)
   }
   assert(context.segments()[0] === oldest)
   context.segments().shift()
-  context.logger.debug('WAL segment removed', { number: oldest.number, isEvidence: oldest.isDamaged })
+  context.logger.debug('WAL segment removed', { number: oldest.number, isEvidence: oldest.isCorrupt })
 }
 
 function pinnedBy(context: GarbageContext, segment: SegmentInfo): GroupIndex[] {
@@ -139,13 +139,13 @@ async function readLive(
       // In a segment known to be corrupt, unreadable sectors are expected and hold nothing that is needed.
       // Bytes after `end` are ignored, readable or not.
       const sizeBytes = Math.min(segment.sizeBytes, segment.end)
-      const bytes = new SegmentBytes(file, sizeBytes, segment.isDamaged ? 'corrupt' : 'throw')
+      const bytes = new SegmentBytes(file, sizeBytes, segment.isCorrupt ? 'corrupt' : 'throw')
       const opening = await readOpening(bytes, segment.number)
-      if (opening === null && segment.isDamaged) continue
+      if (opening === null && segment.isCorrupt) continue
       if (opening === null) throw new Error(`${path}: no readable header`)
       for await (const region of scanSegment(bytes, opening, segment.end)) {
         // The caller detects missing entries by counting them.
-        if (region.kind === 'corrupt') segment.isDamaged = true
+        if (region.kind === 'corrupt') segment.isCorrupt = true
         if (region.kind === 'frame') collectEntries(region.records, wanted, found)
       }
     } finally {

@@ -48,7 +48,7 @@ test('every open reports a lost segment, without marking repaired groups as corr
     sim.crash()
     const log = await openLogOn(sim)
     assert.match(log.losses[0]?.detail ?? '', /is missing/, `open ${open}`)
-    const found = log.takeRecovered().map(({ group, damage }) => [group, damage])
+    const found = log.takeRecovered().map(({ group, corruption }) => [group, corruption])
     assert.deepEqual(found, [[KEPT, null]])
   }
 })

@@ -58,7 +58,7 @@ describe('a misdirected read', () => {
         misreadOnce(copy, number, shift)
         const found = (await openLogOn(copy, LARGE_SEGMENT_BYTES)).takeRecovered()[0]
         const what = `read ${number} is ${shift} sectors off`
-        assert.deepEqual([found?.damage, found?.entries.length], [null, LARGE_ENTRIES], what)
+        assert.deepEqual([found?.corruption, found?.entries.length], [null, LARGE_ENTRIES], what)
       }
     }
   })

@@ -20,7 +20,7 @@ import type { GroupRecord, StoredRecord } from './record-reader.ts'
 import { isGroupRecord, readRecords } from './record-reader.ts'
 import type { CorruptRegion, FrameRegion, ReadErrors, ScannedRegion, SegmentOpening } from './segment-scan.ts'
 import { isCertainlyUnused, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
-import type { Cause, LogDamage } from './shared-log.ts'
+import type { Cause, LogCorruption } from './shared-log.ts'
 
 /** The end of a segment, as recorded in its successor's `start` record. */
 export type SegmentLink = Omit<SegmentStart, 'floor'>
@@ -33,7 +33,7 @@ export type SegmentInfo = {
   /** Bytes after this offset are ignored. */
   end: number
   /** Corruption was found in the segment, so it is kept as evidence. */
-  isDamaged: boolean
+  isCorrupt: boolean
 }
 
 export type CarriedRecord = { readonly group: number; readonly bytes: Buffer }
@@ -57,7 +57,7 @@ export type LogContents = {
   readonly nextNumber: number
   readonly floor: number
   /** Losses that cannot be attributed to groups: the newly found ones, or else an earlier unsettled one. */
-  readonly losses: readonly LogDamage[]
+  readonly losses: readonly LogCorruption[]
   /** The tail that may be truncated once the next segment's start frame is durable. */
   readonly unusedTail: UnusedTail | null
 }
@@ -104,7 +104,7 @@ export async function readLog(
     // once only at startup, in segments already known to be corrupt, and in obsolete files. Bytes after a
     // segment's end are irrelevant and are not read.
     const known = tail?.segments.get(number)
-    const isIntact = known !== undefined && !known.isDamaged
+    const isIntact = known !== undefined && !known.isCorrupt
     const readErrors = isIntact ? 'throw' : 'corrupt'
     const end = isIntact ? known.end : null
     inspected.push(await inspect(disk, `${directory}/${name}`, number, logger, readErrors, end))
@@ -299,7 +299,7 @@ class LogReplay {
       number: segment.number,
       sizeBytes: segment.sizeBytes,
       end: limit ?? segment.sizeBytes,
-      isDamaged: isHeaderDamaged(segment),
+      isCorrupt: isHeaderCorrupt(segment),
     }
     this.segments.push(info)
     await this.#scan(segment, limit, (region) => {
@@ -318,7 +318,7 @@ class LogReplay {
       number: head.number,
       sizeBytes: head.sizeBytes,
       end: SECTOR_BYTES,
-      isDamaged: isHeaderDamaged(head),
+      isCorrupt: isHeaderCorrupt(head),
     }
     this.segments.push(info)
     const last: { frame: FrameRegion | null; corrupt: CorruptRegion[] } = { frame: null, corrupt: [] }
@@ -342,7 +342,7 @@ class LogReplay {
     // A later frame, even a corrupt one, proves that the last valid frame was synced.
     applyLast()
     info.end = frame?.endOffset ?? SECTOR_BYTES
-    info.isDamaged = true
+    info.isCorrupt = true
     this.#linkTo(head, info.end, frame?.frameCrc ?? head.opening?.crc ?? 0)
   }
 
@@ -363,7 +363,7 @@ class LogReplay {
       const { floor: _, ...link } = first.record.start
       this.link = link
       this.segments.pop()
-    } else if (!info.isDamaged) this.unusedTail = { segment: info, usedBytes: lastFrame.endOffset }
+    } else if (!info.isCorrupt) this.unusedTail = { segment: info, usedBytes: lastFrame.endOffset }
     const place = { path: head.path, segment: this.#nextNumber, offset: lastFrame.offset }
     for (const { record, from, to } of records) {
       if (!isGroupRecord(record)) continue
@@ -413,7 +413,7 @@ class LogReplay {
   }
 
   #corrupt(segment: Inspected, region: CorruptRegion, info: SegmentInfo): void {
-    info.isDamaged = true
+    info.isCorrupt = true
     this.#recordLoss(region.groups, { path: segment.path, offset: region.offset, detail: region.detail })
   }
 
@@ -423,10 +423,10 @@ class LogReplay {
       return
     }
     if (record.kind === 'damage') {
-      const damaged = this.segments.find((segment) =>
-        record.damage.path.endsWith(segmentName(segment.number)),
+      const corrupt = this.segments.find((segment) =>
+        record.corruption.path.endsWith(segmentName(segment.number)),
       )
-      if (damaged !== undefined) damaged.isDamaged = true
+      if (corrupt !== undefined) corrupt.isCorrupt = true
     }
     this.#group(record.group).apply(record, place)
   }
@@ -469,7 +469,7 @@ class LogReplay {
 }
 
 /** True even if the segment's frames can be read without the header. */
-function isHeaderDamaged({ opening }: Inspected): boolean {
+function isHeaderCorrupt({ opening }: Inspected): boolean {
   return opening === null || opening.isHeaderCorrupt
 }
 

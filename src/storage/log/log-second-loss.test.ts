@@ -12,13 +12,13 @@ import { createSimRandom } from '../../../sim/world/random.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
 import { EntryKind, INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
-import { type LogDamage, type LogRecord, UNKNOWN_PLACE } from './shared-log.ts'
+import { type LogCorruption, type LogRecord, UNKNOWN_PLACE } from './shared-log.ts'
 
 const group = makeGroupId(1)
 /** Enough frames for several rotations. */
 const TERMS = 16
 
-function damageOf(detail: string): LogDamage {
+function corruptionOf(detail: string): LogCorruption {
   return { ...UNKNOWN_PLACE, lastSyncedIndex: 900 as LogIndex, isVoteLost: true, detail }
 }
 
@@ -42,7 +42,10 @@ function snapshot(term: number): LogRecord[] {
 async function underRepair(): Promise<SimDisk> {
   const sim = createSimDisk({ random: createSimRandom('second loss') })
   const first = await openLogOn(sim)
-  await append(first, [...snapshot(1), { kind: 'damaged', group, damage: damageOf('the first loss') }])
+  await append(first, [
+    ...snapshot(1),
+    { kind: 'damaged', group, corruption: corruptionOf('the first loss') },
+  ])
   await first.close()
   const log = await openLogOn(sim)
   for (let term = 2; term <= TERMS; term++) await append(log, snapshot(term))
@@ -64,9 +67,9 @@ test('the vote is still reported as lost after a second loss of any sector or se
     const copy = sim.fork(createSimRandom(what))
     copy.loseFile(used[0] as string)
     lose(copy)
-    const damage = (await openLogOn(copy)).takeRecovered()[0]?.damage
-    assert.equal(damage?.isVoteLost, true, what)
-    assert.equal(damage.lastSyncedIndex, 900, what)
+    const corruption = (await openLogOn(copy)).takeRecovered()[0]?.corruption
+    assert.equal(corruption?.isVoteLost, true, what)
+    assert.equal(corruption.lastSyncedIndex, 900, what)
   }
 })
 
@@ -74,11 +77,11 @@ test('frames reserve enough space for the damage record, however long its detail
   for (let length = 0; length < 3_000; length += 97) {
     const sim = createSimDisk({ random: createSimRandom(`room ${length}`) })
     const log = await openLogOn(sim)
-    const damage = damageOf('…'.repeat(length))
-    await append(log, [...snapshot(1), { kind: 'damaged', group, damage }, hardState(2), hardState(3)])
+    const corruption = corruptionOf('…'.repeat(length))
+    await append(log, [...snapshot(1), { kind: 'damaged', group, corruption }, hardState(2), hardState(3)])
     for (let term = 4; term <= TERMS; term++) await append(log, [hardState(term)])
     sim.crash()
-    assert.deepEqual((await openLogOn(sim)).takeRecovered()[0]?.damage, damage)
+    assert.deepEqual((await openLogOn(sim)).takeRecovered()[0]?.corruption, corruption)
   }
 })
 
@@ -88,18 +91,18 @@ test('without further faults, exactly the unrepaired groups are reported as corr
     const sim = createSimDisk({ random })
     let log = await openLogOn(sim)
     let model: LogModel = new Map()
-    const damaged = new Set<number>()
+    const corrupt = new Set<number>()
     for (let step = 0; step < 60; step++) {
       const records = randomRecords(random, model, 500)
       if (records.some(({ kind }) => kind === 'dropGroup')) continue
       model = applyToModel(model, records)
       const group = records[0]?.group as GroupId
-      if (damaged.has(group) && random.chance(0.6)) {
-        damaged.delete(group)
+      if (corrupt.has(group) && random.chance(0.6)) {
+        corrupt.delete(group)
         records.push({ kind: 'repaired', group })
       } else if (random.chance(0.1)) {
-        damaged.add(group)
-        records.push({ kind: 'damaged', group, damage: damageOf('a loss') })
+        corrupt.add(group)
+        records.push({ kind: 'damaged', group, corruption: corruptionOf('a loss') })
       }
       await append(log, records)
       await log.collectGarbage()
@@ -107,8 +110,8 @@ test('without further faults, exactly the unrepaired groups are reported as corr
       sim.crash()
       log = await openLogOn(sim)
       const found = log.takeRecovered()
-      const reported = found.filter(({ damage }) => damage !== null).map((one) => one.group)
-      assert.deepEqual(new Set(reported), damaged, `seed ${seed}, step ${step}`)
+      const reported = found.filter(({ corruption }) => corruption !== null).map((one) => one.group)
+      assert.deepEqual(new Set(reported), corrupt, `seed ${seed}, step ${step}`)
       for (const one of found)
         assert.deepEqual(one.entries.map(entryText), model.get(one.group)?.entries.map(entryText))
     }
@@ -133,5 +136,5 @@ test('a corrupt group can be rewritten from below its recorded base (seed 611663
   const [found] = (await openLogOn(sim)).takeRecovered()
   assert.deepEqual(found?.base, whole.base)
   assert.deepEqual(found.entries.map(entryText), whole.entries.map(entryText))
-  assert.equal(found.damage, null)
+  assert.equal(found.corruption, null)
 })

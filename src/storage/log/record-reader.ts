@@ -9,7 +9,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, EntryKind, HardState, LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
 import type { SegmentStart } from './frame-writer.ts'
 import { RecordTag } from './log-format.ts'
-import type { Cause, LogDamage } from './shared-log.ts'
+import type { Cause, LogCorruption } from './shared-log.ts'
 
 /** Records that describe the segment files rather than a group. */
 export type FileRecord =
@@ -38,7 +38,7 @@ export type GroupRecord =
       readonly kind: 'damage'
       readonly group: GroupId
       readonly lastKept: number
-      readonly damage: LogDamage
+      readonly corruption: LogCorruption
     }
   | { readonly kind: 'repaired'; readonly group: GroupId; readonly position: LogPosition }
 
@@ -105,8 +105,8 @@ function readGroupRecord(tag: number, reader: ByteReader): GroupRecord {
     }
     case RecordTag.dropGroup:
       return { kind: 'dropGroup', group }
-    case RecordTag.damage:
-      return readDamage(group, reader)
+    case RecordTag.corruption:
+      return readCorruption(group, reader)
     case RecordTag.repaired:
       return {
         kind: 'repaired',
@@ -149,12 +149,17 @@ function readHardState(reader: ByteReader): HardState {
   }
 }
 
-function readDamage(group: GroupId, reader: ByteReader): GroupRecord {
+function readCorruption(group: GroupId, reader: ByteReader): GroupRecord {
   const lastKept = reader.varint()
   const synced = reader.varint()
   const lastSyncedIndex = synced === 0 ? null : ((synced - 1) as LogIndex)
   const isVoteLost = reader.varint() !== 0
-  return { kind: 'damage', group, lastKept, damage: { ...readCause(reader), lastSyncedIndex, isVoteLost } }
+  return {
+    kind: 'damage',
+    group,
+    lastKept,
+    corruption: { ...readCause(reader), lastSyncedIndex, isVoteLost },
+  }
 }
 
 function readCause(reader: ByteReader): Cause {

@@ -153,7 +153,7 @@ export class SegmentFiles {
    */
   async truncateUnusedTail({ segment, usedBytes }: UnusedTail, logger: Logger): Promise<void> {
     assert(usedBytes >= segment.end, 'live data must not be truncated')
-    if (segment.isDamaged || segment.sizeBytes - usedBytes < this.#segmentBytes / TRUNCATION_GAIN_DIVISOR)
+    if (segment.isCorrupt || segment.sizeBytes - usedBytes < this.#segmentBytes / TRUNCATION_GAIN_DIVISOR)
       return
     const path = this.path(segment.number)
     try {

@@ -20,9 +20,9 @@ import {
   frameEnd,
   GROUPS_UNLISTED,
   listedGroups,
+  looksLikeHeader,
   otherTag,
   READS_MAX,
-  resemblesHeader,
   SECTOR_BYTES,
   sectorsFor,
   takeTags,
@@ -204,7 +204,7 @@ export async function readOpening(bytes: SegmentBytes, number: number): Promise<
 export async function isCertainlyUnused(bytes: SegmentBytes, number: number): Promise<boolean> {
   if (bytes.size <= SECTOR_BYTES || !(await isZero(bytes, SECTOR_BYTES))) return false
   const sector = await bytes.read(0, SECTOR_BYTES)
-  return resemblesHeader(sector, number) || sector.every((byte) => byte === UNREADABLE)
+  return looksLikeHeader(sector, number) || sector.every((byte) => byte === UNREADABLE)
 }
 
 async function isZero(bytes: SegmentBytes, from: number): Promise<boolean> {

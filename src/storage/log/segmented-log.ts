@@ -17,7 +17,7 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { FailedReads } from './failed-reads.ts'
 import { FrameWriter } from './frame-writer.ts'
-import { GroupBook, RECORD_OVERHEAD_BYTES } from './group-book.ts'
+import { GroupTracker, RECORD_OVERHEAD_BYTES } from './group-tracker.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import { collectSegments } from './log-garbage.ts'
 import type { LogContents, SegmentInfo, SyncedTail } from './log-recovery.ts'
@@ -29,7 +29,7 @@ import { closeSegment, SegmentFiles } from './segment-files.ts'
 import type {
   CorruptLocation,
   LogCheck,
-  LogDamage,
+  LogCorruption,
   LogMetrics,
   LogRecord,
   LogStatus,
@@ -68,9 +68,9 @@ export class SegmentedLog implements SharedLog {
   readonly #files: SegmentFiles
   readonly #next: NextSegment
   readonly #failedReads: FailedReads
-  #book = new GroupBook(new Map(), new Map())
+  #tracker = new GroupTracker(new Map(), new Map())
   #segments: SegmentInfo[] = []
-  #losses: readonly LogDamage[] = []
+  #losses: readonly LogCorruption[] = []
   #recovered: readonly RecoveredGroup[] | null = null
   #status: LogStatus = { kind: 'closed' }
   #active: FreshSegment | null = null
@@ -107,7 +107,7 @@ export class SegmentedLog implements SharedLog {
     return this.#status
   }
 
-  get losses(): readonly LogDamage[] {
+  get losses(): readonly LogCorruption[] {
     return this.#losses
   }
 
@@ -135,9 +135,9 @@ export class SegmentedLog implements SharedLog {
 
   append(records: readonly LogRecord[], onDurable: OnDurable): void {
     if (this.#status.kind !== 'running' || this.#isClosing) return this.#refuse(onDurable)
-    const frame = this.#frameFor(this.#book.boundOf(records))
+    const frame = this.#frameFor(this.#tracker.boundOf(records))
     for (let at = 0; at < records.length; at++)
-      this.#book.put(frame.writer, frame.segment, records[at] as LogRecord)
+      this.#tracker.put(frame.writer, frame.segment, records[at] as LogRecord)
     frame.callbacks.push(onDurable)
     this.#counts.appendedRecords += records.length
     this.#scheduleFlush()
@@ -146,7 +146,7 @@ export class SegmentedLog implements SharedLog {
   async settleLosses(groups: readonly GroupId[]): Promise<boolean> {
     const losses = this.#losses
     const isOpen = (): boolean => this.#status.kind === 'running' && !this.#isClosing
-    if (!isOpen() || !groups.every((group) => this.#book.groups.has(group))) return false
+    if (!isOpen() || !groups.every((group) => this.#tracker.groups.has(group))) return false
     // The groups' records must be durable before a segment starts without the loss record.
     await this.#appended(() => {}, 0)
     if (!isOpen() || this.#losses !== losses) return false
@@ -182,7 +182,7 @@ export class SegmentedLog implements SharedLog {
       return contents
     } catch (error) {
       const lost = this.#failedReads.recordFailure(error)
-      for (const segment of this.#segments) segment.isDamaged ||= this.#files.path(segment.number) === lost
+      for (const segment of this.#segments) segment.isCorrupt ||= this.#files.path(segment.number) === lost
       throw error
     }
   }
@@ -195,7 +195,7 @@ export class SegmentedLog implements SharedLog {
       await this.#abandonIfDeleted()
       const { groups, segments } = await this.#readAgain()
       // Keep the caller's rewritten records out of corrupt segments, where they could be unreadable too.
-      for (const { number, isDamaged } of segments) if (isDamaged) this.#markDamaged(number)
+      for (const { number, isCorrupt } of segments) if (isCorrupt) this.#markCorrupt(number)
       return [...groups.values()].map((replay) => replay.finish().recovered)
     } finally {
       this.#readers--
@@ -203,7 +203,7 @@ export class SegmentedLog implements SharedLog {
   }
 
   isAsWritten(found: RecoveredGroup): boolean {
-    return this.#book.agreesWith(found)
+    return this.#tracker.agreesWith(found)
   }
 
   async verify(pace: Pace): Promise<LogCheck> {
@@ -248,16 +248,16 @@ export class SegmentedLog implements SharedLog {
   async #abandonSegment(number: number, corrupt: readonly CorruptLocation[]): Promise<readonly GroupId[]> {
     for (const segment of this.#segments) {
       const path = this.#files.path(segment.number)
-      segment.isDamaged ||= corrupt.some((place) => place.path === path)
+      segment.isCorrupt ||= corrupt.some((place) => place.path === path)
     }
     this.#lastAbandonedSegment = Math.max(this.#lastAbandonedSegment, number)
     if (number === (this.#active as FreshSegment).identity.number) await this.#appended(() => {}, 0)
-    return this.#book.groupsUpTo(number)
+    return this.#tracker.groupsUpTo(number)
   }
 
   /** The segment will be kept as evidence, and takes no new frames. */
-  #markDamaged(number: number): void {
-    for (const segment of this.#segments) segment.isDamaged ||= segment.number === number
+  #markCorrupt(number: number): void {
+    for (const segment of this.#segments) segment.isCorrupt ||= segment.number === number
     this.#lastAbandonedSegment = Math.max(this.#lastAbandonedSegment, number)
   }
 
@@ -303,7 +303,7 @@ export class SegmentedLog implements SharedLog {
   }
 
   groupsInOldestSegment(): readonly GroupId[] {
-    return this.#book.groupsUpTo(this.#segments[0]?.number ?? 0)
+    return this.#tracker.groupsUpTo(this.#segments[0]?.number ?? 0)
   }
 
   metrics(): LogMetrics {
@@ -507,7 +507,7 @@ export class SegmentedLog implements SharedLog {
     this.#crc = start.frameCrc
     this.#frameNumber = 2
     const { number } = next.identity
-    this.#segments.push({ number, sizeBytes: next.sizeBytes, end: this.#offset, isDamaged: false })
+    this.#segments.push({ number, sizeBytes: next.sizeBytes, end: this.#offset, isCorrupt: false })
     this.#counts.syncs++
   }
 
@@ -515,9 +515,9 @@ export class SegmentedLog implements SharedLog {
     const { logger } = this.#options
     const finished = [...contents.groups.values()].map((replay) => replay.finish())
     const recovered = finished.map((one) => one.recovered)
-    for (const { group, damage } of recovered)
-      if (damage !== null && damage.detail !== RETURNING_DETAIL)
-        logger.error('WAL records of a group are corrupt', { group, ...damage })
+    for (const { group, corruption } of recovered)
+      if (corruption !== null && corruption.detail !== RETURNING_DETAIL)
+        logger.error('WAL records of a group are corrupt', { group, ...corruption })
     const fresh =
       contents.reusable === null
         ? await this.#files.create(contents.nextNumber)
@@ -534,9 +534,9 @@ export class SegmentedLog implements SharedLog {
     }
     for (const number of contents.obsolete) await this.#files.remove(number)
     if (contents.unusedTail !== null) await this.#files.truncateUnusedTail(contents.unusedTail, logger)
-    this.#book = new GroupBook(
+    this.#tracker = new GroupTracker(
       new Map(finished.map(({ recovered: { group }, index }) => [group, index])),
-      new Map(recovered.flatMap(({ group, damage }) => (damage === null ? [] : [[group, damage]]))),
+      new Map(recovered.flatMap((one) => (one.corruption === null ? [] : [[one.group, one.corruption]]))),
     )
     this.#losses = contents.losses
     this.#recovered = recovered
@@ -564,20 +564,20 @@ export class SegmentedLog implements SharedLog {
       logger: this.#options.logger,
       rewriteBytesMax: Math.floor(this.#options.segmentBytes / 8),
       segments: () => this.#segments,
-      groups: () => this.#book.groups,
+      groups: () => this.#tracker.groups,
       mayCollect: () =>
         this.#status.kind === 'running' &&
         !this.#isClosing &&
         this.#readers === 0 &&
-        this.#book.damagedGroups.size === 0,
+        this.#tracker.corruptGroups.size === 0,
       synced: async () => {
         const last = this.#queue.at(-1)
         if (last !== undefined) await whenDurable(last)
       },
       append: (records) =>
         this.#appended((frame) => {
-          for (const record of records) this.#book.put(frame.writer, frame.segment, record)
-        }, this.#book.boundOf(records)),
+          for (const record of records) this.#tracker.put(frame.writer, frame.segment, record)
+        }, this.#tracker.boundOf(records)),
       raiseFloor: async (floor) => {
         await this.#appended((frame) => frame.writer.floor(floor), RECORD_OVERHEAD_BYTES)
         this.#floor = Math.max(this.#floor, floor)

@@ -336,7 +336,7 @@ describe('lifecycle', () => {
         one?.entries.map((each) => each.index),
         Array.from({ length: index }, (_, at) => at + 1),
       )
-      assert.deepEqual([one?.hardState.vote, one?.damage, two?.entries.at(-1)?.index], [3, null, index])
+      assert.deepEqual([one?.hardState.vote, one?.corruption, two?.entries.at(-1)?.index], [3, null, index])
       await Promise.all([during, collected])
     }
     await log.close()
@@ -376,7 +376,7 @@ describe('garbage collection', () => {
     sim.crash()
     log = await open()
     const idle = log.takeRecovered().find((one) => one.group === 2)
-    assert.equal(idle?.damage, null)
+    assert.equal(idle?.corruption, null)
     assert.deepEqual(
       [idle?.hardState.term, idle?.hardState.vote, idle?.entries.map((one) => one.term)],
       [3, 1, [2, 3]],
@@ -460,7 +460,7 @@ describe('repeated restarts', () => {
       sim.setFaults(() => null)
       log = await open()
       const [recovered] = log.takeRecovered()
-      assert.equal(recovered?.damage, null)
+      assert.equal(recovered?.corruption, null)
       assert.equal(recovered?.entries.length, 2)
       sim.crash()
     }

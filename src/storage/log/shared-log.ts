@@ -36,7 +36,7 @@ export type LogRecord =
    * Marks the group as corrupt, as if `open` had detected it. Used when only the replica host knows that
    * acknowledged data was lost.
    */
-  | { readonly kind: 'damaged'; readonly group: GroupId; readonly damage: LogDamage }
+  | { readonly kind: 'damaged'; readonly group: GroupId; readonly corruption: LogCorruption }
   /**
    * Rewrites the group's entire live state in one append, which makes all its earlier records obsolete. A
    * corrupt group stays marked as corrupt, and this record may lower its base.
@@ -83,10 +83,10 @@ export type RecoveredGroup = {
    * acknowledge until its peers have filled the gap or proved that there was none. `entries` holds only the
    * entries before the corruption.
    */
-  readonly damage: LogDamage | null
+  readonly corruption: LogCorruption | null
 }
 
-export type LogDamage = {
+export type LogCorruption = {
   readonly path: string
   readonly offset: number
   /** The last entry known to have been synced on this node, if the log still shows it. */
@@ -97,9 +97,9 @@ export type LogDamage = {
 }
 
 /** The location of corruption that is inferred from missing records and has no known file. */
-export const UNKNOWN_PLACE: Pick<LogDamage, 'path' | 'offset'> = { path: '', offset: 0 }
+export const UNKNOWN_PLACE: Pick<LogCorruption, 'path' | 'offset'> = { path: '', offset: 0 }
 /**
- * The `detail` of a `damage` record that does not indicate corruption (replica/replica-tombstone.ts). Part of
+ * The `detail` of a `damaged` record that does not indicate corruption (replica/replica-tombstone.ts). Part of
  * the format.
  */
 export const RETURNING_DETAIL = 'the replica moved back to this node and is catching up'
@@ -117,10 +117,10 @@ export interface SharedLog {
   takeRecovered(): readonly RecoveredGroup[]
   /**
    * Losses found by `open` or `reopen` that cannot be attributed to groups. One is kept across restarts until
-   * `settleLosses`. A recovered group without `damage` is still intact, because later records prove it. A
+   * `settleLosses`. A recovered group without `corruption` is still intact, because later records prove it. A
    * group that the replica host expects but `takeRecovered` omits has lost all its records.
    */
-  readonly losses: readonly LogDamage[]
+  readonly losses: readonly LogCorruption[]
   /**
    * Clears `losses` if the WAL holds records of each of `groups`, since the losses then hide no group. The
    * caller guarantees that `groups` includes every group that may have been on this node and is still wanted.

@@ -4,10 +4,10 @@
  */
 import { FrameWriter, type SegmentStart } from './frame-writer.ts'
 import type { LogContents } from './log-recovery.ts'
-import type { LogDamage, RecoveredGroup } from './shared-log.ts'
+import type { LogCorruption, RecoveredGroup } from './shared-log.ts'
 
 /** The one-sector start frame for a rotation. The first unsettled loss represents all of them. */
-export function startFrame(start: SegmentStart, losses: readonly LogDamage[]): FrameWriter {
+export function startFrame(start: SegmentStart, losses: readonly LogCorruption[]): FrameWriter {
   const frame = new FrameWriter()
   frame.start(start)
   if (losses[0] !== undefined) frame.loss(losses[0])
@@ -20,7 +20,7 @@ export function startFrame(start: SegmentStart, losses: readonly LogDamage[]): F
 export function openingFrame(contents: LogContents, recovered: readonly RecoveredGroup[]): FrameWriter {
   const frame = startFrame({ ...contents.link, floor: contents.floor }, contents.losses)
   for (const record of contents.carried) frame.copy(record.group, record.bytes)
-  for (const { group, base, entries, damage } of recovered)
-    if (damage !== null) frame.damage(group, base.index + entries.length, damage)
+  for (const { group, base, entries, corruption } of recovered)
+    if (corruption !== null) frame.corruption(group, base.index + entries.length, corruption)
   return frame
 }

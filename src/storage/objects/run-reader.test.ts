@@ -16,9 +16,9 @@ test('a run is read from any key, also where values are split across chunks', as
     ...source,
     id: 'run',
     isResumed: false,
-    beforePiece: async () => undefined,
+    beforeChunk: async () => undefined,
     onStored: () => undefined,
-    pieceBytes: 16,
+    chunkBytes: 16,
   })
   for (const { key, value } of records) if (writer.add(key, value, 0)) await writer.cut()
   const run = (await writer.finish()) ?? assert.fail('an empty run')

@@ -27,7 +27,7 @@ export async function readList({ store, codec }: RunSource, run: Run): Promise<r
   const list = { hash: run.list, storedBytes: 0, plainBytes }
   const reader = new ByteReader(await readChunk(store, codec, run.id, list))
   const count = reader.u32()
-  if (count !== run.pieces) throw damagedRun(store, run, `its list has ${count} chunks, not ${run.pieces}`)
+  if (count !== run.pieces) throw corruptRun(store, run, `its list has ${count} chunks, not ${run.pieces}`)
   const chunks: ChunkName[] = []
   for (let at = 0; at < count; at++) {
     const hash = Buffer.from(reader.raw(HASH_BYTES)).toString('hex')
@@ -63,7 +63,7 @@ export async function* readRun(
   }
   joiner.expectEnd()
   if (first === 0 && records !== run.records) {
-    throw damagedRun(source.store, run, `it has ${records} records, not ${run.records}`)
+    throw corruptRun(source.store, run, `it has ${records} records, not ${run.records}`)
   }
 }
 
@@ -99,7 +99,7 @@ function readRecords(
   }
 }
 
-function damagedRun(store: ObjectStore, run: Run, detail: string): Error {
+function corruptRun(store: ObjectStore, run: Run, detail: string): Error {
   return backupError.damaged(store.location, `runs/${run.id}`, detail)
 }
 

@@ -36,16 +36,16 @@ export type RunWriterOptions = {
   /** An earlier attempt may have left chunks there. */
   readonly isResumed: boolean
   /** Called before each chunk. Throws if the writer may no longer write. */
-  readonly beforePiece: () => Promise<void>
+  readonly beforeChunk: () => Promise<void>
   readonly onStored: (bytes: number) => void
   /** Overrides the minimum chunk size, for tests. */
-  readonly pieceBytes?: number | undefined
+  readonly chunkBytes?: number | undefined
 }
 
 export class RunWriter {
   readonly #options: RunWriterOptions
   readonly #buffer = new ByteWriter()
-  readonly #pieceBytes: number
+  readonly #chunkBytes: number
   readonly #chunks: ChunkName[] = []
   readonly #uploads = new Set<Promise<void>>()
   #failure: StorageError | null = null
@@ -55,7 +55,7 @@ export class RunWriter {
 
   constructor(options: RunWriterOptions) {
     this.#options = options
-    this.#pieceBytes = options.pieceBytes ?? CHUNK_BYTES_MIN
+    this.#chunkBytes = options.chunkBytes ?? CHUNK_BYTES_MIN
   }
 
   get records(): number {
@@ -75,15 +75,15 @@ export class RunWriter {
     assert(!this.#isDue, 'cut must be called before the next record')
     this.#records += 1
     const before = this.#buffer.length
-    if (value !== null && value.length > PART_SIZE_FACTOR * this.#pieceBytes) {
+    if (value !== null && value.length > PART_SIZE_FACTOR * this.#chunkBytes) {
       this.#pending = { key, value }
       this.#isDue = true
       return true
     }
     writeRecord(this.#buffer, key, value)
     const { length } = this.#buffer
-    const isEnd = lane * this.#pieceBytes < (length - before) * TWO_TO_32
-    this.#isDue = length >= CHUNK_SIZE_FACTOR_MAX * this.#pieceBytes || (length >= this.#pieceBytes && isEnd)
+    const isEnd = lane * this.#chunkBytes < (length - before) * TWO_TO_32
+    this.#isDue = length >= CHUNK_SIZE_FACTOR_MAX * this.#chunkBytes || (length >= this.#chunkBytes && isEnd)
     return this.#isDue
   }
 
@@ -128,14 +128,14 @@ export class RunWriter {
 
   /** Each part ends a chunk, so that chunk size does not grow with the value. */
   async #addParts(key: ByteString, value: ByteString): Promise<void> {
-    const partBytes = PART_SIZE_FACTOR * this.#pieceBytes
+    const partBytes = PART_SIZE_FACTOR * this.#chunkBytes
     let at = 0
     for (; value.length - at > partBytes; at += partBytes) {
       writePart(this.#buffer, key, value.slice(at, at + partBytes))
       await this.#put()
     }
     writeRecord(this.#buffer, key, value.slice(at))
-    if (this.#buffer.length >= this.#pieceBytes) await this.#put()
+    if (this.#buffer.length >= this.#chunkBytes) await this.#put()
   }
 
   async #put(): Promise<void> {
@@ -150,7 +150,7 @@ export class RunWriter {
     this.#chunks.push({ hash: '', storedBytes: 0, plainBytes: 0 })
     while (this.#uploads.size >= UPLOADS_MAX) await Promise.race(this.#uploads)
     this.#throwFailure()
-    await this.#options.beforePiece()
+    await this.#options.beforeChunk()
     const upload = this.#upload(plain, at)
       .catch((error: unknown) => {
         this.#failure ??= toStorageError(error)

@@ -14,6 +14,7 @@ import { RESERVATION_KEY } from './key-reservation.ts'
 import { type MergeOrder, mergeRun } from './merge-run.ts'
 import { listReceipts } from './request-receipts.ts'
 import {
+  batchKey,
   EMPTY_HEAD,
   formatHead,
   formatMerges,
@@ -22,11 +23,10 @@ import {
   NO_MERGES,
   parseHead,
   parseMerges,
-  pieceKey,
   readU64,
   type ShardHead,
   type ShardMerges,
-  sequenceOfPiece,
+  sequenceOfBatch,
   u64Bytes,
 } from './shard-records.ts'
 import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotStep } from './snapshot-steps.ts'
@@ -59,7 +59,7 @@ export const ShardStep = {
 export const RUN_RECORDS_MAX = 256
 
 /** Receipts are small: in the limit and the reply of `drop`, this many count as one record batch. */
-const RECEIPTS_PER_PIECE = 32
+const RECEIPTS_PER_BATCH = 32
 
 /** The reply if the shard was dropped. No other reply is empty. */
 const DROPPED: ByteString = ''
@@ -84,7 +84,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
     const [rows = '0', ...guarded] = rest
     const reply = head.isDropped
       ? DROPPED
-      : guardedWrite(records, head, guarded, (pieces) => write(records, head, [rows, ...pieces]))
+      : guardedWrite(records, head, guarded, (batches) => write(records, head, [rows, ...batches]))
     if (reply !== undefined && !isAccepted(reply)) records.refuse()
     return reply
   }
@@ -106,16 +106,16 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
 }
 
 function write(records: ShardRecords, head: ShardHead, args: readonly ByteString[]): ByteString {
-  const [rows, ...pieces] = args
-  assert(pieces.length > 0, 'a write needs at least one record batch')
+  const [rows, ...batches] = args
+  assert(batches.length > 0, 'a write needs at least one record batch')
   if (head.isDropped) return DROPPED
   const time = nextHybridTime(head.time, records.timeMs)
   const stamp = u64Bytes(time)
   // Sequences are never reused, so the keys cannot exist yet.
-  for (const [at, piece] of pieces.entries()) records.write(pieceKey(head.next + at), stamp + piece, null)
+  for (const [at, batch] of batches.entries()) records.write(batchKey(head.next + at), stamp + batch, null)
   records.write(
     HEAD_KEY,
-    formatHead({ isDropped: false, next: head.next + pieces.length, time, rows: head.rows + Number(rows) }),
+    formatHead({ isDropped: false, next: head.next + batches.length, time, rows: head.rows + Number(rows) }),
   )
   return stamp
 }
@@ -131,7 +131,7 @@ function merge(
   if (pins === undefined) return undefined
   // A merge keeps only the rows that are live now, so it could remove rows of a snapshot.
   if (Number(first) < pinnedBelow(pins)) return formatMerges(NO_MERGES)
-  const run = records.range(pieceKey(Number(first)), pieceKey(Number(last) + 1), RUN_RECORDS_MAX + 1)
+  const run = records.range(batchKey(Number(first)), batchKey(Number(last) + 1), RUN_RECORDS_MAX + 1)
   if (run === undefined) return undefined
   assert(run.length <= RUN_RECORDS_MAX, 'too many records for one merge')
   const order: MergeOrder = {
@@ -139,8 +139,8 @@ function merge(
     keepsDeletions: keepsDeletions === '1',
     living: bytesToBuffer(living),
   }
-  const sequenced = run.map(({ key, value }) => ({ sequence: sequenceOfPiece(key) as number, record: value }))
-  for (const { sequence, record } of mergeRun(sequenced, order)) records.write(pieceKey(sequence), record)
+  const sequenced = run.map(({ key, value }) => ({ sequence: sequenceOfBatch(key) as number, record: value }))
+  for (const { sequence, record } of mergeRun(sequenced, order)) records.write(batchKey(sequence), record)
   return writeMerges(records, { ...merges, count: merges.count + 1 })
 }
 
@@ -159,16 +159,16 @@ function drop(
   const pins = records.get(PINS_KEY)
   if (pins === undefined) return undefined
   if (pinnedBelow(pins) > 0) return PINNED
-  const pieces = records.range(pieceKey(0), pieceKey(head.next), limit)
-  const receipts = listReceipts(records, limit * RECEIPTS_PER_PIECE)
+  const batches = records.range(batchKey(0), batchKey(head.next), limit)
+  const receipts = listReceipts(records, limit * RECEIPTS_PER_BATCH)
   const reservation = records.get(RESERVATION_KEY)
-  if (pieces === undefined || receipts === undefined || reservation === undefined) return undefined
-  for (const { key, value } of [...pieces, ...receipts]) records.write(key, null, value)
+  if (batches === undefined || receipts === undefined || reservation === undefined) return undefined
+  for (const { key, value } of [...batches, ...receipts]) records.write(key, null, value)
   if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)
   if (pins !== null) records.write(PINS_KEY, null, pins)
   if (hasMerges) records.write(MERGES_KEY, null)
   if (!head.isDropped) records.write(HEAD_KEY, formatHead({ ...head, isDropped: true }))
-  return u64Bytes(BigInt(Math.max(pieces.length, Math.floor(receipts.length / RECEIPTS_PER_PIECE))))
+  return u64Bytes(BigInt(Math.max(batches.length, Math.floor(receipts.length / RECEIPTS_PER_BATCH))))
 }
 
 export type MergeRequest = MergeOrder & {

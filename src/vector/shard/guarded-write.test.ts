@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MemoryShard } from '../../../test/support/vector/memory-shard.ts'
 import type { Rows } from '../column.ts'
-import { encodePiece, type Piece } from '../piece.ts'
+import { encodeRecordBatch, type RecordBatch } from '../record-batch.ts'
 import { formatMerge, makesShardGrow, parseDropped, ShardStep } from './execute-shard.ts'
 import { parseGuardedOutcome, type WriteGuards } from './guarded-write.ts'
 import { RECEIPT_EPOCH_MS } from './request-receipts.ts'
@@ -19,21 +19,26 @@ function rowsOf(keys: readonly number[]): Rows {
     columns: new Map([[keyField, { kind: 'longs', length: keys.length, validity: null, values }]]),
   }
 }
-const upsert = (...keys: number[]): Piece => ({ kind: 'rows', partition: 1, rows: rowsOf(keys) })
-const deletion = (...keys: number[]): Piece => ({ kind: 'deletion', rows: rowsOf(keys) })
+const upsert = (...keys: number[]): RecordBatch => ({ kind: 'rows', partition: 1, rows: rowsOf(keys) })
+const deletion = (...keys: number[]): RecordBatch => ({ kind: 'deletion', rows: rowsOf(keys) })
 
 /** Returns the outcome's kind, followed by the stored result for a duplicate. */
-function write(shard: MemoryShard, piece: Piece, guards: Partial<WriteGuards> = {}): string {
+function write(shard: MemoryShard, batch: RecordBatch, guards: Partial<WriteGuards> = {}): string {
   const before = shard.next
   const outcome = parseGuardedOutcome(
-    shard.run([ShardStep.guardedWrite, '0', JSON.stringify({ keyField, ...guards }), encodePiece(piece)]),
+    shard.run([
+      ShardStep.guardedWrite,
+      '0',
+      JSON.stringify({ keyField, ...guards }),
+      encodeRecordBatch(batch),
+    ]),
   )
   assert.equal(shard.next - before, outcome.kind === 'applied' ? 1 : 0)
   return outcome.kind === 'duplicate' ? `duplicate ${outcome.result}` : outcome.kind
 }
 
 test('a write conflicts only with changes to its own keys after its read', () => {
-  const cases: readonly (readonly [Piece, string])[] = [
+  const cases: readonly (readonly [RecordBatch, string])[] = [
     [upsert(3, 4, 5), 'applied'],
     [deletion(3), 'applied'],
     [{ kind: 'expiry', beforeSeconds: 1 }, 'applied'],

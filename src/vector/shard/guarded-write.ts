@@ -19,7 +19,7 @@ import {
 } from './key-reservation.ts'
 import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
-import { CHECKED_BYTES_MAX, keysOfPieces, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
+import { CHECKED_BYTES_MAX, keysOfBatches, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
 
 export type WriteGuards = {
   /** The field id of the primary key. */
@@ -52,8 +52,8 @@ const Reply = { applied: 'a', duplicate: 'd', conflict: 'c', reserved: 'r' } as 
 export function guardedWrite(
   records: ShardRecords,
   head: ShardHead,
-  [guardsJson, ...pieces]: readonly ByteString[],
-  append: (pieces: readonly ByteString[]) => ByteString,
+  [guardsJson, ...batches]: readonly ByteString[],
+  append: (batches: readonly ByteString[]) => ByteString,
 ): ByteString | undefined {
   assert(guardsJson !== undefined, 'a guarded write has guards')
   const guards = JSON.parse(guardsJson) as WriteGuards
@@ -65,27 +65,27 @@ export function guardedWrite(
   const foreign = reservation !== null && !isOwn && records.timeMs < reservation.untilMs ? reservation : null
   const earlier = receipt?.result ?? null
   if (earlier !== null && guards.mustBeNew === true) return Reply.conflict
-  const isAppending = earlier === null && pieces.length > 0
+  const isAppending = earlier === null && batches.length > 0
   if (isAppending) {
-    if (foreign !== null && mustWait(foreign, guards, pieces)) return Reply.reserved
-    const hasConflict = detectConflict(records, head, guards, pieces, isOwn)
+    if (foreign !== null && mustWait(foreign, guards, batches)) return Reply.reserved
+    const hasConflict = detectConflict(records, head, guards, batches, isOwn)
     if (hasConflict === undefined) return undefined
     if (hasConflict) return Reply.conflict
   }
   if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
   const result = earlier ?? guards.request?.result ?? 0
   receipt?.save(result)
-  const time = isAppending ? append(pieces) : u64Bytes(head.time)
+  const time = isAppending ? append(batches) : u64Bytes(head.time)
   return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result))
 }
 
-function mustWait(reservation: KeyReservation, guards: WriteGuards, pieces: readonly ByteString[]): boolean {
+function mustWait(reservation: KeyReservation, guards: WriteGuards, batches: readonly ByteString[]): boolean {
   if (guards.ignoresReservation === true) return false
   // A shard has one reservation at a time.
   if (guards.reserve !== undefined) return true
   // A write too large to check would fail the owner's conflict check, whatever its keys.
-  if (pieces.reduce((sum, { length }) => sum + length, 0) > CHECKED_BYTES_MAX) return true
-  return coversAnyKey(reservation, keysOfPieces(pieces, guards.keyField))
+  if (batches.reduce((sum, { length }) => sum + length, 0) > CHECKED_BYTES_MAX) return true
+  return coversAnyKey(reservation, keysOfBatches(batches, guards.keyField))
 }
 
 /** Also takes or extends the reservation, if there is a conflict and the guards ask for one. */
@@ -93,14 +93,14 @@ function detectConflict(
   records: ShardRecords,
   { next }: ShardHead,
   { keyField, unchangedSince = next, reserve }: WriteGuards,
-  pieces: readonly ByteString[],
+  batches: readonly ByteString[],
   holdsReservation: boolean,
 ): boolean | undefined {
   if (unchangedSince === next) return false
   const changed = keysWrittenBetween(records, unchangedSince, next, keyField)
   if (changed === undefined) return undefined
   // If the other writes could not be checked, only a pause of all of them helps.
-  const keys = changed === 'any' ? changed : keysOfPieces(pieces, keyField)
+  const keys = changed === 'any' ? changed : keysOfBatches(batches, keyField)
   if (!shareAnyKey(changed, keys)) return false
   if (reserve !== undefined) {
     const untilMs = records.timeMs + reserve.leaseMs

@@ -6,7 +6,7 @@ import { MemoryShard } from '../../../test/support/vector/memory-shard.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
-import { decodeStoredPiece, encodePiece, type PlainPiece, takeOutPiece } from '../piece.ts'
+import { decodeStoredBatch, encodeRecordBatch, extractBatch, type PlainBatch } from '../record-batch.ts'
 import { DataType, type Schema } from '../schema.ts'
 import { ShardView } from '../view/shard-view.ts'
 import { formatMerge, hasMerged, ShardStep } from './execute-shard.ts'
@@ -28,10 +28,10 @@ const DEAD_ROWS_MIN = 5
 class Shard extends MemoryShard {
   readonly live = new ShardView(SCHEMA, new VectorArena(), DEAD_ROWS_MIN)
 
-  write(pieces: readonly PlainPiece[], views: readonly ShardView[]): void {
+  write(batches: readonly PlainBatch[], views: readonly ShardView[]): void {
     const next = this.next
-    this.run([ShardStep.write, '0', ...pieces.map(encodePiece)])
-    for (const { sequence, record } of this.pieces())
+    this.run([ShardStep.write, '0', ...batches.map(encodeRecordBatch)])
+    for (const { sequence, record } of this.batches())
       if (sequence >= next) for (const view of views) applyTo(view, sequence, record)
   }
 
@@ -52,25 +52,25 @@ class Shard extends MemoryShard {
 
   load(): ShardView {
     const view = new ShardView(SCHEMA, new VectorArena(), DEAD_ROWS_MIN)
-    for (const { sequence, record } of this.pieces()) applyTo(view, sequence, record)
+    for (const { sequence, record } of this.batches()) applyTo(view, sequence, record)
     return view
   }
 }
 
 function applyTo(view: ShardView, sequence: number, record: ByteString): void {
-  view.apply(decodeStoredPiece(takeOutPiece(sequence, record)))
+  view.apply(decodeStoredBatch(extractBatch(sequence, record)))
 }
 
 const ids = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 1, maxLength: 4 })
 const partition = fc.integer({ min: 1, max: 3 })
-const arbitraryPiece = fc.oneof(
+const arbitraryBatch = fc.oneof(
   { weight: 6, arbitrary: fc.record({ insert: ids, partition, hasAddedField: fc.boolean() }) },
   { weight: 3, arbitrary: fc.record({ remove: ids }) },
   { weight: 1, arbitrary: fc.record({ dropped: partition }) },
   { weight: 1, arbitrary: fc.record({ age: fc.integer({ min: 1, max: 8 }) }) },
 )
 const arbitraryStep = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ write: fc.array(arbitraryPiece, { minLength: 1, maxLength: 3 }) }) },
+  { weight: 6, arbitrary: fc.record({ write: fc.array(arbitraryBatch, { minLength: 1, maxLength: 3 }) }) },
   {
     weight: 3,
     arbitrary: fc.record({ from: fc.nat(), count: fc.integer({ min: 1, max: 6 }), by: fc.nat() }),
@@ -84,10 +84,10 @@ type Sweep = { readonly next: number; readonly horizon: number; readonly merges:
 
 let serial = 0
 
-function pieceOf(
-  made: typeof arbitraryPiece extends fc.Arbitrary<infer Made> ? Made : never,
+function batchOf(
+  made: typeof arbitraryBatch extends fc.Arbitrary<infer Made> ? Made : never,
   timeMs: number,
-): PlainPiece {
+): PlainBatch {
   if ('age' in made) return { kind: 'expiry', beforeSeconds: Math.max(0, timeMs / 1_000 - made.age) }
   if ('dropped' in made) return { kind: 'droppedPartition', partition: made.dropped }
   const numbers = 'insert' in made ? made.insert : made.remove
@@ -156,12 +156,12 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
         if (step === 'load') views.push(shard.load())
         else if ('write' in step)
           shard.write(
-            step.write.map((made) => pieceOf(made, shard.timeMs)),
+            step.write.map((made) => batchOf(made, shard.timeMs)),
             views,
           )
         else {
           const view = views[step.by % views.length] as ShardView
-          const pieces = shard.pieces()
+          const batches = shard.batches()
           if ('sweep' in step) {
             if (
               sweep === null ||
@@ -170,7 +170,7 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
             )
               sweep = { next: 0, horizon: shard.next, merges: undefined }
             const { next, horizon }: Sweep = sweep
-            const run = pieces
+            const run = batches
               .filter(({ sequence }) => sequence >= next && sequence < horizon)
               .slice(0, step.sweep)
             shard.merge(run, view, false)
@@ -180,8 +180,8 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
               merges: shard.records.get(MERGES_KEY),
             }
           } else {
-            const from = step.from % Math.max(1, pieces.length)
-            shard.merge(pieces.slice(from, from + step.count), view, true)
+            const from = step.from % Math.max(1, batches.length)
+            shard.merge(batches.slice(from, from + step.count), view, true)
           }
         }
         const loaded = shard.load()

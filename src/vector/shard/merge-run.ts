@@ -14,14 +14,14 @@ import { gatherRows } from '../gather-rows.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
 import { joinRows } from '../join-rows.ts'
 import {
-  decodeStoredPiece,
-  encodePiece,
-  PIECE_BYTES,
-  type PlainPiece,
-  plainPieces,
+  BATCH_BYTES,
+  decodeStoredBatch,
+  encodeRecordBatch,
+  extractBatch,
+  type PlainBatch,
+  plainBatches,
   SECONDS_FIELD,
-  takeOutPiece,
-} from '../piece.ts'
+} from '../record-batch.ts'
 import { rowsBytes } from '../rows-codec.ts'
 import { createKeyIndex } from '../view/key-index.ts'
 
@@ -49,7 +49,7 @@ export function mergeRun(run: readonly SequencedRecord[], order: MergeOrder): re
   for (const one of run) {
     const content = contentOf(one, order, row)
     row += content.rowCount
-    if (!group.hasRoomFor(content)) {
+    if (!group.hasCapacityFor(content)) {
       replacements.push(...group.replacements())
       group = new Group(order)
     }
@@ -75,14 +75,14 @@ type Content = {
 }
 
 function contentOf(source: SequencedRecord, order: MergeOrder, first: number): Content {
-  const { piece, time } = decodeStoredPiece(takeOutPiece(source.sequence, source.record))
+  const { batch, time } = decodeStoredBatch(extractBatch(source.sequence, source.record))
   const rows: { readonly partition: number; readonly rows: Rows }[] = []
   const deleted: Rows[] = []
   const dropped: number[] = []
   let expiredSeconds = 0
   let rowCount = 0
   let hasGarbage = false
-  for (const part of plainPieces(piece)) {
+  for (const part of plainBatches(batch)) {
     if (part.kind === 'droppedPartition') dropped.push(part.partition)
     else if (part.kind === 'deletion') deleted.push(part.rows)
     else if (part.kind === 'expiry') expiredSeconds = Math.max(expiredSeconds, part.beforeSeconds)
@@ -148,8 +148,8 @@ class Group {
     this.#order = order
   }
 
-  hasRoomFor({ bytes }: Content): boolean {
-    return this.#contents.length === 0 || this.#bytes + bytes <= PIECE_BYTES
+  hasCapacityFor({ bytes }: Content): boolean {
+    return this.#contents.length === 0 || this.#bytes + bytes <= BATCH_BYTES
   }
 
   add(content: Content): void {
@@ -160,17 +160,18 @@ class Group {
   replacements(): readonly Replacement[] {
     const last = this.#contents.at(-1)
     if (last === undefined || (this.#contents.length === 1 && !last.hasGarbage)) return []
-    const pieces = this.#pieces()
+    const batches = this.#batches()
     const time = last.source.record.slice(0, TIME_BYTES)
-    const [only] = pieces
-    const piece = pieces.length === 1 && only !== undefined ? only : ({ kind: 'several', pieces } as const)
+    const [only] = batches
+    const batch = batches.length === 1 && only !== undefined ? only : ({ kind: 'several', batches } as const)
     return this.#contents.map(({ source: { sequence } }) => ({
       sequence,
-      record: sequence === last.source.sequence && pieces.length > 0 ? time + encodePiece(piece) : null,
+      record:
+        sequence === last.source.sequence && batches.length > 0 ? time + encodeRecordBatch(batch) : null,
     }))
   }
 
-  #pieces(): readonly PlainPiece[] {
+  #batches(): readonly PlainBatch[] {
     const rows = joinedRows(this.#contents.flatMap((content) => content.rows))
     if (!this.#order.keepsDeletions) return rows
     const deleted = this.#contents.flatMap((content) => content.deleted)
@@ -188,15 +189,19 @@ class Group {
 }
 
 /** Joins rows with the same partition and fields. Older rows may lack a field that was added later. */
-function joinedRows(parts: Content['rows']): readonly PlainPiece[] {
-  const alike = new Map<string, { readonly partition: number; readonly rows: Rows[] }>()
+function joinedRows(parts: Content['rows']): readonly PlainBatch[] {
+  const byPartition = new Map<string, { readonly partition: number; readonly rows: Rows[] }>()
   for (const { partition, rows } of parts) {
     const name = `${partition}/${[...rows.columns.keys()].join()}`
-    const known = alike.get(name)
-    if (known === undefined) alike.set(name, { partition, rows: [rows] })
+    const known = byPartition.get(name)
+    if (known === undefined) byPartition.set(name, { partition, rows: [rows] })
     else known.rows.push(rows)
   }
-  return [...alike.values()].map(({ partition, rows }) => ({ kind: 'rows', partition, rows: joinRows(rows) }))
+  return [...byPartition.values()].map(({ partition, rows }) => ({
+    kind: 'rows',
+    partition,
+    rows: joinRows(rows),
+  }))
 }
 
 function deduplicate(keys: Rows, { keyField }: MergeOrder): Rows {

@@ -31,7 +31,7 @@ export const HEAD_KEY: ByteString = 'h'
 export const MERGES_KEY: ByteString = 'm'
 export const NO_MERGES: ShardMerges = { count: 0, wanted: 0, swept: 0 }
 export const EMPTY_HEAD: ShardHead = { isDropped: false, next: 1, time: 0n, rows: 0 }
-const PIECE_PREFIX = 'p'
+const BATCH_PREFIX = 'p'
 const FORMAT = String.fromCharCode(FORMAT_VERSIONS.shardRecord)
 const HEAD_BYTES = 26
 const TWO_TO_32 = 0x1_0000_0000
@@ -46,13 +46,13 @@ export function parseShardId(id: ByteString): ShardName {
   return { collection: Number(readU64(id, 0)), number: (id.charCodeAt(8) << 8) | id.charCodeAt(9) }
 }
 
-export function pieceKey(sequence: number): ByteString {
-  return PIECE_PREFIX + u64Bytes(BigInt(sequence))
+export function batchKey(sequence: number): ByteString {
+  return BATCH_PREFIX + u64Bytes(BigInt(sequence))
 }
 
 /** Null if the key does not belong to a record batch. */
-export function sequenceOfPiece(key: ByteString): number | null {
-  return key.startsWith(PIECE_PREFIX) ? Number(readU64(key, PIECE_PREFIX.length)) : null
+export function sequenceOfBatch(key: ByteString): number | null {
+  return key.startsWith(BATCH_PREFIX) ? Number(readU64(key, BATCH_PREFIX.length)) : null
 }
 
 export function formatHead({ isDropped, next, time, rows }: ShardHead): ByteString {

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MemoryShard } from '../../../test/support/vector/memory-shard.ts'
-import { encodePiece } from '../piece.ts'
+import { encodeRecordBatch } from '../record-batch.ts'
 import { formatMerge, hasMerged, makesShardGrow, parseDropped } from './execute-shard.ts'
-import { formatImport, formatUnpin, parseCut, parseExported } from './snapshot-steps.ts'
+import { formatImport, formatUnpin, parseExported, parsePinnedHead } from './snapshot-steps.ts'
 
-const WRITE = ['write', '0', encodePiece({ kind: 'droppedPartition', partition: 1 })]
-const CUT = { next: 9, time: '77', rows: 5 }
+const WRITE = ['write', '0', encodeRecordBatch({ kind: 'droppedPartition', partition: 1 })]
+const PINNED_HEAD = { next: 9, time: '77', rows: 5 }
 
 function importOf(from: number, to: number, ...sequences: readonly number[]): readonly string[] {
   return formatImport(
     { from, to, records: sequences.map((sequence) => ({ sequence, record: `${sequence} of ${from}` })) },
-    CUT,
+    PINNED_HEAD,
   )
 }
 
@@ -31,7 +31,7 @@ test('a pin keeps its first cut, and blocks merges below it and drops', () => {
       ),
     )
   shard.run(WRITE)
-  const pinned = shard.pieces()
+  const pinned = shard.batches()
   const cut = shard.run(['pin', '1'])
   shard.run(WRITE)
   assert.equal(shard.run(['pin', '1']), cut)
@@ -40,7 +40,7 @@ test('a pin keeps its first cut, and blocks merges below it and drops', () => {
   shard.run(formatUnpin({ horizon: 2, kept: [] }))
   assert.equal(parseExported(shard.run(['export', '1', '1', '1000'])), null)
   assert.deepEqual([merge(1, 1), parseDropped(shard.run(['drop', '9']))], [true, 1])
-  assert.equal(parseCut(shard.run(['pin', '2'])), null)
+  assert.equal(parsePinnedHead(shard.run(['pin', '2'])), null)
   assert.deepEqual([...shard.records.keys()], ['h'])
 })
 
@@ -53,7 +53,7 @@ test('a pin that arrives after its unpin is refused, in whichever order the unpi
     const shard = new MemoryShard()
     for (const fence of order) shard.run(formatUnpin(fence))
     assert.deepEqual(
-      ['1', '2', '3', '4', '5', '6'].filter((id) => parseCut(shard.run(['pin', id])) !== null),
+      ['1', '2', '3', '4', '5', '6'].filter((id) => parsePinnedHead(shard.run(['pin', id])) !== null),
       ['2', '5', '6'],
     )
   }
@@ -70,8 +70,8 @@ test('imports ignore gaps and duplicates, and take only the new part of an overl
   )
   assert.deepEqual(cursors, [1, 4, 9, 9])
   assert.deepEqual(
-    shard.pieces().map(({ record }) => record),
+    shard.batches().map(({ record }) => record),
     ['1 of 1', '3 of 1', '6 of 2'],
   )
-  assert.deepEqual(parseCut(shard.run(['pin', '1'])), CUT)
+  assert.deepEqual(parsePinnedHead(shard.run(['pin', '1'])), PINNED_HEAD)
 })

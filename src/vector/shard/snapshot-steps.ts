@@ -9,12 +9,12 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { SequencedRecord } from './merge-run.ts'
 import {
+  batchKey,
   formatHead,
   HEAD_KEY,
-  pieceKey,
   readU64,
   type ShardHead,
-  sequenceOfPiece,
+  sequenceOfBatch,
   u64Bytes,
 } from './shard-records.ts'
 
@@ -34,7 +34,7 @@ export const SnapshotStep = {
 } as const
 
 /** The head of a shard when it was pinned. `time` is a hybrid timestamp in decimal. */
-export type ShardCut = { readonly next: number; readonly time: string; readonly rows: number }
+export type PinnedHead = { readonly next: number; readonly time: string; readonly rows: number }
 
 /** All records of a shard with a sequence in [from, to). Compaction leaves gaps, so there may be none. */
 export type RecordRange = {
@@ -46,7 +46,7 @@ export type RecordRange = {
 /** A snapshot with an id below `horizon` may hold a pin only if it is `kept`. This fences a `pin` that follows its `unpin`. */
 export type PinFence = { readonly horizon: number; readonly kept: readonly number[] }
 type ShardPins = PinFence & {
-  readonly pins: readonly { readonly snapshot: number; readonly cut: ShardCut }[]
+  readonly pins: readonly { readonly snapshot: number; readonly cut: PinnedHead }[]
 }
 
 export const PINS_KEY: ByteString = 'n'
@@ -87,7 +87,7 @@ export function pinnedBelow(stored: ByteString | null): number {
   return Math.max(0, ...parsePins(stored).pins.map(({ cut }) => cut.next))
 }
 
-export function cutOf({ next, time, rows }: Omit<ShardHead, 'isDropped'>): ShardCut {
+export function pinnedHeadOf({ next, time, rows }: Omit<ShardHead, 'isDropped'>): PinnedHead {
   return { next, time: String(time), rows }
 }
 
@@ -101,7 +101,7 @@ function allows({ horizon, kept }: PinFence, snapshot: number): boolean {
 
 function pin(records: ShardRecords, head: ShardHead, state: ShardPins, snapshot: number): ByteString {
   if (!allows(state, snapshot)) return GONE
-  const cut = cutOf(head)
+  const cut = pinnedHeadOf(head)
   records.write(PINS_KEY, JSON.stringify({ ...state, pins: [...state.pins, { snapshot, cut }] }))
   return JSON.stringify(cut)
 }
@@ -120,14 +120,14 @@ function unpin(records: ShardRecords, state: ShardPins, fence: PinFence): ByteSt
 
 function exportRange(
   records: ShardRecords,
-  cut: ShardCut,
+  cut: PinnedHead,
   [from = 0, bytesMax = 0]: readonly number[],
 ): ByteString | undefined {
   const found =
-    from >= cut.next ? [] : records.range(pieceKey(from), pieceKey(cut.next), EXPORT_RECORDS_MAX, bytesMax)
+    from >= cut.next ? [] : records.range(batchKey(from), batchKey(cut.next), EXPORT_RECORDS_MAX, bytesMax)
   if (found === undefined) return undefined
   const parts = found.flatMap(({ key, value }) => [
-    u64Bytes(BigInt(sequenceOfPiece(key) as number)),
+    u64Bytes(BigInt(sequenceOfBatch(key) as number)),
     u64Bytes(BigInt(value.length)),
     value,
   ])
@@ -143,7 +143,7 @@ function importRange(records: ShardRecords, head: ShardHead, args: readonly Byte
   if (Number(from) > head.next || Number(to) <= head.next) return formatHead(head)
   for (let at = 0; at < pairs.length; at += 2) {
     const sequence = Number(pairs[at])
-    if (sequence >= head.next) records.write(pieceKey(sequence), pairs[at + 1] as ByteString, null)
+    if (sequence >= head.next) records.write(batchKey(sequence), pairs[at + 1] as ByteString, null)
   }
   const imported = formatHead({ isDropped: false, next: Number(to), time: BigInt(time), rows: Number(rows) })
   records.write(HEAD_KEY, imported)
@@ -155,14 +155,14 @@ export function formatUnpin({ horizon, kept }: PinFence): readonly ByteString[] 
 }
 
 /** The shard replies with its head. */
-export function formatImport({ from, to, records }: RecordRange, cut: ShardCut): readonly ByteString[] {
+export function formatImport({ from, to, records }: RecordRange, cut: PinnedHead): readonly ByteString[] {
   const pairs = records.flatMap(({ sequence, record }) => [String(sequence), record])
   return [SnapshotStep.import, String(from), String(to), cut.time, String(cut.rows), ...pairs]
 }
 
 /** Parses the reply to `pin` or `cut`. Null if the shard does not hold the pin. */
-export function parseCut(reply: ByteString): ShardCut | null {
-  return reply === GONE ? null : (JSON.parse(reply) as ShardCut)
+export function parsePinnedHead(reply: ByteString): PinnedHead | null {
+  return reply === GONE ? null : (JSON.parse(reply) as PinnedHead)
 }
 
 /** Parses the reply to `export`. Empty at the cut; null if the shard does not hold the pin. */

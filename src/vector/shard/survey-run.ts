@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Column, Rows } from '../column.ts'
 import { joinRows } from '../join-rows.ts'
-import { decodeStoredPiece, plainPieces, takeOutPiece } from '../piece.ts'
+import { decodeStoredBatch, extractBatch, plainBatches } from '../record-batch.ts'
 import type { SequencedRecord } from './merge-run.ts'
 
 export type RunSurvey = {
@@ -16,12 +16,12 @@ export function surveyRun(run: readonly SequencedRecord[], keyField: number): Ru
   const keys: Rows[] = []
   let deletions = 0
   for (const { sequence, record } of run) {
-    for (const piece of plainPieces(decodeStoredPiece(takeOutPiece(sequence, record)).piece)) {
-      if (piece.kind === 'droppedPartition' || piece.kind === 'expiry') deletions += 1
-      else if (piece.kind === 'deletion') deletions += piece.rows.count
+    for (const batch of plainBatches(decodeStoredBatch(extractBatch(sequence, record)).batch)) {
+      if (batch.kind === 'droppedPartition' || batch.kind === 'expiry') deletions += 1
+      else if (batch.kind === 'deletion') deletions += batch.rows.count
       else {
-        const column = piece.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key')
-        keys.push({ count: piece.rows.count, columns: new Map([[keyField, column]]) })
+        const column = batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key')
+        keys.push({ count: batch.rows.count, columns: new Map([[keyField, column]]) })
       }
     }
   }

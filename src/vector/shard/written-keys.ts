@@ -6,9 +6,9 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { Column } from '../column.ts'
-import { decodeStoredPiece, SECONDS_FIELD, takeOutPiece } from '../piece.ts'
+import { decodeStoredBatch, extractBatch, SECONDS_FIELD } from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
-import { pieceKey, u64Bytes } from './shard-records.ts'
+import { batchKey, u64Bytes } from './shard-records.ts'
 
 /** `'any'`: the keys are unknown, so every key counts as written. */
 export type WrittenKeys = readonly Column[] | 'any'
@@ -32,7 +32,7 @@ export function keysWrittenBetween(
   let bytes = 0
   for (let first = from; first < to; first += FETCH_RECORDS) {
     const length = Math.min(FETCH_RECORDS, to - first)
-    const batch = Array.from({ length }, (_, at) => records.get(pieceKey(first + at)))
+    const batch = Array.from({ length }, (_, at) => records.get(batchKey(first + at)))
     if (batch.includes(undefined)) return undefined
     for (const record of batch) {
       // Compaction removed the record, perhaps with a tombstone in it.
@@ -46,9 +46,9 @@ export function keysWrittenBetween(
 }
 
 /** The keys of encoded batches that are not stored yet. */
-export function keysOfPieces(pieces: readonly ByteString[], keyField: number): WrittenKeys {
+export function keysOfBatches(batches: readonly ByteString[], keyField: number): WrittenKeys {
   return keysOfRecords(
-    pieces.map((piece) => NO_TIME + piece),
+    batches.map((batch) => NO_TIME + batch),
     keyField,
   )
 }
@@ -56,13 +56,13 @@ export function keysOfPieces(pieces: readonly ByteString[], keyField: number): W
 function keysOfRecords(records: readonly ByteString[], keyField: number): WrittenKeys {
   const keys: Column[] = []
   for (const record of records) {
-    const { piece } = decodeStoredPiece(takeOutPiece(0, record))
+    const { batch } = decodeStoredBatch(extractBatch(0, record))
     // Readers hide expired rows by the clock, so this batch changes nothing that they see.
-    if (piece.kind === 'expiry') continue
-    if (piece.kind === 'droppedPartition') return 'any'
+    if (batch.kind === 'expiry') continue
+    if (batch.kind === 'droppedPartition') return 'any'
     // Compaction wrote the record, and may have discarded tombstones.
-    if (piece.kind === 'several' || piece.rows.columns.has(SECONDS_FIELD)) return 'any'
-    keys.push(piece.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
+    if (batch.kind === 'several' || batch.rows.columns.has(SECONDS_FIELD)) return 'any'
+    keys.push(batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
   }
   return keys
 }

@@ -15,12 +15,12 @@ import type {
 } from './snapshot-change.ts'
 import {
   type CollectionDescriptor,
+  type CollectionSnapshot,
+  type CollectionSnapshotState,
   isPinActive,
   isVisible,
   referencesTo,
   replaceById,
-  type Snapshot,
-  type SnapshotState,
   visibleSnapshot,
 } from './snapshot-state.ts'
 
@@ -89,7 +89,7 @@ function begin(
       'limitExceeded',
       `the cluster has reached its limit of ${SNAPSHOTS_MAX} snapshots; drop one first`,
     )
-  const snapshot: Snapshot = {
+  const snapshot: CollectionSnapshot = {
     id,
     name,
     description,
@@ -114,7 +114,11 @@ function begin(
 }
 
 /** Only a captured snapshot holds its name, so an interrupted create does not block its own retry. */
-function refuseTakenName({ snapshots }: SnapshotState, collection: Collection, name: string): Refusal | null {
+function refuseTakenName(
+  { snapshots }: CollectionSnapshotState,
+  collection: Collection,
+  name: string,
+): Refusal | null {
   return snapshots.some((one) => isVisible(one) && one.collectionId === collection.id && one.name === name)
     ? refuse(
         'invalid',
@@ -137,10 +141,14 @@ function pin(
   return { state: { ...state, pins: [...state.pins, { id, snapshot, expiresMs }] } }
 }
 
-function transition(context: ChangeContext, snapshot: Snapshot, change: Transition): SnapshotOutcome {
+function transition(
+  context: ChangeContext,
+  snapshot: CollectionSnapshot,
+  change: Transition,
+): SnapshotOutcome {
   const { state, timeMs } = context
   const { id, phase, epoch } = snapshot
-  const setIf = (condition: boolean, fields: Partial<Snapshot>): SnapshotOutcome => ({
+  const setIf = (condition: boolean, fields: Partial<CollectionSnapshot>): SnapshotOutcome => ({
     state: condition
       ? { ...state, snapshots: replaceById(state.snapshots, { ...snapshot, ...fields }) }
       : state,
@@ -197,7 +205,7 @@ function transition(context: ChangeContext, snapshot: Snapshot, change: Transiti
 }
 
 /** The descriptor is taken after the cuts, so it covers every field, partition and generated key in the pinned records. */
-function capture({ state, collections }: ChangeContext, snapshot: Snapshot): SnapshotOutcome {
+function capture({ state, collections }: ChangeContext, snapshot: CollectionSnapshot): SnapshotOutcome {
   if (snapshot.isCaptured) return { state }
   if (snapshot.phase !== 'PENDING') return NOT_FOUND
   const collection = collectionWithId(collections, snapshot.collectionId)
@@ -217,10 +225,10 @@ function capture({ state, collections }: ChangeContext, snapshot: Snapshot): Sna
 
 /** Starts the retention period of a dropped collection's snapshots. Returns `state` itself if it has none. */
 export function markDropped(
-  state: SnapshotState,
+  state: CollectionSnapshotState,
   { id, database, name }: Collection,
   atMs: number,
-): SnapshotState {
+): CollectionSnapshotState {
   if (!state.snapshots.some(({ collectionId }) => collectionId === id)) return state
   const dropped = { database, collection: name, atMs }
   return {
@@ -230,8 +238,12 @@ export function markDropped(
 }
 
 /** Applies every deadline. Returns `state` itself if none has passed. */
-export function expire(state: SnapshotState, timeMs: number, keepDroppedMs: number): SnapshotState {
-  const isExpired = ({ id, phase, isCaptured, createdMs, dropped }: Snapshot): boolean => {
+export function expire(
+  state: CollectionSnapshotState,
+  timeMs: number,
+  keepDroppedMs: number,
+): CollectionSnapshotState {
+  const isExpired = ({ id, phase, isCaptured, createdMs, dropped }: CollectionSnapshot): boolean => {
     if (phase === 'DELETING') return false
     if (!isCaptured) return timeMs >= createdMs + CAPTURE_TIMEOUT_MS
     return (
@@ -249,7 +261,7 @@ export function expire(state: SnapshotState, timeMs: number, keepDroppedMs: numb
   )
     return state
   const snapshots = state.snapshots.map(
-    (one): Snapshot => (isExpired(one) ? { ...one, phase: 'DELETING' } : one),
+    (one): CollectionSnapshot => (isExpired(one) ? { ...one, phase: 'DELETING' } : one),
   )
   return { ...state, snapshots, pins, jobs }
 }

@@ -5,15 +5,15 @@ import type { Collections } from '../catalog/collections.ts'
 import type { JobUpdate } from '../jobs/job.ts'
 import type {
   CollectionDescriptor,
+  CollectionSnapshot,
+  CollectionSnapshotState,
   ExportResult,
   RestoreJob,
-  Snapshot,
-  SnapshotState,
 } from './snapshot-state.ts'
 
 /** Changes that allocate an id. `request` is unique, and identifies duplicates. */
 export type Allocation =
-  | ({ readonly kind: 'begin' } & Pick<Snapshot, 'name' | 'description' | 'collectionId'>)
+  | ({ readonly kind: 'begin' } & Pick<CollectionSnapshot, 'name' | 'description' | 'collectionId'>)
   | { readonly kind: 'pin'; readonly snapshot: number; readonly ttlMs: number | null }
   /** `slot`: the slot that the restored collection's shard must have (catalog/hash-tag.ts). */
   | ({ readonly kind: 'restore'; readonly slot?: number } & Pick<
@@ -55,7 +55,7 @@ export type SnapshotChange =
 export type ChangeOf<Kind extends SnapshotChange['kind']> = Extract<SnapshotChange, { readonly kind: Kind }>
 
 export type ChangeContext = {
-  readonly state: SnapshotState
+  readonly state: CollectionSnapshotState
   readonly collections: Collections
   readonly timeMs: number
 }
@@ -63,7 +63,7 @@ export type ChangeContext = {
 /** Everything in an outcome is written by one log entry. */
 export type SnapshotOutcome =
   | {
-      readonly state: SnapshotState
+      readonly state: CollectionSnapshotState
       readonly collections?: Collections
       /** A snapshot's encoded descriptor, which has a record of its own. Null deletes it. */
       readonly descriptor?: { readonly snapshot: number; readonly value: ByteString | null }

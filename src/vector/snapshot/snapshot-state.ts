@@ -19,7 +19,7 @@ export type ExportResult = {
   readonly storedBytes: number
 }
 
-export type Snapshot = {
+export type CollectionSnapshot = {
   readonly id: number
   readonly name: string
   readonly description: string
@@ -73,14 +73,14 @@ export type RestoreJob = Job & {
   readonly shardCount: number
 }
 
-export type SnapshotState = {
+export type CollectionSnapshotState = {
   /** Increases with every change. */
   readonly version: number
   /** Shared by snapshots, pins and jobs. */
   readonly nextId: number
   /** Counts completed restores, so that a backup can detect one that overlaps it. */
   readonly published: number
-  readonly snapshots: readonly Snapshot[]
+  readonly snapshots: readonly CollectionSnapshot[]
   readonly pins: readonly SnapshotPin[]
   readonly jobs: readonly RestoreJob[]
   /** The latest requests that allocated an id, for deduplication. */
@@ -89,7 +89,7 @@ export type SnapshotState = {
 
 const FORMAT_VERSION: number = FORMAT_VERSIONS.snapshotCatalog
 
-export const NO_SNAPSHOTS: SnapshotState = {
+export const NO_SNAPSHOTS: CollectionSnapshotState = {
   version: 0,
   nextId: 1,
   published: 0,
@@ -99,25 +99,30 @@ export const NO_SNAPSHOTS: SnapshotState = {
   requests: [],
 }
 
-export function encodeSnapshotState(state: SnapshotState): ByteString {
+export function encodeSnapshotState(state: CollectionSnapshotState): ByteString {
   return utf8ToBytes(JSON.stringify({ format: FORMAT_VERSION, ...state }))
 }
 
-export function decodeSnapshotState(stored: ByteString | null): SnapshotState {
+export function decodeSnapshotState(stored: ByteString | null): CollectionSnapshotState {
   return stored === null ? NO_SNAPSHOTS : decodeStored(stored)
 }
 
-const decodeStored = rememberLast(2, (stored: ByteString): SnapshotState => {
-  const { format, ...state } = JSON.parse(bytesToUtf8(stored)) as SnapshotState & { readonly format: number }
+const decodeStored = rememberLast(2, (stored: ByteString): CollectionSnapshotState => {
+  const { format, ...state } = JSON.parse(bytesToUtf8(stored)) as CollectionSnapshotState & {
+    readonly format: number
+  }
   if (format !== FORMAT_VERSION) throw new Error(`snapshot state in unknown format ${format}`)
   return state
 })
 
-export function isVisible({ isCaptured, phase }: Snapshot): boolean {
+export function isVisible({ isCaptured, phase }: CollectionSnapshot): boolean {
   return isCaptured && phase !== 'DELETING'
 }
 
-export function visibleSnapshot({ snapshots }: SnapshotState, id: number): Snapshot | null {
+export function visibleSnapshot(
+  { snapshots }: CollectionSnapshotState,
+  id: number,
+): CollectionSnapshot | null {
   return snapshots.find((snapshot) => snapshot.id === id && isVisible(snapshot)) ?? null
 }
 
@@ -126,7 +131,11 @@ export function isPinActive({ expiresMs }: SnapshotPin, timeMs: number): boolean
 }
 
 /** Names the active pins and running jobs that reference a snapshot. */
-export function referencesTo({ pins, jobs }: SnapshotState, id: number, timeMs: number): readonly string[] {
+export function referencesTo(
+  { pins, jobs }: CollectionSnapshotState,
+  id: number,
+  timeMs: number,
+): readonly string[] {
   const readers = jobs.filter(
     (job) => isActive(job) && job.source.kind === 'snapshot' && job.source.snapshot === id,
   )

@@ -29,7 +29,7 @@ test('the nearest groups are filled with their nearest rows, however few groups 
     fc.property(arbitraryRows, fc.integer({ min: 1, max: 6 }), size, (all, limit, members) => {
       const rows = all.map((row, id) => ({ ...row, id: BigInt(id) }))
       const view = new ShardView({ fields }, new VectorArena())
-      view.apply({ sequence: 1, time: 1n, piece: { kind: 'rows', partition: 1, rows: rowsOf(rows) } })
+      view.apply({ sequence: 1, time: 1n, batch: { kind: 'rows', partition: 1, rows: rowsOf(rows) } })
       const search = {
         filter: null,
         partitions: null,

@@ -149,7 +149,7 @@ export class TextIndex implements KeyIndex {
     const key = textOf(keys, at)
     const map = this.#mapWith(key)
     if (map === undefined) this.#bytes += entryBytes(key)
-    ;(map ?? this.#mapWithRoom()).set(key, row)
+    ;(map ?? this.#mapWithCapacity()).set(key, row)
   }
 
   delete(keys: Column, at: number): void {
@@ -161,7 +161,7 @@ export class TextIndex implements KeyIndex {
     return this.#maps.find((map) => map.has(key))
   }
 
-  #mapWithRoom(): Map<string, number> {
+  #mapWithCapacity(): Map<string, number> {
     const found = this.#maps.find((map) => map.size < this.#keysMax)
     if (found !== undefined) return found
     const map = new Map<string, number>()

@@ -24,7 +24,7 @@ function insert(view: ShardView, from: number, to: number, partition = 1): void 
   view.apply({
     sequence: to,
     time: 1n,
-    piece: { kind: 'rows', partition, rows: { count: places.length, columns } },
+    batch: { kind: 'rows', partition, rows: { count: places.length, columns } },
   })
 }
 
@@ -81,7 +81,7 @@ test('a search that tests only its candidates finds what an exact search finds',
   insert(view, 0, 39_990)
   insert(view, 39_990, count, 2)
   const rows = { count: 2, columns: new Map([[KEY.id, makeColumn(KEY, [39_996n, 40_002n])]]) }
-  view.apply({ sequence: count + 1, time: 1n, piece: { kind: 'deletion', rows } })
+  view.apply({ sequence: count + 1, time: 1n, batch: { kind: 'deletion', rows } })
   const proposer: Proposer = {
     costOf: (size) => size,
     propose: (_segment, _field, _metric, _vector, size) => ({
@@ -122,6 +122,6 @@ test('a repeated filter sees later inserts and deletions', () => {
   insert(view, ROWS, ROWS + 2_001)
   assert.equal(view.count(choice), ROWS / 2 + 1_001)
   const rows = { count: 3, columns: new Map([[KEY.id, makeColumn(KEY, [0n, 1n, 7_000n])]]) }
-  view.apply({ sequence: 2 * ROWS, time: 1n, piece: { kind: 'deletion', rows } })
+  view.apply({ sequence: 2 * ROWS, time: 1n, batch: { kind: 'deletion', rows } })
   assert.equal(view.count(choice), ROWS / 2 + 999)
 })

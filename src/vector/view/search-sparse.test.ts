@@ -6,7 +6,7 @@ import { assertBestHits, bm25Scores } from '../../../sim/checkers/text-oracle.ts
 import { makeColumn, makeField } from '../../../test/support/vector/arbitrary-rows.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
-import type { Piece } from '../piece.ts'
+import type { RecordBatch } from '../record-batch.ts'
 import { DataType, type Schema } from '../schema.ts'
 import { ShardView } from './shard-view.ts'
 
@@ -31,7 +31,7 @@ const anyRows = fc.array(fc.tuple(fc.nat(120), fc.option(anyText)), {
   size: 'max',
 })
 
-function pieceOf(rows: readonly (readonly [number, string | null])[], isDeletion: boolean): Piece {
+function batchOf(rows: readonly (readonly [number, string | null])[], isDeletion: boolean): RecordBatch {
   const columns = new Map([
     [
       KEY.id,
@@ -84,7 +84,7 @@ test('BM25 and text filters agree with a direct computation through upserts, del
     const view = new ShardView(SCHEMA, new VectorArena(), 16)
     const texts = new Map<number, string>()
     for (const [at, [rows, dice, query, limit]] of steps.entries()) {
-      view.apply({ sequence: at + 1, time: BigInt(at), piece: pieceOf(rows, dice === 0) })
+      view.apply({ sequence: at + 1, time: BigInt(at), batch: batchOf(rows, dice === 0) })
       for (const [key, text] of rows)
         if (dice === 0 || text === null) texts.delete(key)
         else texts.set(key, text)
@@ -104,15 +104,15 @@ test('BM25 and text filters agree with a direct computation through upserts, del
 test('a text field is indexed even if its schema change arrives after its rows', () => {
   const view = new ShardView({ fields: [KEY] }, new VectorArena())
   const rows = Array.from({ length: 5_000 }, (_, key) => [key, `common w${key % 3}`] as const)
-  view.apply({ sequence: 1, time: 1n, piece: pieceOf(rows, false) })
-  view.apply({ sequence: 2, time: 2n, piece: pieceOf(rows.slice(0, 3), true) })
+  view.apply({ sequence: 1, time: 1n, batch: batchOf(rows, false) })
+  view.apply({ sequence: 2, time: 2n, batch: batchOf(rows.slice(0, 3), true) })
   view.changeSchema(SCHEMA)
   assert.equal(
     view.count({ filter: compileFilter('phrase_match(text, "common w1")', SCHEMA), partitions: null }),
     1_666,
   )
   for (const deleted of [4, 5]) {
-    view.apply({ sequence: deleted, time: 3n, piece: pieceOf(rows.slice(0, deleted), true) })
+    view.apply({ sequence: deleted, time: 3n, batch: batchOf(rows.slice(0, deleted), true) })
     checkSearch(view, new Map(rows.slice(deleted)), 'common w2', 3, 0)
   }
 })

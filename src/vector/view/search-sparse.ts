@@ -64,10 +64,10 @@ function termQueries(
       return { terms, saturation: null }
     }
   const analyzer = analyzerOf(bm25.input.analyzerParams ?? '')
-  const weigh = bm25.statistics === null ? null : bm25Weigher(bm25, bm25.statistics)
+  const applyWeight = bm25.statistics === null ? null : bm25Weigher(bm25, bm25.statistics)
   return (query) => {
     const frequencies = analyzer.frequencies(textAt(queries, query))
-    return (weigh ?? bm25Weigher(bm25, statisticsOf(indexes, frequencies.keys())))(frequencies)
+    return (applyWeight ?? bm25Weigher(bm25, statisticsOf(indexes, frequencies.keys())))(frequencies)
   }
 }
 

@@ -10,9 +10,9 @@ import type { Column, Rows } from '../column.ts'
 import { type Hits, isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { Field } from '../schema.ts'
-import { bytesPerRow, checkRoom } from './answer-room.ts'
 import { chosenBits } from './choice.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
+import { bytesPerRow, checkResultSize } from './result-size.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
 import { planSampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
@@ -62,7 +62,7 @@ export function searchSegments(
       searched.map((one) => sampled[one.number]?.(vector) ?? searchSegment(one, vector, request, proposer))
     const best = merge(hits, keys, request)
     total += best.places.length
-    checkRoom(total, rowBytes)
+    checkResultSize(total, rowBytes)
     found.push(best)
   }
   return resultOf(segments, keyField, found, request)

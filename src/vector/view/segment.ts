@@ -15,7 +15,7 @@ import { evaluateFilter, type FilterResult, fieldsOf } from '../filter/evaluate-
 import type { Filter } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
-import { SECONDS_FIELD } from '../piece.ts'
+import { SECONDS_FIELD } from '../record-batch.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 
@@ -92,7 +92,7 @@ export class Segment {
   }
 
   /** `isReloading`: the segment held these rows before a restart. */
-  hasRoomFor(rows: number, isReloading = false): boolean {
+  hasCapacityFor(rows: number, isReloading = false): boolean {
     if (this.#count + rows > SEGMENT_ROWS_MAX) return false
     const bytesMax = isReloading ? RELOADED_BYTES_MAX : COLUMN_BYTES_MAX
     for (const column of this.#scalars.values()) if (column.memoryBytes >= bytesMax) return false

@@ -6,7 +6,7 @@ import { makeColumn, makeField, tableOf, type Value } from '../../../test/suppor
 import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
-import type { Piece } from '../piece.ts'
+import type { RecordBatch } from '../record-batch.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
 import { ShardView } from './shard-view.ts'
 
@@ -52,8 +52,8 @@ for (const type of [DataType.int64, DataType.varChar] as const) {
         const view = new ShardView(schema, new VectorArena(), 3)
         const table = new Map<bigint | string, Kept>()
         for (const [at, step] of steps.entries()) {
-          const piece = pieceOf(schema, step, idOf)
-          if (piece.kind === 'rows' && 'insert' in step)
+          const batch = batchOf(schema, step, idOf)
+          if (batch.kind === 'rows' && 'insert' in step)
             for (const row of step.insert) {
               const id = idOf(row.id)
               table.set(id, { ...row, id, partition: step.partition })
@@ -61,7 +61,7 @@ for (const type of [DataType.int64, DataType.varChar] as const) {
           else if ('remove' in step) for (const id of step.remove) table.delete(idOf(id))
           else if ('dropped' in step)
             for (const [id, row] of table) if (row.partition === step.dropped) table.delete(id)
-          view.apply({ sequence: at + 1, time: BigInt(at + 1), piece })
+          view.apply({ sequence: at + 1, time: BigInt(at + 1), batch })
           checkAll(view, schema, table)
         }
         view.free()
@@ -71,7 +71,7 @@ for (const type of [DataType.int64, DataType.varChar] as const) {
   })
 }
 
-function pieceOf({ fields }: Schema, step: Step, idOf: (id: number) => bigint | string): Piece {
+function batchOf({ fields }: Schema, step: Step, idOf: (id: number) => bigint | string): RecordBatch {
   const [key] = fields as readonly [Field]
   if ('dropped' in step) return { kind: 'droppedPartition', partition: step.dropped }
   if ('remove' in step) {
@@ -190,7 +190,7 @@ test('a filter on a field added after all rows sees them as null', () => {
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const view = new ShardView({ fields: [key] }, new VectorArena())
   const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
-  view.apply({ sequence: 1, time: 1n, piece: { kind: 'rows', partition: 1, rows } })
+  view.apply({ sequence: 1, time: 1n, batch: { kind: 'rows', partition: 1, rows } })
   const schema = { fields: [key, makeField(101, 'young', DataType.int32, { isNullable: true })] }
   view.changeSchema(schema)
   const filter = compileFilter('young is null', schema)
@@ -205,7 +205,7 @@ test('rows that arrive before a schema change keep their values, and older rows 
   const view = new ShardView({ fields: [key] }, new VectorArena(), 2)
   const insert = (sequence: number, ids: readonly bigint[], more: Rows['columns']): void => {
     const rows = { count: ids.length, columns: new Map([[key.id, makeColumn(key, ids)], ...more]) }
-    view.apply({ sequence, time: BigInt(sequence), piece: { kind: 'rows', partition: 1, rows } })
+    view.apply({ sequence, time: BigInt(sequence), batch: { kind: 'rows', partition: 1, rows } })
   }
   const late = (text: string): Rows['columns'] =>
     new Map([
@@ -240,7 +240,7 @@ test('an oversized result is rejected before it is built', () => {
       [large.id, vectors],
     ]),
   }
-  view.apply({ sequence: 1, time: 1n, piece: { kind: 'rows', partition: 1, rows } })
+  view.apply({ sequence: 1, time: 1n, batch: { kind: 'rows', partition: 1, rows } })
   const tooLarge = /about 257 MiB.*result size limit of 256.*iterator/
   const often = makeColumn(key, Array(2_050).fill(1n))
   assert.throws(() => view.rowsWithKeys(often, fields), tooLarge)

@@ -13,13 +13,13 @@ import type { Column, Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
-import { type PlainPiece, plainPieces, type StoredPiece } from '../piece.ts'
+import { type PlainBatch, plainBatches, type StoredBatch } from '../record-batch.ts'
 import { encodeRows } from '../rows-codec.ts'
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
-import { bytesPerRow, checkRoom } from './answer-room.ts'
 import { type Choice, choose, countChosen } from './choice.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { lowestKeys } from './key-order.ts'
+import { bytesPerRow, checkResultSize } from './result-size.ts'
 import { firstRows, type OrderKey, rowComparator, withKeyOrder } from './row-order.ts'
 import { RowOrigins } from './row-origins.ts'
 import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-places.ts'
@@ -162,16 +162,16 @@ export class ShardView {
     for (const segment of this.#segments) segment.addFields(schema)
   }
 
-  apply({ sequence, time, piece }: StoredPiece): void {
+  apply({ sequence, time, batch }: StoredBatch): void {
     assert(time >= this.#time, 'record batches must be applied in order')
     this.#time = time
     this.#sequence = sequence
-    const pieces = plainPieces(piece)
-    const rowCount = pieces.reduce((sum, one) => sum + (one.kind === 'rows' ? one.rows.count : 0), 0)
+    const batches = plainBatches(batch)
+    const rowCount = batches.reduce((sum, one) => sum + (one.kind === 'rows' ? one.rows.count : 0), 0)
     // The rows of a record stay in one segment, because row numbers are tracked per record.
     const segment = rowCount === 0 ? null : this.#segmentFor(rowCount)
     const first = segment?.count ?? 0
-    for (const one of pieces) this.#applyPlain(one)
+    for (const one of batches) this.#applyPlain(one)
     if (segment !== null)
       this.#origins.add(sequence, time, this.#segments.length - 1, first, first + rowCount)
     this.compactSegments()
@@ -180,7 +180,7 @@ export class ShardView {
   /** The rows with the lowest keys, ascending. */
   query(request: QueryRequest): Rows {
     const places = this.#placesOf(request)
-    checkRoom(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
+    checkResultSize(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
     const { columns } = gatherPlaces(this.#segments, [this.keyField], places)
     const lowest = lowestKeys(columns.get(this.keyField.id) as Column, request.limit)
     const wanted = Uint32Array.from(lowest, (at) => places[at] as number)
@@ -190,7 +190,7 @@ export class ShardView {
   /** The first rows in the order of `keys`, and then of their primary keys. */
   queryInOrder(request: QueryRequest, keys: readonly OrderKey[]): Rows {
     const places = this.#placesOf(request)
-    checkRoom(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
+    checkResultSize(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
     const order = withKeyOrder(keys, this.keyField.id)
     const fields = this.#schema.fields.filter(({ id }) => order.some(({ field }) => field === id))
     const compare = rowComparator(gatherPlaces(this.#segments, fields, places), order)
@@ -212,7 +212,7 @@ export class ShardView {
     const places = Uint32Array.from({ length: keys.length }, (_, row) => this.#keys.get(keys, row)).filter(
       (place) => place !== NO_ROW && this.#secondsOf(place) >= sinceSeconds,
     )
-    checkRoom(places.length, bytesPerRow(this.#segments, fields))
+    checkResultSize(places.length, bytesPerRow(this.#segments, fields))
     return gatherPlaces(this.#segments, fields, places)
   }
 
@@ -283,20 +283,20 @@ export class ShardView {
     return places
   }
 
-  #applyPlain(piece: PlainPiece): void {
-    if (piece.kind === 'rows') this.#insert(piece.rows, piece.partition)
-    else if (piece.kind === 'deletion') {
-      this.#wasteCount += piece.rows.count
-      this.#delete(piece.rows)
-    } else if (piece.kind === 'droppedPartition') this.#dropPartition(piece.partition)
-    else this.#expire(piece.beforeSeconds)
+  #applyPlain(batch: PlainBatch): void {
+    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)
+    else if (batch.kind === 'deletion') {
+      this.#wasteCount += batch.rows.count
+      this.#delete(batch.rows)
+    } else if (batch.kind === 'droppedPartition') this.#dropPartition(batch.partition)
+    else this.#expire(batch.beforeSeconds)
   }
 
   #segmentFor(rows: number): Segment {
     const last = this.#segments.at(-1)
     const planned = this.#plannedStarts.findLast((start) => start <= this.#sequence)
     if (planned !== undefined) this.#plannedStarts = this.#plannedStarts.filter((start) => start > planned)
-    else if (last?.hasRoomFor(rows, this.#plannedStarts.length > 0) === true) return last
+    else if (last?.hasCapacityFor(rows, this.#plannedStarts.length > 0) === true) return last
     const next = new Segment(this.#arena, this.#schema, this.#storage)
     this.#segmentStarts.push(planned ?? (last === undefined ? 0 : this.#sequence))
     this.#segments.push(next)

@@ -182,7 +182,7 @@ export function connectStubbed(
       for (const run of due) run()
     },
     settle: async () => {
-      while (connection.owedReplies > 0 || loose.isWaiting) {
+      while (connection.pendingReplies > 0 || loose.isWaiting) {
         await Promise.resolve()
         loose.endTurn()
       }

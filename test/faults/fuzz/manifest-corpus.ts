@@ -1,7 +1,7 @@
 /** Valid backup and snapshot manifests. */
 import { Buffer } from 'node:buffer'
 import type { SimRandom } from '../../../sim/world/random.ts'
-import type { SnapshotManifest } from '../../../src/server/vector/collections/snapshots/snapshot-manifest.ts'
+import type { CollectionSnapshotManifest } from '../../../src/server/vector/collections/snapshots/snapshot-manifest.ts'
 import type { Manifest } from '../../../src/storage/backup/manifest.ts'
 import type { Run } from '../../../src/storage/objects/run-records.ts'
 import type { Collection } from '../../../src/vector/catalog/collections.ts'
@@ -58,7 +58,7 @@ export function backupManifest(random: SimRandom): Manifest {
   return { name: BACKUP_NAME, ...origin, verified: 'new', keyCheck: null, groups }
 }
 
-export function snapshotManifest(collection: Collection): SnapshotManifest {
+export function snapshotManifest(collection: Collection): CollectionSnapshotManifest {
   const segments = [
     { from: 1, to: 3, run: RUN },
     { from: 3, to: 4, run: null },

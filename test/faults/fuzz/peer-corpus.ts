@@ -62,7 +62,7 @@ export function randomMessage(random: SimRandom): Message {
     { ...envelope, kind: 'readIndexReply', batch: number, index },
     { ...envelope, kind: 'timeoutNow' },
     { ...envelope, kind: 'termRequest', number },
-    { ...envelope, kind: 'termReply', number, isSure: flag },
+    { ...envelope, kind: 'termReply', number, isCertain: flag },
   ])
   return random.chance(0.4) ? append : other
 }

@@ -185,7 +185,7 @@ export const PEER_FORMATS: readonly Format[] = [
     (answer, writer) => writeProposalAnswer(writer, answer),
     readProposalAnswer,
   ),
-  codec<snapshot.SnapshotBegin>(
+  codec<snapshot.RaftSnapshotBegin>(
     'snapshot headers',
     (random) => ({ id: SNAPSHOT_ID, term: makeTerm(1), applied: corpus.randomApplied(random) }),
     (begin, writer) =>
@@ -196,7 +196,7 @@ export const PEER_FORMATS: readonly Format[] = [
       return begin
     },
   ),
-  codec<snapshot.SnapshotChunk>(
+  codec<snapshot.RaftSnapshotChunk>(
     'snapshot chunks',
     (random) => ({
       id: SNAPSHOT_ID,

@@ -85,7 +85,7 @@ async function showsText(t: TestContext, page: Page, { milvus, nodes, store }: L
   assert.equal(await page.locator('main img, main b').count(), 0)
 }
 
-/** A real move of so little data ends between two polls. balance-stories.test.ts checks the state of a real, stalled one. */
+/** A real move of so little data ends between two polls. balance-scenarios.test.ts checks the state of a real, stalled one. */
 async function showsReplicaMoves(page: Page): Promise<void> {
   const state: DashboardState = await (await page.waitForResponse('**/state')).json()
   const json: DashboardState = {

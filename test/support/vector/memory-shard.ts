@@ -5,7 +5,7 @@ import type { KeyValue, Write } from '../../../src/base/machine.ts'
 import type { ShardRecords } from '../../../src/base/shard.ts'
 import { executeShardStep, parseHeadReply, ShardStep } from '../../../src/vector/shard/execute-shard.ts'
 import type { SequencedRecord } from '../../../src/vector/shard/merge-run.ts'
-import { sequenceOfPiece } from '../../../src/vector/shard/shard-records.ts'
+import { sequenceOfBatch } from '../../../src/vector/shard/shard-records.ts'
 
 export class MemoryShard {
   readonly records = new Map<ByteString, ByteString>()
@@ -39,9 +39,9 @@ export class MemoryShard {
     return parseHeadReply(this.run([ShardStep.head]))?.next ?? 0
   }
 
-  pieces(): readonly SequencedRecord[] {
+  batches(): readonly SequencedRecord[] {
     return rangeOf(this.records, '', '\xff', Number.POSITIVE_INFINITY).flatMap(({ key, value }) => {
-      const sequence = sequenceOfPiece(key)
+      const sequence = sequenceOfBatch(key)
       return sequence === null ? [] : [{ sequence, record: value }]
     })
   }

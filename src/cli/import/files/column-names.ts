@@ -28,10 +28,10 @@ export function renameColumn(
   columns: readonly string[],
   { rename, ignore }: NamingOptions,
 ): string | null {
-  const isMeant = (name: string): boolean =>
+  const matchesName = (name: string): boolean =>
     name === column || (foldName(name) === foldName(column) && !columns.includes(name))
-  if (ignore.some(isMeant)) return null
-  return [...rename].find(([from]) => isMeant(from))?.[1] ?? column
+  if (ignore.some(matchesName)) return null
+  return [...rename].find(([from]) => matchesName(from))?.[1] ?? column
 }
 
 export function sameFieldProblem(first: string, second: string): string {

@@ -108,19 +108,19 @@ function explain(
   { rowCount, isGiven }: { readonly rowCount: number; readonly isGiven: boolean },
   notify: Notify,
 ): void {
-  const say = (message: string): void => notify(`field '${name}'`, message)
+  const print = (message: string): void => notify(`field '${name}'`, message)
   const { roundsFractions, roundsIntegers, dimension } = profile.vectorShape
-  if (name !== column) say(`holds the column '${column}'`)
+  if (name !== column) print(`holds the column '${column}'`)
   if (isVector(type) && (roundsFractions || roundsIntegers))
-    say(`numbers are rounded to fit ${typeName(type)}`)
+    print(`numbers are rounded to fit ${typeName(type)}`)
   if (isVector(type) && profile.count < rowCount)
-    say(`no vector in ${rowCount - profile.count} of ${rowCount} rows`)
+    print(`no vector in ${rowCount - profile.count} of ${rowCount} rows`)
   if (isVector(type) || isGiven) return
-  if (profile.textReason !== null) say(`${profile.textReason}; --type overrides this`)
+  if (profile.textReason !== null) print(`${profile.textReason}; --type overrides this`)
   if (profile.outliers !== null)
-    say(`values that are not ${profile.outliers.majority} are converted, or their rows skipped`)
+    print(`values that are not ${profile.outliers.majority} are converted, or their rows skipped`)
   if (isNamedVector(name) && roundsIntegers && dimension > 1)
-    say('not a vector, because 32-bit floats would change its integers')
+    print('not a vector, because 32-bit floats would change its integers')
 }
 
 /** A collection needs a vector field. Without one, the column with the most text is searchable with BM25. */

@@ -1,5 +1,5 @@
 /** Garbage collection of subtrees that a range removal detached from an aggregate. */
-import { readPiece } from '../../read-piece.ts'
+import { readBatch } from '../../read-batch.ts'
 import { memberValue } from '../../record.ts'
 import { garbagePageKey, memberPrefix, pageKey } from '../../record-keys.ts'
 import type { KvTransaction } from '../../transaction.ts'
@@ -12,7 +12,7 @@ export type GarbagePage = { readonly slot: number; readonly version: number; rea
  * collected first. Returns false if a record is not in memory.
  */
 export function collectPages(transaction: KvTransaction, garbage: readonly GarbagePage[]): boolean {
-  const batch = readPiece(transaction, garbage, ({ slot, version, page }) => {
+  const batch = readBatch(transaction, garbage, ({ slot, version, page }) => {
     const recordKey = pageKey(memberPrefix(slot, version), page)
     const stored = transaction.get(recordKey)
     return stored === undefined ? undefined : { slot, version, page, recordKey, stored }

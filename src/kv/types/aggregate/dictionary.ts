@@ -9,7 +9,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { KeyValue } from '../../../base/machine.ts'
-import { readPiece } from '../../read-piece.ts'
+import { readBatch } from '../../read-batch.ts'
 import { makeMember, memberExpireMs, memberValue, NO_EXPIRY } from '../../record.ts'
 import { MEMBER_POSITION_END, memberKey, memberPrefix, memberRange } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
@@ -125,7 +125,7 @@ export class Dictionary {
     const { transaction } = this.key
     // The values can be large, so the batch also has a byte limit.
     const { found } = loaded(
-      this.index === null ? { found: fields } : readPiece(transaction, fields, (field) => this.#peek(field)),
+      this.index === null ? { found: fields } : readBatch(transaction, fields, (field) => this.#peek(field)),
     )
     for (const field of fields.slice(0, found.length)) this.put(field, null)
     return found.length

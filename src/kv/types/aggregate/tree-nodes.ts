@@ -72,8 +72,8 @@ export function childForRank(branch: TreeNode, rank: number): readonly [number, 
 export function splitNode(node: TreeNode, changedAt: number): readonly TreeNode[] {
   if (fitsPage(node)) return [node]
   const last = node.length - 1
-  const cut = changedAt === last ? last : changedAt === 0 ? 1 : node.length >>> 1
-  return [...splitNode(node.part(0, cut), -1), ...splitNode(node.part(cut, node.length), -1)]
+  const split = changedAt === last ? last : changedAt === 0 ? 1 : node.length >>> 1
+  return [...splitNode(node.part(0, split), -1), ...splitNode(node.part(split, node.length), -1)]
 }
 
 /** Packs items into full pages. */

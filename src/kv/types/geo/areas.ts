@@ -60,8 +60,8 @@ export class Area {
       return distance <= shape.radius ? distance : -1
     }
     if (meridianDistance(position, center) > shape.height / 2) return -1
-    const abreast = { longitude: center.longitude, latitude: position.latitude }
-    return distanceBetween(position, abreast) > shape.width / 2 ? -1 : distanceBetween(center, position)
+    const sameLatitude = { longitude: center.longitude, latitude: position.latitude }
+    return distanceBetween(position, sameLatitude) > shape.width / 2 ? -1 : distanceBetween(center, position)
   }
 
   /** Ascending, disjoint ranges that hold the scores of all positions in the area. */

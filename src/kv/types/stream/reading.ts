@@ -34,7 +34,7 @@ const TOO_MANY_REPETITIONS = error(`ERR a command can repeat stream keys at most
 /** A large XREADGROUP stops delivering once its reply has this size. It is half of the smallest client memory budget. */
 const DELIVERED_BYTES_MAX = 64 * 1024 * 1024
 /** An XREAD that is cut short returns this many entries, which it builds without yielding. */
-const CUT_READ_ENTRIES = 20_000
+const TRUNCATED_READ_ENTRIES = 20_000
 /** The first part reads few entries, to learn their size. */
 const FIRST_PART_ENTRIES = 16
 const PART_BYTES = 1024 * 1024
@@ -127,9 +127,9 @@ export function xread(transaction: KvTransaction, args: Args): Reply | undefined
   }).filter(({ from, to }) => from < to)
   const total = found.reduce((sum, { from, to }) => sum + to - from, 0)
   const [only] = found.length === 1 ? found : []
-  const mayCut = transaction.machineVersion >= LARGE_COMMANDS_VERSION
+  const mayTruncate = transaction.machineVersion >= LARGE_COMMANDS_VERSION
   const isWalk = only !== undefined && transaction.walks !== 'none'
-  if (mayCut && !isWalk && total > ELEMENTS_MAX) return readFirstEntries(transaction, found)
+  if (mayTruncate && !isWalk && total > ELEMENTS_MAX) return readFirstEntries(transaction, found)
   if (only !== undefined)
     return only.entries.answer(only, entryReply, (entries) => streamsReply([[only.key, entries]]))
   checkElementCount(total)
@@ -150,7 +150,7 @@ function readFirstEntries(
     const share: Reply[] = []
     let bytes = 0
     entries.search(
-      { from, to: Math.min(to, from + Math.ceil(CUT_READ_ENTRIES / found.length)) },
+      { from, to: Math.min(to, from + Math.ceil(TRUNCATED_READ_ENTRIES / found.length)) },
       false,
       (entry) => {
         share.push(entryReply(entry))

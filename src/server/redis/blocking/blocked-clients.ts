@@ -34,7 +34,7 @@ type Source = Pick<BlockingRequest, 'type' | 'consumerGroup'> & {
 }
 
 /** A source with blocked clients that come before a pop: those with an ID below `before`. */
-export type Contest = Source & { readonly before: number; readonly onlyWaiting: boolean }
+export type Contention = Source & { readonly before: number; readonly onlyWaiting: boolean }
 
 type Submit = (command: ParsedCommand, respond: (reply: Reply) => void, waiterId?: number) => void
 
@@ -79,18 +79,22 @@ export class BlockedClients {
    * Null if no client comes before the pop. A blocking pop (`waiterId`) does not yield to clients in their first attempt:
    * the workers of a full queue would then pop one at a time.
    */
-  contestFor(source: Source, waiterId?: number): Contest | null {
-    const contest = { ...source, before: waiterId ?? this.#lastId + 1, onlyWaiting: waiterId !== undefined }
-    return this.isContested(contest) ? contest : null
+  contentionFor(source: Source, waiterId?: number): Contention | null {
+    const contention = {
+      ...source,
+      before: waiterId ?? this.#lastId + 1,
+      onlyWaiting: waiterId !== undefined,
+    }
+    return this.isContended(contention) ? contention : null
   }
 
-  isContested(contest: Contest): boolean {
-    return this.#firstIn(contest) !== null
+  isContended(contention: Contention): boolean {
+    return this.#firstIn(contention) !== null
   }
 
   /** Lets the clients of a contest try in turn, until one finds nothing or none is left. */
-  async serve(contest: Contest): Promise<void> {
-    for (let first = this.#firstIn(contest); first !== null; first = this.#firstIn(contest)) {
+  async serve(contention: Contention): Promise<void> {
+    for (let first = this.#firstIn(contention); first !== null; first = this.#firstIn(contention)) {
       const { promise, resolve } = Promise.withResolvers<boolean>()
       const timeout = this.#options.clock.setTimer(TURN_MS_MAX, () => resolve(false))
       void first.client.attemptNow().then(resolve)
@@ -167,10 +171,10 @@ export class BlockedClients {
     return waiter
   }
 
-  #firstIn(contest: Contest): Waiter | null {
-    for (const waiter of this.#bySource.get(nameOf(contest)) ?? []) {
-      if (waiter.id >= contest.before) break
-      if (waiter.client.hasWaited || !contest.onlyWaiting) return waiter
+  #firstIn(contention: Contention): Waiter | null {
+    for (const waiter of this.#bySource.get(nameOf(contention)) ?? []) {
+      if (waiter.id >= contention.before) break
+      if (waiter.client.hasWaited || !contention.onlyWaiting) return waiter
     }
     return null
   }

@@ -8,30 +8,30 @@ import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 const PROMPT_MS = 100
 
 async function begin(nodes: number) {
-  const story = await startScenario({ seed: 'blocking', nodes })
-  const leader = leaderOf(story)
-  const others = story.cluster.nodes.filter((node) => node !== leader)
-  const { call } = await connectScenarioClient(story, others[0] ?? leader)
+  const scenario = await startScenario({ seed: 'blocking', nodes })
+  const leader = leaderOf(scenario)
+  const others = scenario.cluster.nodes.filter((node) => node !== leader)
+  const { call } = await connectScenarioClient(scenario, others[0] ?? leader)
   /** Blocks a new client; `replies` fills when it is answered. */
   const block = async (node: SimNode, ...lines: string[]) => {
-    const client = await connectScenarioClient(story, node)
+    const client = await connectScenarioClient(scenario, node)
     const replies: PlainReply[] = []
     for (const line of lines) void client.send(line).then((reply) => replies.push(reply))
-    await story.cluster.run(30)
+    await scenario.cluster.run(30)
     return { ...client, replies }
   }
   const soon = async (...lines: string[]) => {
     await call(...lines)
-    await story.cluster.run(PROMPT_MS)
+    await scenario.cluster.run(PROMPT_MS)
   }
-  return { story, leader, others, call, block, soon }
+  return { scenario, leader, others, call, block, soon }
 }
 
 test('clients are served in the order in which they blocked, on whichever node', async () => {
-  const { story, leader, others, block, soon } = await begin(4)
+  const { scenario, leader, others, block, soon } = await begin(4)
   const waiters: { replies: PlainReply[] }[] = []
   for (const node of [...others.toReversed(), leader, ...others]) waiters.push(await block(node, 'BLPOP q 0'))
-  await story.cluster.run(2_500)
+  await scenario.cluster.run(2_500)
   await soon('RPUSH q a')
   await soon('RPUSH q b c d e')
   assert.deepEqual(
@@ -41,21 +41,21 @@ test('clients are served in the order in which they blocked, on whichever node',
 })
 
 test('a wait and its place survive a leader crash', async () => {
-  const { story, leader, others, block, soon } = await begin(3)
+  const { scenario, leader, others, block, soon } = await begin(3)
   const first = await block(others[1] as SimNode, 'BZPOPMIN z 0')
   const second = await block(others[0] as SimNode, 'BZPOPMIN z 0')
   leader.crash('reset', true)
-  await story.cluster.run(600)
+  await scenario.cluster.run(600)
   await soon('ZADD z 1 a')
   assert.deepEqual([first.replies, second.replies], [[['z', 'a', '1']], []])
 })
 
 test('a sub-second timeout is honoured, and later commands wait for it', async () => {
-  const { story, leader, call, block } = await begin(1)
+  const { scenario, leader, call, block } = await begin(1)
   const { replies } = await block(leader, 'BRPOPLPUSH q r 0.25', 'SET after 1')
-  await story.cluster.run(190)
+  await scenario.cluster.run(190)
   assert.deepEqual([replies, await call('GET after')], [[], null])
-  await story.cluster.run(60)
+  await scenario.cluster.run(60)
   assert.deepEqual(replies, [null, 'OK'])
 })
 
@@ -99,15 +99,15 @@ test('a stream entry reaches every XREAD and one consumer of each group', async 
 })
 
 test('a node that shuts down closes a blocked connection without a reply', async () => {
-  const { story, leader, block } = await begin(1)
+  const { scenario, leader, block } = await begin(1)
   const { replies } = await block(leader, 'BLPOP q 0')
-  await story.settle('the node stops', leader.running?.stop() ?? assert.fail(), 1_000)
-  await story.cluster.run(PROMPT_MS)
+  await scenario.settle('the node stops', leader.running?.stop() ?? assert.fail(), 1_000)
+  await scenario.cluster.run(PROMPT_MS)
   assert.deepEqual(replies, ['(connection lost)'])
 })
 
 test('a blocked client is served before a later pop on its node', async () => {
-  const { story, leader, others, block } = await begin(3)
+  const { scenario, leader, others, block } = await begin(3)
   const cases: readonly (readonly [
     wait: string,
     pipeline: string,
@@ -124,25 +124,25 @@ test('a blocked client is served before a later pop on its node', async () => {
     ['BLPOP q 0', 'LPOP q; RPUSH q a; LPOP q; SET k v; GET k', ['q', 'a'], 'v'],
   ]
   for (const node of [leader, others[0] as SimNode]) {
-    const { call } = await connectScenarioClient(story, node)
+    const { call } = await connectScenarioClient(scenario, node)
     for (const [wait, pipeline, served, popped] of cases) {
       const { replies } = await block(node, wait)
       assert.deepEqual(await call(...pipeline.split('; ')), popped, pipeline)
-      await story.cluster.run(PROMPT_MS)
+      await scenario.cluster.run(PROMPT_MS)
       assert.deepEqual(replies, [served], pipeline)
     }
     await call('DEL x', 'XGROUP CREATE x g $ MKSTREAM')
     const { replies } = await block(node, 'XREADGROUP GROUP g first BLOCK 0 STREAMS x >')
     assert.equal(await call('XADD x 1-0 f v', 'XREADGROUP GROUP g second STREAMS x >'), null)
-    await story.cluster.run(PROMPT_MS)
+    await scenario.cluster.run(PROMPT_MS)
     assert.deepEqual(replies, [[['x', [['1-0', ['f', 'v']]]]]])
   }
 })
 
 test('several blocked clients keep their order ahead of a later pop', async () => {
-  const { story, leader, block } = await begin(1)
+  const { scenario, leader, block } = await begin(1)
   const waiters = [await block(leader, 'BLPOP q 0'), await block(leader, 'BLPOP q 0')]
-  const { call } = await connectScenarioClient(story, leader)
+  const { call } = await connectScenarioClient(scenario, leader)
   assert.equal(await call('RPUSH q a b c', 'LPOP q'), 'c')
   assert.deepEqual(
     waiters.map(({ replies }) => replies),
@@ -151,8 +151,8 @@ test('several blocked clients keep their order ahead of a later pop', async () =
 })
 
 test('a pop with an unknown outcome is not repeated for a client that has disconnected', async () => {
-  const { story, leader, others, call, block } = await begin(3)
-  const { cluster } = story
+  const { scenario, leader, others, call, block } = await begin(3)
+  const { cluster } = scenario
   cluster.network.partition([[leader.host], others.map(({ host }) => host)])
   const gone = await block(leader, 'BLPOP q 0')
   await cluster.run(5_000)
@@ -166,19 +166,19 @@ test('a pop with an unknown outcome is not repeated for a client that has discon
 
 test('a graceful shutdown under load loses no element', async () => {
   for (const stopsLeader of [true, false]) {
-    const { story, leader, others, call } = await begin(3)
+    const { scenario, leader, others, call } = await begin(3)
     const node = stopsLeader ? leader : (others[1] as SimNode)
     const jobs = Array.from({ length: 400 }, (_, at) => String(at))
     await call(`RPUSH q ${jobs.join(' ')}`)
     const workers = []
-    while (workers.length < 8) workers.push(await connectScenarioClient(story, node))
+    while (workers.length < 8) workers.push(await connectScenarioClient(scenario, node))
     const received: PlainReply[] = []
     const working = workers.map(async ({ send }) => {
       for (let reply = await send('BRPOP q 0'); Array.isArray(reply); reply = await send('BRPOP q 0'))
         received.push(reply[1])
     })
-    await story.cluster.runUntil('the first jobs', () => received.length > 20, 5_000)
-    await story.settle('the shutdown', Promise.all([node.running?.stop(), ...working]))
+    await scenario.cluster.runUntil('the first jobs', () => received.length > 20, 5_000)
+    await scenario.settle('the shutdown', Promise.all([node.running?.stop(), ...working]))
     const left = (await call('LRANGE q 0 -1')) as string[]
     assert(left.length > 0, 'the shutdown interrupted the workers')
     assert.deepEqual(

@@ -32,7 +32,7 @@ export class ExactPops {
   /** `isClientGone`: a repeat could then pop an element that no client receives. */
   async execute(command: ParsedCommand, execute: Execute, isClientGone: () => boolean): Promise<Reply> {
     // Open pops keep their old session, and a group stores the replies of each session apart.
-    if (!this.#session.hasRoom) this.#session.renew()
+    if (!this.#session.hasCapacity) this.#session.renew()
     const tag = this.#session.open()
     const first = await execute({ ...command, tag })
     const reply = isUnknown(first)

@@ -11,11 +11,11 @@ const QUEUE = 'b'
 const SLOT = slotOf(QUEUE)
 
 async function begin(seed: number) {
-  const story = await startScenario({ seed, nodes: 3, node: { dataGroups: 2 } })
-  const { call } = await connectScenarioClient(story, leaderOf(story))
+  const scenario = await startScenario({ seed, nodes: 3, node: { dataGroups: 2 } })
+  const { call } = await connectScenarioClient(scenario, leaderOf(scenario))
   const received: PlainReply[] = []
   const startWorker = async (node: SimNode): Promise<void> => {
-    const { send } = await connectScenarioClient(story, node)
+    const { send } = await connectScenarioClient(scenario, node)
     const work = async (): Promise<void> => {
       for (let reply: PlainReply = []; Array.isArray(reply); ) {
         reply = await send(`BLPOP ${QUEUE} 0`)
@@ -26,30 +26,30 @@ async function begin(seed: number) {
   }
   const isMoving = async (): Promise<boolean> =>
     (JSON.parse((await call('HOLDFAST.PLACEMENT SHOW')) as string) as { moves: unknown[] }).moves.length > 0
-  return { story, call, received, startWorker, isMoving }
+  return { scenario, call, received, startWorker, isMoving }
 }
 
 test('each element is delivered once while the slot moves back and forth', async () => {
-  const { story, call, received, startWorker, isMoving } = await begin(1)
-  for (const node of story.cluster.nodes) await startWorker(node)
+  const { scenario, call, received, startWorker, isMoving } = await begin(1)
+  for (const node of scenario.cluster.nodes) await startWorker(node)
   const pushed: string[] = []
   for (const group of [2, 1, 2, 1]) {
     assert.match((await call(`HOLDFAST.PLACEMENT MOVE ${SLOT} ${SLOT} ${group}`)) as string, /^\{/)
     do {
       pushed.push(`job${pushed.length}`)
       assert.equal(typeof (await call(`RPUSH ${QUEUE} ${pushed.at(-1)}`)), 'number')
-      await story.cluster.run(10)
+      await scenario.cluster.run(10)
     } while (await isMoving())
   }
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   assert.deepEqual(new Set(received), new Set(pushed))
   assert.equal(received.length, pushed.length)
 })
 
 test('a pop whose reply is delayed past the request timeout is delivered, although its slot has moved', async () => {
-  const { story, call, received, startWorker, isMoving } = await begin(2)
-  const { cluster } = story
-  const leader = leaderOf(story)
+  const { scenario, call, received, startWorker, isMoving } = await begin(2)
+  const { cluster } = scenario
+  const leader = leaderOf(scenario)
   const gateway = cluster.nodes.find((node) => node !== leader) as SimNode
   await call(`RPUSH ${QUEUE} first second`)
   const others = cluster.nodes.filter((node) => node !== gateway)

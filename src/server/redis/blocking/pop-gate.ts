@@ -10,25 +10,25 @@ import { commandKeys } from '../../../kv/command-keys.ts'
 import type { Reply, StatusReply } from '../../../kv/reply.ts'
 import { streamOptionsOf } from '../../../redis/blocking-request.ts'
 import { type DataRequest, internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
-import type { BlockedClients, Contest } from './blocked-clients.ts'
+import type { BlockedClients, Contention } from './blocked-clients.ts'
 
 type Respond = (reply: Reply) => void
 type Submit = (request: DataRequest, respond: Respond) => void
 type Held = {
   readonly request: DataRequest
   readonly respond: Respond
-  readonly contests: readonly Contest[]
+  readonly contentions: readonly Contention[]
 }
 
 const LIST_POPS = ['lpop', 'rpop', 'lmpop', 'blpop', 'brpop', 'blmpop']
 const MOVES = ['lmove', 'rpoplpush', 'blmove', 'brpoplpush']
 const SORTED_SET_POPS = ['zpopmin', 'zpopmax', 'zmpop', 'bzpopmin', 'bzpopmax', 'bzmpop']
-const POPPED_TYPES: ReadonlyMap<string, Contest['type']> = new Map([
+const POPPED_TYPES: ReadonlyMap<string, Contention['type']> = new Map([
   ...[...LIST_POPS, ...MOVES].map((name) => [name, 'list'] as const),
   ...SORTED_SET_POPS.map((name) => [name, 'zset'] as const),
   ['xreadgroup', 'stream'],
 ])
-const NO_CONTESTS: readonly Contest[] = []
+const NO_CONTENTIONS: readonly Contention[] = []
 
 export class PopGate {
   readonly #blocked: BlockedClients
@@ -47,20 +47,20 @@ export class PopGate {
 
   /** `waiterId`: the blocked client that makes this attempt. It yields only to older ones. */
   add(request: DataRequest, respond: Respond, waiterId?: number): void {
-    const contests = this.#blocked.isEmpty ? NO_CONTESTS : this.#contestsOf(request, waiterId)
-    if (contests.length === 0 && this.isIdle) this.#submit(request, respond)
-    else if (this.#held.push({ request, respond, contests }) === 1) void this.#drain()
+    const contentions = this.#blocked.isEmpty ? NO_CONTENTIONS : this.#contentionsOf(request, waiterId)
+    if (contentions.length === 0 && this.isIdle) this.#submit(request, respond)
+    else if (this.#held.push({ request, respond, contentions }) === 1) void this.#drain()
   }
 
   async #drain(): Promise<void> {
     for (let next = 0; next < this.#held.length; ) {
-      const { contests } = this.#held[next] as Held
+      const { contentions } = this.#held[next] as Held
       // Pops of the same keys that have arrived by now need no check of their own.
       let end = next + 1
-      while (contests.length > 0 && isSameContest(this.#held[next] as Held, this.#held[end])) end += 1
-      for (const contest of contests)
-        if (this.#blocked.isContested(contest) && (await this.#hasData(contest)))
-          await this.#blocked.serve(contest)
+      while (contentions.length > 0 && isSameContention(this.#held[next] as Held, this.#held[end])) end += 1
+      for (const contention of contentions)
+        if (this.#blocked.isContended(contention) && (await this.#hasData(contention)))
+          await this.#blocked.serve(contention)
       for (const { request, respond } of this.#held.slice(next, end)) this.#submit(request, respond)
       next = end
       // Drop the released entries, or the array would grow on a connection that never drains the gate.
@@ -71,35 +71,37 @@ export class PopGate {
   }
 
   /** The read waits for the connection's earlier writes. After an error the pop goes ahead and reports its own. */
-  async #hasData({ database, key, type }: Contest): Promise<boolean> {
+  async #hasData({ database, key, type }: Contention): Promise<boolean> {
     const reply = await new Promise<Reply>((resolve) =>
       this.#submit(internalCommand(['type', key], database), resolve),
     )
     return (reply as StatusReply).text === type
   }
 
-  #contestsOf(request: DataRequest, waiterId: number | undefined): readonly Contest[] {
-    if (request.kind === 'command') return this.#contestsOfCommand(request, waiterId)
-    const all = request.commands.flatMap((command) => this.#contestsOfCommand(command, waiterId))
-    return [...new Map(all.map((contest) => [`${contest.database}:${contest.key}`, contest])).values()]
+  #contentionsOf(request: DataRequest, waiterId: number | undefined): readonly Contention[] {
+    if (request.kind === 'command') return this.#contentionsOfCommand(request, waiterId)
+    const all = request.commands.flatMap((command) => this.#contentionsOfCommand(command, waiterId))
+    return [
+      ...new Map(all.map((contention) => [`${contention.database}:${contention.key}`, contention])).values(),
+    ]
   }
 
-  #contestsOfCommand(
+  #contentionsOfCommand(
     { info, args, database = 0 }: ParsedCommand,
     waiterId: number | undefined,
-  ): readonly Contest[] {
+  ): readonly Contention[] {
     const type = POPPED_TYPES.get(info.name)
-    if (type === undefined) return NO_CONTESTS
+    if (type === undefined) return NO_CONTENTIONS
     const keys: readonly ByteString[] = MOVES.includes(info.name) ? args.slice(1, 2) : commandKeys(info, args)
     const consumerGroup = type === 'stream' ? (streamOptionsOf(args)?.consumerGroup ?? null) : null
     return keys.flatMap(
-      (key) => this.#blocked.contestFor({ database, key, type, consumerGroup }, waiterId) ?? [],
+      (key) => this.#blocked.contentionFor({ database, key, type, consumerGroup }, waiterId) ?? [],
     )
   }
 }
 
 /** Whether `next` is a single pop that contests exactly what the single pop `first` does. A pop never adds to its own keys. */
-function isSameContest(first: Held, next: Held | undefined): boolean {
+function isSameContention(first: Held, next: Held | undefined): boolean {
   if (first.request.kind !== 'command' || next?.request.kind !== 'command') return false
   const [left, right] = [first.request, next.request]
   return (

@@ -11,19 +11,19 @@ import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
 
 /** Four nodes, so one has no replica of the data group. */
 async function begin() {
-  const story = await startScenario({ seed: 'pubsub', nodes: 4 })
-  const { nodes } = story.cluster
+  const scenario = await startScenario({ seed: 'pubsub', nodes: 4 })
+  const { nodes } = scenario.cluster
   const outsider = nodes.find(({ replicas }) => replicas.every(({ group }) => group !== 1)) as SimNode
-  const follower = nodes.find((node) => node !== outsider && node !== leaderOf(story)) as SimNode
-  return { story, outsider, follower, connect: (node: SimNode) => connectScenarioClient(story, node) }
+  const follower = nodes.find((node) => node !== outsider && node !== leaderOf(scenario)) as SimNode
+  return { scenario, outsider, follower, connect: (node: SimNode) => connectScenarioClient(scenario, node) }
 }
 
 test('a message reaches plain, pattern and shard subscribers on other nodes, in order', async () => {
-  const { story, outsider, follower, connect } = await begin()
+  const { scenario, outsider, follower, connect } = await begin()
   const [plain, pattern, publisher] = [
     await connect(outsider),
     await connect(follower),
-    await connect(leaderOf(story)),
+    await connect(leaderOf(scenario)),
   ]
   assert.deepEqual(await plain.call('SUBSCRIBE news', 'SSUBSCRIBE news'), ['ssubscribe', 'news', 1])
   await pattern.call('PSUBSCRIBE n*')
@@ -46,16 +46,16 @@ test('a message reaches plain, pattern and shard subscribers on other nodes, in 
 })
 
 test('committed events arrive once on every node, also across a leader crash', async () => {
-  const { story, outsider, follower, connect } = await begin()
+  const { scenario, outsider, follower, connect } = await begin()
   const writer = await connect(follower)
   await writer.call('CONFIG SET notify-keyspace-events E$x')
   const subscribers = [await connect(outsider), await connect(follower)]
   for (const subscriber of subscribers) await subscriber.call('PSUBSCRIBE *')
   await writer.call('SELECT 2', 'MULTI', 'SET a 1', 'PUBLISH done a', 'EXEC')
   assert.equal(await writer.call('WATCH a', 'DEL a', 'MULTI', 'PUBLISH done aborted', 'EXEC'), null)
-  leaderOf(story).crash('reset', true)
+  leaderOf(scenario).crash('reset', true)
   await writer.call('SET b 1 PX 50')
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   for (const { messages } of subscribers)
     assert.deepEqual(
       messages.map((message) => (message as string[]).slice(2).join(' ')),

@@ -124,7 +124,7 @@ export class CollectionCatalog {
   }
 
   async #ask(command: ControlCommand, isWrite: boolean): Promise<Collections> {
-    return this.#collectionsOf(await this.#tell(command, isWrite))
+    return this.#collectionsOf(await this.#submit(command, isWrite))
   }
 
   #collectionsOf(reply: ControlReply): Collections {
@@ -135,7 +135,7 @@ export class CollectionCatalog {
     return reply.collections
   }
 
-  #tell(command: ControlCommand, isWrite: boolean): Promise<ControlReply> {
+  #submit(command: ControlCommand, isWrite: boolean): Promise<ControlReply> {
     const router = this.#sources.router()
     if (router === null) return Promise.reject(failureError({ kind: 'noLeader' }))
     const isOnce = command.kind === 'changeCollections' && !REPEATABLE.has(command.change.kind)

@@ -7,8 +7,8 @@ import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts
 export interface CollectionViews {
   open(shard: ByteString, definition: ShardDefinition): void
   change(shard: ByteString, definition: ShardDefinition): void
-  /** Applies record batches in order, in the form that `takeOutPiece` returns. Takes ownership of the buffers. */
-  apply(shard: ByteString, pieces: readonly Uint8Array<ArrayBuffer>[]): void
+  /** Applies record batches in order, in the form that `extractBatch` returns. Takes ownership of the buffers. */
+  apply(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): void
   close(shard: ByteString): void
   /**
    * Sees every batch applied before the call, and omits the expired rows written before `sinceSeconds`.
@@ -33,7 +33,7 @@ export function createLocalViews(
   return {
     open: (shard, definition) => host.open(shard, definition),
     change: (shard, definition) => host.change(shard, definition),
-    apply: (shard, pieces) => host.apply(shard, pieces),
+    apply: (shard, batches) => host.apply(shard, batches),
     close: (shard) => host.close(shard),
     ask: async (shard, request, sinceSeconds, signal) =>
       host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),

@@ -19,7 +19,7 @@ import { makeGroupId } from '../../../base/ids.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { Rows } from '../../../vector/column.ts'
-import { decodeStoredPiece, type StoredPiece, takeOutPiece } from '../../../vector/piece.ts'
+import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../../vector/record-batch.ts'
 import { DataType, type Field } from '../../../vector/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../../vector/shard/shard-records.ts'
@@ -34,7 +34,7 @@ const PARTITIONS = [11, 12, 13, 14]
 test("a row and its deletion go to the same shard, and a tenant's rows to one partition", async () => {
   await fc.assert(
     fc.asyncProperty(arbitraryRows([KEY, TENANT], 30), async (rows) => {
-      const { writer, pieces } = createShards()
+      const { writer, batches } = createShards()
       const target = collection([KEY, TENANT])
       const inserted = await writer.insert(target, rows, 0)
       const deleted = await writer.delete(target, columnOf(rows, KEY))
@@ -43,15 +43,15 @@ test("a row and its deletion go to the same shard, and a tenant's rows to one pa
       const found: { readonly id: Value; readonly shard: number }[] = []
       const gone = new Set<string>()
       const partitionOf = new Map<Value, number>()
-      for (const [shard, { piece }] of pieces().flatMap((own, at) => own.map((one) => [at, one] as const))) {
-        assert(piece.kind === 'rows' || piece.kind === 'deletion')
-        const ids = valuesOf(columnOf(piece.rows, KEY))
-        if (piece.kind === 'deletion') for (const id of ids) gone.add(`${shard} ${String(id)}`)
+      for (const [shard, { batch }] of batches().flatMap((own, at) => own.map((one) => [at, one] as const))) {
+        assert(batch.kind === 'rows' || batch.kind === 'deletion')
+        const ids = valuesOf(columnOf(batch.rows, KEY))
+        if (batch.kind === 'deletion') for (const id of ids) gone.add(`${shard} ${String(id)}`)
         else {
           for (const id of ids) found.push({ id, shard })
-          for (const tenant of valuesOf(columnOf(piece.rows, TENANT))) {
-            assert.equal(partitionOf.get(tenant) ?? piece.partition, piece.partition)
-            partitionOf.set(tenant, piece.partition)
+          for (const tenant of valuesOf(columnOf(batch.rows, TENANT))) {
+            assert.equal(partitionOf.get(tenant) ?? batch.partition, batch.partition)
+            partitionOf.set(tenant, batch.partition)
           }
         }
       }
@@ -78,14 +78,14 @@ test('an insert into a dropped collection is rejected if any shard knows of the 
 })
 
 test('a multi-shard write waits for every shard, and counts as refused only if all refuse', async () => {
-  const stories = [
-    { count: 30, ends: ['noLeader', 'overloaded', 'noLeader'], told: 'noLeader' },
-    { count: 30, ends: ['noLeader', 'done', 'noLeader'], told: 'partlyWritten' },
-    { count: 30, ends: ['noLeader', 'done', 'outcomeUnknown'], told: 'outcomeUnknown' },
+  const scenarios = [
+    { count: 30, ends: ['noLeader', 'overloaded', 'noLeader'], reported: 'noLeader' },
+    { count: 30, ends: ['noLeader', 'done', 'noLeader'], reported: 'partlyWritten' },
+    { count: 30, ends: ['noLeader', 'done', 'outcomeUnknown'], reported: 'outcomeUnknown' },
     // Shards that get no row have written nothing.
-    { count: 1, ends: ['noLeader'], told: 'noLeader' },
+    { count: 1, ends: ['noLeader'], reported: 'noLeader' },
   ] as const
-  for (const { count, ends, told } of stories) {
+  for (const { count, ends, reported } of scenarios) {
     const left = [...ends]
     const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
       await setImmediate()
@@ -95,36 +95,36 @@ test('a multi-shard write waits for every shard, and counts as refused only if a
     }
     const ids = Array.from({ length: count }, (_, at) => `row ${at}`)
     const writer = writerOn({ ask })
-    await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: told })
+    await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: reported })
     assert.deepEqual(left, [])
   }
 })
 
 test('a field that is null in every row is not stored', async () => {
-  const { writer, pieces } = createShards()
+  const { writer, batches } = createShards()
   const place = makeField(102, 'place', DataType.floatVector, { dimension: 4, isNullable: true })
   const columns = new Map([
     [KEY.id, makeColumn(KEY, ['a', 'b'])],
     [place.id, makeColumn(place, [null, null])],
   ])
   await writer.insert(collection([KEY, place]), { count: 2, columns }, 11)
-  for (const { piece } of pieces().flat())
-    assert.deepEqual(piece.kind === 'rows' && [...piece.rows.columns.keys()], [KEY.id])
+  for (const { batch } of batches().flat())
+    assert.deepEqual(batch.kind === 'rows' && [...batch.rows.columns.keys()], [KEY.id])
 })
 
 test('emptying a partition writes to every shard', async () => {
-  const { writer, pieces } = createShards()
+  const { writer, batches } = createShards()
   await writer.emptyPartitions(collection([KEY]), [12, 14])
-  for (const own of pieces())
+  for (const own of batches())
     assert.deepEqual(
-      own.map(({ piece }) => piece),
+      own.map(({ batch }) => batch),
       [12, 14].map((partition) => ({ kind: 'droppedPartition', partition })),
     )
 })
 
 test('the retry of a partly applied autoID insert writes only the missing shards, with the original keys', async () => {
   for (let failing = 0; failing < SHARDS; failing++) {
-    const { writer, ask, pieces } = createShards()
+    const { writer, ask, batches } = createShards()
     const target = collection([KEY])
     const keysFrom = (first: number): string[] => Array.from({ length: 30 }, (_, at) => String(first + at))
     const withKeys = (first: number): Rows => ({
@@ -143,9 +143,9 @@ test('the retry of a partly applied autoID insert writes only the missing shards
     })
     const { firstKey } = await writer.insertOnce(target, { firstKey: 200, withKeys }, 11, tag)
     assert.equal(firstKey, failing === 0 ? 200 : 100)
-    const stored = pieces()
+    const stored = batches()
       .flat()
-      .flatMap(({ piece }) => (piece.kind === 'rows' ? valuesOf(columnOf(piece.rows, KEY)) : []))
+      .flatMap(({ batch }) => (batch.kind === 'rows' ? valuesOf(columnOf(batch.rows, KEY)) : []))
     assert.deepEqual(stored.map(String).toSorted(byText), keysFrom(firstKey))
   }
 })
@@ -240,12 +240,12 @@ function createShards() {
     shard.timeMs += 1
     return shard.run(args)
   }
-  const pieces = (): readonly (readonly StoredPiece[])[] =>
+  const batches = (): readonly (readonly StoredBatch[])[] =>
     [...shards.values()].map((shard) =>
-      shard.pieces().map(({ sequence, record }) => decodeStoredPiece(takeOutPiece(sequence, record))),
+      shard.batches().map(({ sequence, record }) => decodeStoredBatch(extractBatch(sequence, record))),
     )
   const router = {
     ask: (shard: ByteString, args: readonly ByteString[]) => Promise.resolve(ask(shard, args)),
   }
-  return { writer: writerOn(router), ask, pieces }
+  return { writer: writerOn(router), ask, batches }
 }

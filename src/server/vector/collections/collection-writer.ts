@@ -1,5 +1,5 @@
 /**
- * Splits a row write into the record batches (`Piece`) of each shard. Inserts and deletes by key reach the shards of one group in
+ * Splits a row write into the record batches (`RecordBatch`) of each shard. Inserts and deletes by key reach the shards of one group in
  * one log entry; otherwise each shard gets a command of its own.
  *
  * Failure model: rejects with a `StorageError` or a `MilvusError`. No row was written unless it is
@@ -14,7 +14,7 @@ import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
-import { deletionsOf, encodePiece, type Piece, piecesOf } from '../../../vector/piece.ts'
+import { batchesOf, deletionsOf, encodeRecordBatch, type RecordBatch } from '../../../vector/record-batch.ts'
 import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
 import { ShardStep } from '../../../vector/shard/execute-shard.ts'
 import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
@@ -86,7 +86,7 @@ export class CollectionWriter {
     if (decided.kind === 'dropped') return { time: null, firstKey }
     const writes = decided.result === firstKey ? proposed : split(decided.result)
     const others = writes.toSpliced(deciding, 1)
-    const isReceiptOnly = decided.kind === 'applied' && write.pieces.length === 0
+    const isReceiptOnly = decided.kind === 'applied' && write.batches.length === 0
     const time = isReceiptOnly
       ? await this.#writeAll(others).catch(rejectWithoutRetry)
       : await this.#writeAll(others, [decided])
@@ -124,7 +124,7 @@ export class CollectionWriter {
     const results = await ofAllShards(
       planned
         // Without a receipt, the retry of a delete that matched nothing would delete rows written since.
-        .filter(({ first }) => first.pieces.length > 0 || tag !== null)
+        .filter(({ first }) => first.batches.length > 0 || tag !== null)
         .map(async ({ number, first }) => {
           const result = await this.#shards.modify(first, () => prepare(number))
           if (result.kind === 'duplicate') counts.set(number, result.result)
@@ -136,8 +136,8 @@ export class CollectionWriter {
 
   /** Deletes all rows of the partitions. */
   async emptyPartitions(collection: Collection, partitions: readonly number[]): Promise<void> {
-    const pieces = partitions.map((partition) => encodePiece({ kind: 'droppedPartition', partition }))
-    const args: readonly ByteString[] = [ShardStep.write, '0', ...pieces]
+    const batches = partitions.map((partition) => encodeRecordBatch({ kind: 'droppedPartition', partition }))
+    const args: readonly ByteString[] = [ShardStep.write, '0', ...batches]
     await ofAllShards(
       Array.from({ length: collection.shardCount }, (_, number) =>
         this.#sources.router.ask(shardId({ collection: collection.id, number }), args, true),
@@ -163,8 +163,8 @@ export function deletionOf({ schema }: Collection, keys: Column): RowChange {
   return { kind: 'delete', rows: { count: keys.length, columns } }
 }
 
-export function hasBatches({ pieces }: ShardWrite): boolean {
-  return pieces.length > 0
+export function hasBatches({ batches }: ShardWrite): boolean {
+  return batches.length > 0
 }
 
 /** A write that applies only if its rows have not changed since the plan read them. */
@@ -200,10 +200,10 @@ function shardWrite(
   const keyField = primaryKeyOf(collection.schema).id
   return {
     shard: shardId({ collection: collection.id, number }),
-    pieces:
+    batches:
       change.kind === 'delete'
         ? deletionsOf(change.rows)
-        : piecesOfPartitions(collection, change.rows, change.partition),
+        : batchesOfPartitions(collection, change.rows, change.partition),
     guards: tag === null ? { keyField } : { keyField, request: { ...tag, result: change.rows.count } },
   }
 }
@@ -253,23 +253,23 @@ function withoutEmpty({ count, columns }: Rows): Rows {
   return { count, columns: new Map([...columns].filter(([, column]) => hasValues(column))) }
 }
 
-function piecesOfPartitions(
+function batchesOfPartitions(
   collection: Collection,
   all: Rows,
   partition: number | readonly number[],
-): readonly Piece[] {
+): readonly RecordBatch[] {
   const rows = withoutEmpty(all)
   const key = collection.schema.fields.find(({ isPartitionKey }) => isPartitionKey)
   if (key === undefined) {
-    if (typeof partition === 'number') return piecesOf(rows, partition)
+    if (typeof partition === 'number') return batchesOf(rows, partition)
     return [...Map.groupBy(partition.keys(), (row) => partition[row] as number)].flatMap(([id, own]) =>
-      piecesOf(own.length === rows.count ? rows : gatherRows(rows, Uint32Array.from(own)), id),
+      batchesOf(own.length === rows.count ? rows : gatherRows(rows, Uint32Array.from(own)), id),
     )
   }
   const { partitions } = collection
   return spreadRows(columnOf(all, key), partitions.length).flatMap((own, at) => {
     const { id } = partitions[at] ?? assert.fail('no partition at this position')
-    return own.length === 0 ? [] : piecesOf(gatherRows(rows, own), id)
+    return own.length === 0 ? [] : batchesOf(gatherRows(rows, own), id)
   })
 }
 

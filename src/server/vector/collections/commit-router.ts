@@ -5,7 +5,7 @@
  */
 import { storageError } from '../../../base/errors/errors.ts'
 import { type AtomicOutcome, outcomeOfReply } from '../../../kv/atomic-outcome.ts'
-import type { AtomicCommand, KvCommand, SessionTag, ShardStep, WatchedKey } from '../../../kv/command.ts'
+import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../../kv/command.ts'
 import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { slotsOfCommand } from '../../../kv/slots/command-slots.ts'
@@ -18,7 +18,7 @@ export type Commit = {
   readonly shards: readonly ShardStep[]
   readonly commands: readonly Pick<ParsedCommand, 'info' | 'args' | 'database'>[]
   /** The client's request ID. All attempts use it, so its session does not store a shard's refusal. */
-  readonly tag: SessionTag | null
+  readonly tag: DedupTag | null
 }
 
 export type CommitOutcome =

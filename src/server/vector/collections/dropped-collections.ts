@@ -13,7 +13,7 @@ import type { ShardRouter } from './shard-router.ts'
 
 const POLL_MS = 1_000
 /** Record batches deleted per step. Each is read before it is deleted. */
-const STEP_PIECES = 32
+const STEP_BATCHES = 32
 /** The pause between steps, which lets client writes through. */
 const PAUSE_MS = 5
 
@@ -64,9 +64,9 @@ export class DroppedCollections {
   async #clearShard(shard: string): Promise<boolean> {
     const { clock, router } = this.#sources
     while (!this.#isStopped) {
-      const removed = parseDropped(await router.ask(shard, [ShardStep.drop, String(STEP_PIECES)], true))
+      const removed = parseDropped(await router.ask(shard, [ShardStep.drop, String(STEP_BATCHES)], true))
       if (removed === null) return false
-      if (removed < STEP_PIECES) return true
+      if (removed < STEP_BATCHES) return true
       await sleep(clock, PAUSE_MS)
     }
     return false

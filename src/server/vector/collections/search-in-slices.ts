@@ -3,7 +3,7 @@
  * least the batches applied before the search began.
  */
 import { rowsBytes } from '../../../vector/rows-codec.ts'
-import { refusalOf } from '../../../vector/view/answer-room.ts'
+import { refusalOf } from '../../../vector/view/result-size.ts'
 import { joinHits } from './merge-replies.ts'
 import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
 

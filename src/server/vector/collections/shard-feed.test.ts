@@ -13,7 +13,7 @@ import { shardPrefix } from '../../../kv/record-keys.ts'
 import { encodeScope, type SlotState } from '../../../kv/slots/scope.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
 import type { WriteWatcher } from '../../../replica/state/write-watchers.ts'
-import { encodePiece } from '../../../vector/piece.ts'
+import { encodeRecordBatch } from '../../../vector/record-batch.ts'
 import { DataType } from '../../../vector/schema.ts'
 import { formatMerge, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { MERGES_KEY, parseMerges, shardId } from '../../../vector/shard/shard-records.ts'
@@ -55,7 +55,7 @@ test('a merge during or after the load does not change the view', async () => {
   await world.run(10)
   // Among rows 1, 2, 1, 3, only the last two are live, so the tombstone can be dropped too.
   world.merge(1, 5, 0b1100)
-  assert.equal(world.shard.pieces().length, 1)
+  assert.equal(world.shard.batches().length, 1)
   world.pageGate.resolve()
   await world.settle(feed.reached(6, 1_000))
   world.insert(4)
@@ -69,7 +69,7 @@ test('a shard whose last batches were compacted away is loaded up to its head', 
   world.insert(1)
   world.remove(1)
   world.merge(1, 2, 0)
-  assert.equal(world.shard.pieces().length, 0)
+  assert.equal(world.shard.batches().length, 0)
   const feed = world.feed()
   assert.equal(await world.settle(feed.reached(3, 1_000)), true)
   assert.equal(await world.settle(feed.reached(4, 1_000)), false)
@@ -159,8 +159,8 @@ class World {
   #watcher: WriteWatcher | null = null
 
   insert(id: number): void {
-    const piece = encodePiece({ kind: 'rows', partition: 1, rows: rowWith(id) })
-    this.shard.run([ShardStep.write, '1', piece])
+    const batch = encodeRecordBatch({ kind: 'rows', partition: 1, rows: rowWith(id) })
+    this.shard.run([ShardStep.write, '1', batch])
   }
 
   /** Inserts without notifying the watcher, as an installed snapshot would. */
@@ -178,7 +178,7 @@ class World {
   }
 
   remove(id: number): void {
-    this.shard.run([ShardStep.write, '0', encodePiece({ kind: 'deletion', rows: rowWith(id) })])
+    this.shard.run([ShardStep.write, '0', encodeRecordBatch({ kind: 'deletion', rows: rowWith(id) })])
   }
 
   /** `living` has one bit per row. */
@@ -191,9 +191,9 @@ class World {
   feed(): ShardFeed {
     const views: CollectionViews = {
       ...this.#views,
-      apply: (id, pieces) => {
-        this.applied += pieces.length
-        this.#views.apply(id, pieces)
+      apply: (id, batches) => {
+        this.applied += batches.length
+        this.#views.apply(id, batches)
       },
     }
     const clock = createSimClock(this.#scheduler)

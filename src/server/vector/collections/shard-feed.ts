@@ -17,29 +17,29 @@ import { shardPrefix } from '../../../kv/record-keys.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { rangeOfSlot, scopeOf } from '../../../kv/slots/scope.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
-import { encodePiece, takeOutPiece } from '../../../vector/piece.ts'
+import { encodeRecordBatch, extractBatch } from '../../../vector/record-batch.ts'
 import {
+  batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   MERGES_KEY,
   NO_MERGES,
   parseHead,
   parseMerges,
-  pieceKey,
   type ShardMerges,
-  sequenceOfPiece,
+  sequenceOfBatch,
   u64Bytes,
 } from '../../../vector/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../../vector/shard/snapshot-steps.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { SmallRecordCounter } from './compaction/small-record-counter.ts'
-import { LoadingRoom } from './loading-room.ts'
+import { LoadBudget } from './load-budget.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
-const PAGE_PIECES = 64
+const PAGE_BATCHES = 64
 /** Small pages are freed by the young generation's collector; large ones stay in memory long after the load. */
 const PAGE_BYTES = 1024 * 1024
-const PAGE_PIECES_MIN = 2
+const PAGE_BATCHES_MIN = 2
 const RETRY_MS = 1_000
 /** The poll interval while waiting for a moving slot or for a new replica's first entry. */
 const ARRIVAL_MS = 100
@@ -55,7 +55,11 @@ export type FeedWorld = {
 }
 
 type Sequenced = { readonly sequence: number; readonly value: ByteString }
-type Waiting = { readonly next: number; readonly resolve: (isThere: boolean) => void; readonly timer: Timer }
+type Waiting = {
+  readonly next: number
+  readonly resolve: (isPresent: boolean) => void
+  readonly timer: Timer
+}
 
 export class ShardFeed {
   readonly shard: ByteString
@@ -82,7 +86,7 @@ export class ShardFeed {
   #isHere = false
   /** The shard's view is open. */
   #isOpen = false
-  readonly #room: LoadingRoom
+  readonly #memoryBudget: LoadBudget
   #shortage: StorageError | null = null
   /** Batches applied while earlier ones were still being loaded, by sequence. */
   #late = new Map<number, ByteString>()
@@ -103,7 +107,7 @@ export class ShardFeed {
     this.group = group
     this.#definition = definition
     this.#prefix = shardPrefix(shard)
-    this.#room = new LoadingRoom(world.availableMemoryBytes)
+    this.#memoryBudget = new LoadBudget(world.availableMemoryBytes)
     this.#unwatch = group.store.watch({
       prefix: this.#prefix,
       onWrites: (writes) => this.#onWrites(writes),
@@ -211,9 +215,9 @@ export class ShardFeed {
       this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
       return
     }
-    const shortage = this.#room.begin(this.#definition.diskFields !== undefined)
+    const shortage = this.#memoryBudget.begin(this.#definition.diskFields !== undefined)
     if (shortage !== null) {
-      this.#waitForRoom(shortage)
+      this.#waitForMemory(shortage)
       return
     }
     this.#shortage = null
@@ -244,20 +248,20 @@ export class ShardFeed {
       if (found.count >= this.#merges.count && found.wanted >= this.#merges.wanted) this.#merges = found
       // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
       let taken: Promise<unknown> = Promise.resolve()
-      for (let isMore = true, limit = PAGE_PIECES_MIN; isMore; ) {
-        const from = this.#prefix + pieceKey(this.#next)
-        const to = this.#prefix + pieceKey(LAST_SEQUENCE)
+      for (let isMore = true, limit = PAGE_BATCHES_MIN; isMore; ) {
+        const from = this.#prefix + batchKey(this.#next)
+        const to = this.#prefix + batchKey(LAST_SEQUENCE)
         const { records: page, isLast } = await state.page({ from, to, limit })
         await taken
         if (run !== this.#run) return
         const bytes = page.reduce((sum, { value }) => sum + value.length, 0)
         limit = Math.min(
-          PAGE_PIECES,
-          Math.max(PAGE_PIECES_MIN, Math.floor((PAGE_BYTES * page.length) / (bytes + 1))),
+          PAGE_BATCHES,
+          Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * page.length) / (bytes + 1))),
         )
-        const missing = this.#room.take(bytes)
+        const missing = this.#memoryBudget.take(bytes)
         if (missing !== null) {
-          this.#waitForRoom(missing)
+          this.#waitForMemory(missing)
           return
         }
         this.#apply(page.map(({ key, value }) => ({ sequence: this.#sequenceOf(key) as number, value })))
@@ -270,21 +274,21 @@ export class ShardFeed {
     if (run !== this.#run) return
     // The last batches may have been compacted away, but the view must still advance to their time.
     this.#reach(head.next)
-    const nothing = u64Bytes(head.time) + encodePiece({ kind: 'several', pieces: [] })
-    this.#world.views.apply(this.shard, [takeOutPiece(head.next - 1, nothing)])
+    const nothing = u64Bytes(head.time) + encodeRecordBatch({ kind: 'several', batches: [] })
+    this.#world.views.apply(this.shard, [extractBatch(head.next - 1, nothing)])
     this.#isLoaded = true
     this.#takeLate()
   }
 
   /** Frees the view and schedules a retry. */
-  #waitForRoom(shortage: StorageError): void {
+  #waitForMemory(shortage: StorageError): void {
     if (this.#shortage === null)
       this.#world.logger.error('a collection is not in memory', { error: shortage })
     this.#shortage = shortage
     this.#leave()
     this.#late = new Map()
     this.#run += 1
-    this.#timer = this.#world.clock.setTimer(this.#room.retryMs, () => this.begin())
+    this.#timer = this.#world.clock.setTimer(this.#memoryBudget.retryMs, () => this.begin())
   }
 
   #leave(): void {
@@ -322,24 +326,24 @@ export class ShardFeed {
 
   /** Applies the buffered batches that directly follow the view's last sequence. */
   #takeLate(): void {
-    const pieces: Sequenced[] = []
+    const batches: Sequenced[] = []
     for (let next = this.#next; ; next++) {
       const value = this.#late.get(next)
       if (value === undefined) break
-      pieces.push({ sequence: next, value })
+      batches.push({ sequence: next, value })
     }
-    this.#apply(pieces)
-    this.#tellWaiting()
+    this.#apply(batches)
+    this.#notifyWaiters()
   }
 
-  #apply(pieces: readonly Sequenced[]): void {
-    const last = pieces.at(-1)
+  #apply(batches: readonly Sequenced[]): void {
+    const last = batches.at(-1)
     if (last === undefined) return
     this.#reach(last.sequence + 1)
-    for (const { sequence, value } of pieces) this.loose.add(sequence, value.length)
+    for (const { sequence, value } of batches) this.loose.add(sequence, value.length)
     this.#world.views.apply(
       this.shard,
-      pieces.map(({ sequence, value }) => takeOutPiece(sequence, value)),
+      batches.map(({ sequence, value }) => extractBatch(sequence, value)),
     )
   }
 
@@ -349,7 +353,7 @@ export class ShardFeed {
     for (const sequence of this.#late.keys()) if (sequence < next) this.#late.delete(sequence)
   }
 
-  #tellWaiting(): void {
+  #notifyWaiters(): void {
     if (!this.#isLoaded || this.#waiting.length === 0) return
     const reached = this.#waiting.filter(({ next }) => next <= this.#next)
     this.#waiting = this.#waiting.filter(({ next }) => next > this.#next)
@@ -361,7 +365,7 @@ export class ShardFeed {
 
   #sequenceOf(key: ByteString): number | null {
     assert(key.startsWith(this.#prefix))
-    return sequenceOfPiece(key.slice(this.#prefix.length))
+    return sequenceOfBatch(key.slice(this.#prefix.length))
   }
 }
 

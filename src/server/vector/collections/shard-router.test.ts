@@ -75,7 +75,7 @@ function createWorld(answers: readonly Answer[], hasCatalog = true) {
   }
   const group = { group: makeGroupId(1), slots: [[0, 16_383]] }
   const shards = new ShardRouter({
-    clock: hastyClock(),
+    clock: fastClock(),
     router: () => router as GroupRouter<KvCommand, Reply>,
     catalog: () => (hasCatalog ? ({ groups: [group], moves: [] } as never) : null),
   })
@@ -83,7 +83,7 @@ function createWorld(answers: readonly Answer[], hasCatalog = true) {
 }
 
 /** A clock whose timers fire without delay. */
-function hastyClock(): Clock {
+function fastClock(): Clock {
   let nowMs = 0
   return {
     wallMs: () => nowMs,

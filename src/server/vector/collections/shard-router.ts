@@ -20,7 +20,7 @@ import type { GroupRouter } from '../../routing/group-router.ts'
 
 /** The retry delay. A moving slot is unserved for a few milliseconds. */
 const PAUSE_MS = 5
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 const OVERHEAD_BYTES = 64
 const ITEM_OVERHEAD_BYTES = 12
 
@@ -73,7 +73,7 @@ export class ShardRouter {
     wasTagged: boolean,
   ): Promise<Sent> {
     const { clock } = this.#world
-    const untilMs = clock.monotonicMs() + PATIENCE_MS
+    const untilMs = clock.monotonicMs() + TIMEOUT_MS
     let command = first
     let isTagged = wasTagged
     let named: GroupId | null = null

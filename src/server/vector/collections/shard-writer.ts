@@ -8,7 +8,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { type Clock, sleep } from '../../../env/clock.ts'
 import type { Random } from '../../../env/random.ts'
-import { encodePiece, type Piece } from '../../../vector/piece.ts'
+import { encodeRecordBatch, type RecordBatch } from '../../../vector/record-batch.ts'
 import { rowsBytes } from '../../../vector/rows-codec.ts'
 import { parseWritten, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import {
@@ -45,7 +45,7 @@ export type ShardWriterSources = {
 
 export type ShardWrite = {
   readonly shard: ByteString
-  readonly pieces: readonly Piece[]
+  readonly batches: readonly RecordBatch[]
   readonly guards: WriteGuards
 }
 
@@ -142,26 +142,30 @@ export class ShardWriter {
 
   async #propose(write: ShardWrite, more: Partial<WriteGuards>): Promise<GuardedOutcome> {
     const { router, supportsGuards } = this.#sources
-    const { shard, pieces } = write
+    const { shard, batches } = write
     if (supportsGuards())
       return parseGuardedOutcome(await router.ask(shard, guardedStep(write, more).args, true))
     const written = parseWritten(
-      await router.ask(shard, [ShardStep.write, insertedRows(pieces), ...pieces.map(encodePiece)], true),
+      await router.ask(
+        shard,
+        [ShardStep.write, insertedRows(batches), ...batches.map(encodeRecordBatch)],
+        true,
+      ),
     )
     return written === null ? { kind: 'dropped' } : { kind: 'applied', time: written.time, result: 0 }
   }
 }
 
 export function guardedStep(
-  { shard, pieces, guards }: ShardWrite,
+  { shard, batches, guards }: ShardWrite,
   more: Partial<WriteGuards>,
 ): { readonly shard: ByteString; readonly args: readonly ByteString[] } {
-  const head = [ShardStep.guardedWrite, insertedRows(pieces), JSON.stringify({ ...guards, ...more })]
-  return { shard, args: [...head, ...pieces.map(encodePiece)] }
+  const head = [ShardStep.guardedWrite, insertedRows(batches), JSON.stringify({ ...guards, ...more })]
+  return { shard, args: [...head, ...batches.map(encodeRecordBatch)] }
 }
 
-function insertedRows(pieces: readonly Piece[]): string {
-  return String(pieces.reduce((sum, piece) => sum + (piece.kind === 'rows' ? piece.rows.count : 0), 0))
+function insertedRows(batches: readonly RecordBatch[]): string {
+  return String(batches.reduce((sum, batch) => sum + (batch.kind === 'rows' ? batch.rows.count : 0), 0))
 }
 
 /** The pause grows with the time already spent, so a large write, whose attempts are slow, is proposed less often. */
@@ -173,8 +177,8 @@ export function pauseBeforeRetry(
 }
 
 function encodedBytes(writes: readonly ShardWrite[]): number {
-  const pieces = writes.flatMap((write) => write.pieces)
-  return pieces.reduce((sum, piece) => sum + ('rows' in piece ? rowsBytes(piece.rows) : 0), 0)
+  const batches = writes.flatMap((write) => write.batches)
+  return batches.reduce((sum, batch) => sum + ('rows' in batch ? rowsBytes(batch.rows) : 0), 0)
 }
 
 function isFinal(outcome: GuardedOutcome): outcome is ShardResult {

@@ -15,9 +15,9 @@ import type { RunningNode } from '../../node-options.ts'
 const ROWS = ofCollection('rows')
 
 async function begin(seed: number) {
-  const story = await startScenario({ seed, nodes: 4 })
-  const nodes = story.cluster.nodes.flatMap(({ running }) => running ?? [])
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed, nodes: 4 })
+  const nodes = scenario.cluster.nodes.flatMap(({ running }) => running ?? [])
+  const client = new CollectionClient(scenario)
   const counts = async (): Promise<readonly number[]> => {
     const found: number[] = []
     for (const node of nodes) {
@@ -26,7 +26,7 @@ async function begin(seed: number) {
     }
     return found
   }
-  return { cluster: story.cluster, client, counts, first: nodes[0] as RunningNode }
+  return { cluster: scenario.cluster, client, counts, first: nodes[0] as RunningNode }
 }
 
 test('every node counts a released collection exactly, before and after its compaction', async () => {

@@ -12,20 +12,20 @@ import type { FrozenState } from '../../../replica/state/frozen-state.ts'
 import { type Collection, type Collections, collectionWithId } from '../../../vector/catalog/collections.ts'
 import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../../vector/catalog/row-life.ts'
 import {
-  decodeStoredPiece,
-  encodePiece,
-  plainPieces,
+  decodeStoredBatch,
+  encodeRecordBatch,
+  extractBatch,
+  plainBatches,
   SECONDS_FIELD,
-  takeOutPiece,
-} from '../../../vector/piece.ts'
+} from '../../../vector/record-batch.ts'
 import { primaryKeyOf } from '../../../vector/schema.ts'
 import {
+  batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   parseHead,
   parseShardId,
-  pieceKey,
-  sequenceOfPiece,
+  sequenceOfBatch,
   shardId,
   u64Bytes,
 } from '../../../vector/shard/shard-records.ts'
@@ -122,15 +122,15 @@ export class StoredCounts {
     views.open(TEMPORARY_VIEW, { schema: { fields }, graphs: [], lifeSeconds: null })
     try {
       for (let from = 1, isMore = true; isMore; ) {
-        const page = await state.page({ from: prefix + pieceKey(from), to: prefix + pieceKey(end), ...PAGE })
+        const page = await state.page({ from: prefix + batchKey(from), to: prefix + batchKey(end), ...PAGE })
         await views.settled()
         signal?.throwIfAborted()
         if (this.#isViewLost || this.#isStopped) return null
-        const pieces = page.records.map(({ key, value }) => {
-          from = (sequenceOfPiece(key.slice(prefix.length)) as number) + 1
+        const batches = page.records.map(({ key, value }) => {
+          from = (sequenceOfBatch(key.slice(prefix.length)) as number) + 1
           return withFields(from - 1, value, kept)
         })
-        views.apply(TEMPORARY_VIEW, pieces)
+        views.apply(TEMPORARY_VIEW, batches)
         isMore = !page.isLast
       }
       const nowMs = clock.wallMs()
@@ -149,11 +149,11 @@ function withFields(
   record: ByteString,
   fields: readonly number[],
 ): Uint8Array<ArrayBuffer> {
-  const { time, piece } = decodeStoredPiece(takeOutPiece(sequence, record))
-  const pieces = plainPieces(piece).map((part) => {
+  const { time, batch } = decodeStoredBatch(extractBatch(sequence, record))
+  const batches = plainBatches(batch).map((part) => {
     if (part.kind !== 'rows') return part
     const columns = new Map([...part.rows.columns].filter(([id]) => fields.includes(id)))
     return { ...part, rows: { count: part.rows.count, columns } }
   })
-  return takeOutPiece(sequence, u64Bytes(time) + encodePiece({ kind: 'several', pieces }))
+  return extractBatch(sequence, u64Bytes(time) + encodeRecordBatch({ kind: 'several', batches }))
 }

@@ -134,7 +134,7 @@ function combine(shard: ByteString, writes: readonly ShardWrite[]): ShardWrite {
   const unchangedSince = Math.min(...filtered.map(({ guards }) => guards.unchangedSince as number))
   return {
     shard,
-    pieces: [...filtered, ...blind].flatMap(({ pieces }) => pieces),
+    batches: [...filtered, ...blind].flatMap(({ batches }) => batches),
     guards: filtered.length === 0 ? { keyField } : { keyField, unchangedSince },
   }
 }

@@ -24,10 +24,10 @@ const altered = (values: Readonly<Record<string, string>>): object => ({
 })
 
 test('at cluster version 2, field hints are dropped and version 3 features are rejected', async () => {
-  const story = await startScenario({ seed: 23, nodes: 1, node: { holdClusterVersion: 2 } })
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 23, nodes: 1, node: { holdClusterVersion: 2 } })
+  const client = new CollectionClient(scenario)
   const call = (method: string, request: object) =>
-    client.call(story.cluster.nodes[0]?.running as RunningNode, method, request)
+    client.call(scenario.cluster.nodes[0]?.running as RunningNode, method, request)
   const shape = { shardCount: 1, isKeyed: false, isAutoId: false, hasItemsAndExpiry: true }
   const create = createRequest('rows', shape)
   await assert.rejects(call('CreateCollection', create), /ttl_field requires cluster version 3/)
@@ -55,10 +55,10 @@ test('at cluster version 2, field hints are dropped and version 3 features are r
 })
 
 test('at cluster version 3, a JSON field has one index, and a delete in a partition needs loaded rows', async () => {
-  const story = await startScenario({ seed: 24, nodes: 1, node: { holdClusterVersion: 3 } })
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 24, nodes: 1, node: { holdClusterVersion: 3 } })
+  const client = new CollectionClient(scenario)
   const call = (method: string, request: object) =>
-    client.call(story.cluster.nodes[0]?.running as RunningNode, method, request)
+    client.call(scenario.cluster.nodes[0]?.running as RunningNode, method, request)
   const create = createRequest('rows', { shardCount: 1, isKeyed: false, isAutoId: false }) as {
     readonly schema: CollectionSchemaMessage
   }

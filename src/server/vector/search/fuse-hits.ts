@@ -16,7 +16,7 @@ import { combineScores } from './reorder-hits.ts'
 
 type Fused = { readonly row: number; readonly score: number }
 /** A row, and its score in each list that contains it. */
-type Found = { readonly row: number; readonly worths: number[] }
+type Found = { readonly row: number; readonly listScores: number[] }
 
 /** All lists must have the same queries and fields. */
 export function fuse(
@@ -39,10 +39,10 @@ export function fuse(
   const wanted: Fused[] = []
   const counts = (lists[0]?.counts ?? []).map((_, query) => {
     const fused = fuseQuery(lists, query, begins, keys, (list, rank, score) =>
-      worth(ranker, list, rank, score, metrics[list] as Metric, isTurned),
+      weightedScore(ranker, list, rank, score, metrics[list] as Metric, isTurned),
     )
     const best = fused
-      .map(({ row, worths }) => ({ row, score: scoreOf(ranker, worths, all, row) }))
+      .map(({ row, listScores }) => ({ row, score: scoreOf(ranker, listScores, all, row) }))
       .toSorted(
         (left, right) => sign * (right.score - left.score) || compareKeysOf(keys, left.row, keys, right.row),
       )
@@ -66,15 +66,15 @@ export function isLargerFused(ranker: Ranker, metrics: readonly Metric[]): boole
 }
 
 /** A row without a value in the decay field scores 0. */
-function scoreOf(ranker: Ranker, worths: readonly number[], { columns }: Rows, row: number): number {
-  if (ranker.kind !== 'decay') return combineScores(worths, 'sum')
+function scoreOf(ranker: Ranker, listScores: readonly number[], { columns }: Rows, row: number): number {
+  if (ranker.kind !== 'decay') return combineScores(listScores, 'sum')
   const column = columns.get(ranker.field)
   assert(
     column?.kind === 'numbers' || column?.kind === 'longs',
     'the hits lack the input field of the decay function',
   )
   if (!hasValue(column.validity, row)) return 0
-  return combineScores(worths, ranker.scoreMode) * decayAt(ranker.curve, Number(column.values[row]))
+  return combineScores(listScores, ranker.scoreMode) * decayAt(ranker.curve, Number(column.values[row]))
 }
 
 /** As in the Milvus server, the linear curve stays at `decay` beyond `scale`. */
@@ -90,7 +90,7 @@ function fuseQuery(
   query: number,
   begins: number[],
   keys: Column,
-  worthOf: (list: number, rank: number, score: number) => number,
+  listScore: (list: number, rank: number, score: number) => number,
 ): readonly Found[] {
   const fused: Found[] = []
   const index = createKeyIndex(keys.kind)
@@ -100,12 +100,12 @@ function fuseQuery(
     const count = counts[query] as number
     for (let rank = 0; rank < count; rank++) {
       const row = begin + rank
-      const score = worthOf(list, rank, scores[row - passed] as number)
+      const score = listScore(list, rank, scores[row - passed] as number)
       const known = index.get(keys, row)
       if (known === NO_ROW) {
         index.set(keys, row, fused.length)
-        fused.push({ row, worths: [score] })
-      } else (fused[known] as Found).worths.push(score)
+        fused.push({ row, listScores: [score] })
+      } else (fused[known] as Found).listScores.push(score)
     }
     begins[list] = begin + count
     passed += rows.count
@@ -113,7 +113,7 @@ function fuseQuery(
   return fused
 }
 
-function worth(
+function weightedScore(
   ranker: Ranker,
   list: number,
   rank: number,

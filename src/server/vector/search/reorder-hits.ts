@@ -24,7 +24,7 @@ export function boostHits(hits: Hits, boosts: Boosts, isLargerBetter: boolean, s
   const { functions, functionMode, boostMode } = boosts
   const weighers = functions.map((boost) => weigher(hits, boost, seed))
   const scores = hits.scores.map((score, row) => {
-    const weights = weighers.flatMap((weigh) => weigh(row) ?? [])
+    const weights = weighers.flatMap((applyWeight) => applyWeight(row) ?? [])
     if (weights.length === 0) return score
     const weight = weights.reduce((total, one) => (functionMode === 'sum' ? total + one : total * one))
     return boostMode === 'sum' ? score + weight : score * weight

@@ -4,7 +4,7 @@
  */
 import { MilvusError } from '../../../milvus/status.ts'
 import { rowsBytes } from '../../../vector/rows-codec.ts'
-import { refusalOf } from '../../../vector/view/answer-room.ts'
+import { refusalOf } from '../../../vector/view/result-size.ts'
 import { joinHits } from '../collections/merge-replies.ts'
 import type { Hits } from '../collections/view-messages.ts'
 

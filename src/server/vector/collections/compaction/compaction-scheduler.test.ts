@@ -6,22 +6,22 @@ import { createSimClock, WALL_START_MS } from '../../../../../sim/world/clock.ts
 import { createSimLog } from '../../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../../sim/world/scheduler.ts'
 import { CollectionClient } from '../../../../../test/support/vector/collection-client.ts'
-import { encodePiece } from '../../../../vector/piece.ts'
+import { encodeRecordBatch } from '../../../../vector/record-batch.ts'
 import { NO_MERGES, shardId } from '../../../../vector/shard/shard-records.ts'
 import type { RunningNode } from '../../../node-options.ts'
 import { CompactionScheduler, type CompactionSchedulerSources } from './compaction-scheduler.ts'
 
 /** Counts the shard records in the engine of the first data group. */
-async function countPieces(node: SimNode): Promise<number> {
+async function countBatches(node: SimNode): Promise<number> {
   const engine = await node.engines.open('group-1')
   const records = await engine.range({ from: '', to: '\xff\xff', limit: 100_000 })
   return records.filter(({ key }) => /\0w.{12}p/s.test(key)).length
 }
 
 test('single-row writes are merged into few records, and all nodes agree, also after a restart', async () => {
-  const story = await startScenario({ seed: 7, nodes: 3 })
-  const { cluster } = story
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 7, nodes: 3 })
+  const { cluster } = scenario
+  const client = new CollectionClient(scenario)
   const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
   const [first] = running() as [RunningNode]
   await client.create(first)
@@ -49,14 +49,14 @@ test('single-row writes are merged into few records, and all nodes agree, also a
   for (const node of cluster.nodes) node.start()
   await cluster.runUntil('all nodes serve again', () => running().length === 3, 30_000)
   for (const node of running()) assert.deepEqual(await client.read(node), expected)
-  for (const node of running()) await story.settle('the node stops', node.stop())
-  for (const node of cluster.nodes) assert.equal(await countPieces(node), 1)
+  for (const node of running()) await scenario.settle('the node stops', node.stop())
+  for (const node of cluster.nodes) assert.equal(await countBatches(node), 1)
 })
 
 test('expired rows vanish on every node, are compacted away, and stay gone after a restart', async () => {
-  const story = await startScenario({ seed: 8, nodes: 3 })
-  const { cluster } = story
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 8, nodes: 3 })
+  const { cluster } = scenario
+  const client = new CollectionClient(scenario)
   const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
   const [first] = running() as [RunningNode]
   await client.create(first, { 'collection.ttl.seconds': '10' })
@@ -77,8 +77,8 @@ test('expired rows vanish on every node, are compacted away, and stay gone after
   for (const node of running()) assert.deepEqual(await client.read(node), new Map())
   await client.call(running()[0] as RunningNode, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
   await cluster.run(3_000)
-  for (const node of running()) await story.settle('the node stops', node.stop())
-  for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
+  for (const node of running()) await scenario.settle('the node stops', node.stop())
+  for (const node of cluster.nodes) assert.equal(await countBatches(node), 0)
 })
 
 test("rows expire by the cluster's current TTL, not by the TTL in the local catalog", async () => {
@@ -95,12 +95,12 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
   const cases = [
     { ttl: '0', written: [] },
     { ttl: '1000', written: [] },
-    { ttl: '50', written: [encodePiece({ kind: 'expiry', beforeSeconds: startSeconds + 1 - 50 })] },
+    { ttl: '50', written: [encodeRecordBatch({ kind: 'expiry', beforeSeconds: startSeconds + 1 - 50 })] },
   ]
   for (const { ttl, written } of cases) {
     const scheduler = createScheduler()
     const log = createSimLog(scheduler)
-    const pieces: unknown[] = []
+    const batches: unknown[] = []
     new CompactionScheduler({
       clock: createSimClock(scheduler),
       logger: log.logger('n1'),
@@ -109,49 +109,49 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
       views: {
         status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],
       },
-      router: { ask: async (_shard: string, step: readonly string[]) => pieces.push(step.at(-1)) },
+      router: { ask: async (_shard: string, step: readonly string[]) => batches.push(step.at(-1)) },
       catalog: {
         read: async () => ({ collections: [{ id: 7, properties: { 'collection.ttl.seconds': ttl } }] }),
       },
     } as unknown as CompactionSchedulerSources).start()
     await scheduler.run({ untilMs: 1_500 })
-    assert.deepEqual([pieces, log.lines], [written, []], ttl)
+    assert.deepEqual([batches, log.lines], [written, []], ttl)
   }
 })
 
 test('stopping a node during the pause after a merge leaves no timer behind', async () => {
   let syncMs = 0
-  const story = await startScenario({
+  const scenario = await startScenario({
     seed: 9,
     nodes: 1,
     diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
   })
-  const client = new CollectionClient(story)
-  const [node] = story.cluster.nodes as [SimNode]
+  const client = new CollectionClient(scenario)
+  const [node] = scenario.cluster.nodes as [SimNode]
   const running = node.running as RunningNode
   await client.create(running)
   for (const serial of [1, 2, 3]) await client.upsert(running, [1], serial)
   await client.call(running, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
   // The merge starts within a second and takes one fsync. The pause after it is three times as long.
   syncMs = 600
-  await story.cluster.run(2_300)
+  await scenario.cluster.run(2_300)
   syncMs = 0
-  await story.settle('the node stops', running.stop())
+  await scenario.settle('the node stops', running.stop())
   assert.equal(node.calls.timers, 0)
-  assert.equal(await countPieces(node), 1)
+  assert.equal(await countBatches(node), 1)
 })
 
 test('releasing and reloading a collection during a merge loses no row (seed 550089)', async () => {
   let syncMs = 0
   let engineMs = 0
-  const story = await startScenario({
+  const scenario = await startScenario({
     seed: 10,
     nodes: 1,
     diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
     engineLatencyMs: () => engineMs,
   })
-  const client = new CollectionClient(story)
-  const [node] = story.cluster.nodes as [SimNode]
+  const client = new CollectionClient(scenario)
+  const [node] = scenario.cluster.nodes as [SimNode]
   const call = (method: string): Promise<unknown> =>
     client.call(node.running as RunningNode, method, { db_name: '', collection_name: 'rows' })
   await client.create(node.running as RunningNode)
@@ -159,18 +159,18 @@ test('releasing and reloading a collection during a merge loses no row (seed 550
   const rows = 700
   for (let id = 0; id < rows; id++) await client.upsert(node.running as RunningNode, [id], id)
   syncMs = 600
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   syncMs = 0
   await call('ReleaseCollection')
   // Slow down the reload, so that most rows are not yet in memory when the pause ends.
   engineMs = 400
   await call('LoadCollection')
-  await story.cluster.run(10_000)
+  await scenario.cluster.run(10_000)
   engineMs = 0
-  await story.settle('the node stops', (node.running as RunningNode).stop())
+  await scenario.settle('the node stops', (node.running as RunningNode).stop())
   node.crash('nothing', true)
   node.start()
-  await story.cluster.runUntil('the node serves again', () => node.running !== null, 30_000)
+  await scenario.cluster.runUntil('the node serves again', () => node.running !== null, 30_000)
   assert.equal((await client.read(node.running as RunningNode)).size, rows)
 })
 

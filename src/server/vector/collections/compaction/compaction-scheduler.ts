@@ -12,7 +12,7 @@ import type { Logger } from '../../../../env/logger.ts'
 import { startPeriodicTask } from '../../../../env/periodic-task.ts'
 import { collectionWithId } from '../../../../vector/catalog/collections.ts'
 import { expiredBefore, lifeSecondsOf } from '../../../../vector/catalog/row-life.ts'
-import { encodePiece } from '../../../../vector/piece.ts'
+import { encodeRecordBatch } from '../../../../vector/record-batch.ts'
 import { ShardStep } from '../../../../vector/shard/execute-shard.ts'
 import { parseShardId } from '../../../../vector/shard/shard-records.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
@@ -103,7 +103,11 @@ export class CompactionScheduler {
     if (collection === null) return
     const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
     if (oldestSeconds >= beforeSeconds) return
-    await router.ask(shard, [ShardStep.write, '0', encodePiece({ kind: 'expiry', beforeSeconds })], true)
+    await router.ask(
+      shard,
+      [ShardStep.write, '0', encodeRecordBatch({ kind: 'expiry', beforeSeconds })],
+      true,
+    )
   }
 
   async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {

@@ -14,7 +14,7 @@ import type { Clock } from '../../../../env/clock.ts'
 import { shardPrefix } from '../../../../kv/record-keys.ts'
 import type { FrozenState } from '../../../../replica/state/frozen-state.ts'
 import { countBits } from '../../../../vector/bitmap.ts'
-import { PIECE_BYTES } from '../../../../vector/piece.ts'
+import { BATCH_BYTES } from '../../../../vector/record-batch.ts'
 import { primaryKeyOf } from '../../../../vector/schema.ts'
 import {
   formatMerge,
@@ -24,13 +24,13 @@ import {
 } from '../../../../vector/shard/execute-shard.ts'
 import type { SequencedRecord } from '../../../../vector/shard/merge-run.ts'
 import {
+  batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   MERGES_KEY,
   parseHead,
   parseMerges,
-  pieceKey,
-  sequenceOfPiece,
+  sequenceOfBatch,
 } from '../../../../vector/shard/shard-records.ts'
 import { surveyRun } from '../../../../vector/shard/survey-run.ts'
 import type { CollectionViews } from '../collection-views.ts'
@@ -146,7 +146,7 @@ export class ShardCompaction {
 function canBeJoined(run: readonly SequencedRecord[]): boolean {
   return run.some(
     ({ record }, at) =>
-      at > 0 && (run[at - 1] as SequencedRecord).record.length + record.length <= PIECE_BYTES,
+      at > 0 && (run[at - 1] as SequencedRecord).record.length + record.length <= BATCH_BYTES,
   )
 }
 
@@ -162,13 +162,13 @@ async function* runsOf(
   let run: SequencedRecord[] = []
   let bytes = 0
   for (let from = first, isMore = true; isMore; ) {
-    const range = { from: prefix + pieceKey(from), to: prefix + pieceKey(horizon), ...PAGE }
+    const range = { from: prefix + batchKey(from), to: prefix + batchKey(horizon), ...PAGE }
     const page = await readPage(range)
     if (page === null) return yield null
     const { records, isLast } = page
     isMore = !isLast
     for (const { key, value } of records) {
-      const sequence = sequenceOfPiece(key.slice(prefix.length)) as number
+      const sequence = sequenceOfBatch(key.slice(prefix.length)) as number
       if (run.length === RUN_RECORDS_MAX || (run.length > 0 && bytes + value.length > RUN_BYTES_MAX)) {
         yield run
         run = []

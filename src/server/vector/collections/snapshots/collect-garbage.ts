@@ -12,7 +12,10 @@ import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../../env/object-store.t
 import { chunkObject } from '../../../../storage/objects/chunk.ts'
 import { type RunSource, readList } from '../../../../storage/objects/run-reader.ts'
 import { objectsUnder } from '../../../../storage/objects/store-prefix.ts'
-import type { Snapshot, SnapshotState } from '../../../../vector/snapshot/snapshot-state.ts'
+import type {
+  CollectionSnapshot,
+  CollectionSnapshotState,
+} from '../../../../vector/snapshot/snapshot-state.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 import type { GarbageReport } from './snapshot-info.ts'
 import {
@@ -72,7 +75,7 @@ export function collectGarbage(
   })
 }
 
-export function isCollectable({ phase, pinsShards }: Snapshot): boolean {
+export function isCollectable({ phase, pinsShards }: CollectionSnapshot): boolean {
   return phase === 'DELETING' && !pinsShards
 }
 
@@ -91,7 +94,7 @@ async function listObjects({ store }: RunSource): Promise<readonly ListedObject[
 function refuseNewerStore(
   { store }: RunSource,
   listed: readonly ListedObject[],
-  { nextId }: SnapshotState,
+  { nextId }: CollectionSnapshotState,
 ): void {
   const unknown = listed.find(({ snapshot }) => snapshot >= nextId)
   if (unknown === undefined) return
@@ -104,7 +107,7 @@ function refuseNewerStore(
 /** Pins and running jobs are roots through their snapshot: the state machine keeps a referenced snapshot out of DELETING. */
 async function buildIndex(
   source: RunSource,
-  { snapshots }: SnapshotState,
+  { snapshots }: CollectionSnapshotState,
   clusterId: string,
 ): Promise<ReferenceIndex> {
   const objects = new Set<string>()

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../../base/bytes.ts'
 import { storageError } from '../../../../base/errors/errors.ts'
 import { parseHeadReply, ShardStep } from '../../../../vector/shard/execute-shard.ts'
-import { sequenceOfPiece } from '../../../../vector/shard/shard-records.ts'
-import { formatImport, type RecordRange, type ShardCut } from '../../../../vector/shard/snapshot-steps.ts'
+import { sequenceOfBatch } from '../../../../vector/shard/shard-records.ts'
+import { formatImport, type PinnedHead, type RecordRange } from '../../../../vector/shard/snapshot-steps.ts'
 import type { Task } from '../../jobs/job-kind.ts'
 import type { InputSegment } from './restore-input.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
@@ -22,7 +22,7 @@ type Import = { readonly range: RecordRange; readonly cursor: Promise<number> }
 export function copySegmentTask(
   router: Router,
   shard: ByteString,
-  cut: ShardCut,
+  cut: PinnedHead,
   segment: InputSegment,
 ): Task {
   const send = async (range: RecordRange): Promise<number> =>
@@ -52,7 +52,7 @@ export function copySegmentTask(
 }
 
 /** Rejects unless the shard has imported everything up to `cut`. */
-export async function verifyShard(router: Router, shard: ByteString, cut: ShardCut): Promise<void> {
+export async function verifyShard(router: Router, shard: ByteString, cut: PinnedHead): Promise<void> {
   if ((await readCursor(router, shard)) < cut.next) throw incompleteTarget()
 }
 
@@ -61,7 +61,7 @@ async function* rangesOf(segment: InputSegment, first: number): AsyncGenerator<R
   for await (const batch of segment.read(first)) {
     const from = next
     const records = batch.map(({ key, value }) => {
-      const sequence = sequenceOfPiece(key)
+      const sequence = sequenceOfBatch(key)
       assert(
         sequence !== null && value !== null && sequence >= next && sequence < segment.to,
         'a record outside its segment',

@@ -11,14 +11,14 @@ import { StorageError, storageError } from '../../../../base/errors/errors.ts'
 import { verifyRuns } from '../../../../storage/backup/verify-backup.ts'
 import type { RunSource } from '../../../../storage/objects/run-reader.ts'
 import { RunWriter } from '../../../../storage/objects/run-writer.ts'
-import { EMPTY_HEAD, pieceKey } from '../../../../vector/shard/shard-records.ts'
+import { batchKey, EMPTY_HEAD } from '../../../../vector/shard/shard-records.ts'
 import {
-  parseCut,
+  type PinnedHead,
   parseExported,
-  type ShardCut,
+  parsePinnedHead,
   SnapshotStep,
 } from '../../../../vector/shard/snapshot-steps.ts'
-import { type Snapshot, visibleSnapshot } from '../../../../vector/snapshot/snapshot-state.ts'
+import { type CollectionSnapshot, visibleSnapshot } from '../../../../vector/snapshot/snapshot-state.ts'
 import { describeFailure, retryTask } from '../../jobs/retry-task.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import {
@@ -71,13 +71,18 @@ export async function exportSnapshot(
 
 class ExportAttempt {
   readonly #context: SnapshotContext
-  readonly #snapshot: Snapshot
+  readonly #snapshot: CollectionSnapshot
   readonly #target: RunSource
   readonly #signal: AbortSignal
   readonly #shards: ShardManifest[] = []
   #reportedMs: number
 
-  constructor(context: SnapshotContext, snapshot: Snapshot, target: RunSource, signal: AbortSignal) {
+  constructor(
+    context: SnapshotContext,
+    snapshot: CollectionSnapshot,
+    target: RunSource,
+    signal: AbortSignal,
+  ) {
     this.#context = context
     this.#snapshot = snapshot
     this.#target = target
@@ -107,7 +112,7 @@ class ExportAttempt {
   }
 
   async #exportShard(shard: ByteString): Promise<ShardManifest> {
-    const cut = await this.#readPinned(shard, SnapshotStep.cut, [], parseCut)
+    const cut = await this.#readPinned(shard, SnapshotStep.cut, [], parsePinnedHead)
     const segments: Segment[] = []
     for (let from = EMPTY_HEAD.next; from < cut.next; ) {
       const runId = segmentRunId(this.#snapshot.epoch, this.#shards.length, segments.length)
@@ -118,15 +123,15 @@ class ExportAttempt {
     return { cut, segments }
   }
 
-  async #exportSegment(shard: ByteString, cut: ShardCut, from: number, id: string): Promise<Segment> {
+  async #exportSegment(shard: ByteString, cut: PinnedHead, from: number, id: string): Promise<Segment> {
     const { options, stores } = this.#context
     const writer = new RunWriter({
       ...this.#target,
       id,
       isResumed: false,
-      beforePiece: () => stores.checkWritable(),
+      beforeChunk: () => stores.checkWritable(),
       onStored: () => undefined,
-      pieceBytes: options.chunkBytes,
+      chunkBytes: options.chunkBytes,
     })
     try {
       let to = from
@@ -139,7 +144,7 @@ class ExportAttempt {
         )
         if (records.length === 0) to = cut.next
         for (const { sequence, record } of records) {
-          if (writer.add(pieceKey(sequence), record, 0)) await writer.cut()
+          if (writer.add(batchKey(sequence), record, 0)) await writer.cut()
           bytes += record.length
           to = sequence + 1
         }

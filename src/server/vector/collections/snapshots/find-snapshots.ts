@@ -10,10 +10,10 @@ import {
 } from '../../../../vector/catalog/collections.ts'
 import { isSameName } from '../../../../vector/snapshot/change-restores.ts'
 import {
+  type CollectionSnapshot,
+  type CollectionSnapshotState,
   isVisible,
   type QualifiedName,
-  type Snapshot,
-  type SnapshotState,
 } from '../../../../vector/snapshot/snapshot-state.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 
@@ -29,7 +29,7 @@ export type CollectionRef = QualifiedName & {
 export type SnapshotRef = CollectionRef & { readonly name: string }
 
 /** `state` must have been read after `collections`, so that it knows of every drop that they reflect. */
-export type Catalogs = { readonly collections: Collections; readonly state: SnapshotState }
+export type Catalogs = { readonly collections: Collections; readonly state: CollectionSnapshotState }
 
 /** Milvus clients match on the beginnings of these messages. */
 export function checkName(what: 'snapshot' | 'collection', name: string): void {
@@ -73,7 +73,10 @@ export function objectsMissing({
 }
 
 /** The current name of a snapshot's collection, or its last one. Null if the collection is newer than `collections`. */
-export function ownerOf(collections: Collections, { collectionId, dropped }: Snapshot): QualifiedName | null {
+export function ownerOf(
+  collections: Collections,
+  { collectionId, dropped }: CollectionSnapshot,
+): QualifiedName | null {
   const live = collectionWithId(collections, collectionId)
   return dropped ?? (live === null ? null : { database: live.database, collection: live.name })
 }
@@ -87,7 +90,10 @@ export function liveCollection(collections: Collections, ref: CollectionRef): Co
 }
 
 /** The snapshots of dropped collections with this name, oldest first, and then those of the existing collection. */
-export function snapshotsOf({ collections, state }: Catalogs, ref: CollectionRef): readonly Snapshot[] {
+export function snapshotsOf(
+  { collections, state }: Catalogs,
+  ref: CollectionRef,
+): readonly CollectionSnapshot[] {
   const live = liveCollection(collections, ref)
   const visible = state.snapshots.filter(isVisible)
   const own = visible.filter(({ collectionId }) => collectionId === live?.id)
@@ -108,7 +114,7 @@ export function snapshotsOf({ collections, state }: Catalogs, ref: CollectionRef
   return [...retained, ...own]
 }
 
-export function findSnapshot(catalogs: Catalogs, ref: SnapshotRef): Snapshot | null {
+export function findSnapshot(catalogs: Catalogs, ref: SnapshotRef): CollectionSnapshot | null {
   if (!/^\d+$/.test(ref.name)) checkName('snapshot', ref.name)
   return (
     snapshotsOf(catalogs, ref).findLast(({ id, name }) => name === ref.name || String(id) === ref.name) ??
@@ -116,7 +122,7 @@ export function findSnapshot(catalogs: Catalogs, ref: SnapshotRef): Snapshot | n
   )
 }
 
-export function requireSnapshot(catalogs: Catalogs, ref: SnapshotRef): Snapshot {
+export function requireSnapshot(catalogs: Catalogs, ref: SnapshotRef): CollectionSnapshot {
   const found = findSnapshot(catalogs, ref)
   if (found !== null) return found
   throw new ChangeRefused(

@@ -9,8 +9,8 @@ import { type RunSource, readRun } from '../../../../storage/objects/run-reader.
 import type { RunRecord } from '../../../../storage/objects/run-records.ts'
 import { collectionNamed } from '../../../../vector/catalog/collections.ts'
 import { isValidCollection } from '../../../../vector/catalog/valid-collection.ts'
-import { EMPTY_HEAD, pieceKey } from '../../../../vector/shard/shard-records.ts'
-import { cutOf, type ShardCut } from '../../../../vector/shard/snapshot-steps.ts'
+import { batchKey, EMPTY_HEAD } from '../../../../vector/shard/shard-records.ts'
+import { type PinnedHead, pinnedHeadOf } from '../../../../vector/shard/snapshot-steps.ts'
 import {
   type CollectionDescriptor,
   type QualifiedName,
@@ -36,7 +36,7 @@ export type InputSegment = {
   /** Batches of about one chunk, starting at sequence `first`, with keys relative to the shard. */
   read(first: number): AsyncIterable<readonly RunRecord[]>
 }
-type InputShard = { readonly cut: ShardCut; readonly segments: readonly InputSegment[] }
+type InputShard = { readonly cut: PinnedHead; readonly segments: readonly InputSegment[] }
 export type RestoreInput = {
   readonly descriptor: CollectionDescriptor
   readonly shards: readonly InputShard[]
@@ -69,7 +69,7 @@ async function snapshotInput(source: RunSource, epoch: number, digest: string): 
     weight: run?.plainBytes ?? 1,
     async *read(first) {
       try {
-        if (run !== null) yield* readRun(source, run, first === from ? '' : pieceKey(first))
+        if (run !== null) yield* readRun(source, run, first === from ? '' : batchKey(first))
       } catch (error) {
         throw asSnapshotError(error)
       }
@@ -93,7 +93,7 @@ async function backupInput(source: RunSource, selection: BackupSelection): Promi
       weight: next,
       read: (first) => saved.read(first),
     }
-    shards.push({ cut: cutOf(saved.head), segments: [segment] })
+    shards.push({ cut: pinnedHeadOf(saved.head), segments: [segment] })
   }
   return { descriptor, shards }
 }

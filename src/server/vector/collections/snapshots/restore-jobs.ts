@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../../base/bytes.ts'
 import {
+  type CollectionSnapshot,
+  type CollectionSnapshotState,
   type RestoreJob,
-  type Snapshot,
-  type SnapshotState,
   visibleSnapshot,
 } from '../../../../vector/snapshot/snapshot-state.ts'
 import type { JobKind, Prerequisite } from '../../jobs/job-kind.ts'
@@ -44,7 +44,7 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
 }
 
 /** Null unless the job's snapshot is still being exported. Exports are queued, so a failing one delays those behind it. */
-export function awaitedExport(state: SnapshotState, { source }: RestoreJob): Prerequisite | null {
+export function awaitedExport(state: CollectionSnapshotState, { source }: RestoreJob): Prerequisite | null {
   const own = source.kind === 'snapshot' ? visibleSnapshot(state, source.snapshot) : null
   if (own?.phase !== 'PENDING') return null
   const { problem, progress } = blockingExport(state, own.id) ?? own
@@ -54,11 +54,11 @@ export function awaitedExport(state: SnapshotState, { source }: RestoreJob): Pre
 }
 
 /** The last failure of a pending snapshot's export, or of an export that it may be queued behind. */
-export function exportProblem(state: SnapshotState, id: number): string {
+export function exportProblem(state: CollectionSnapshotState, id: number): string {
   return blockingExport(state, id)?.problem ?? ''
 }
 
-function blockingExport({ snapshots }: SnapshotState, id: number): Snapshot | null {
+function blockingExport({ snapshots }: CollectionSnapshotState, id: number): CollectionSnapshot | null {
   const own = snapshots.find((one) => one.id === id)
   if (own?.phase !== 'PENDING') return null
   if (own.epoch > 0) return own

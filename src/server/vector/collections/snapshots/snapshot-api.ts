@@ -7,16 +7,16 @@
 import { collectionWithId } from '../../../../vector/catalog/collections.ts'
 import { placementOf } from '../../../../vector/catalog/hash-tag.ts'
 import { countTasks, isActive } from '../../../../vector/jobs/job.ts'
-import { parseCut, SnapshotStep } from '../../../../vector/shard/snapshot-steps.ts'
+import { parsePinnedHead, SnapshotStep } from '../../../../vector/shard/snapshot-steps.ts'
 import type { CollectionDescriptor } from '../../../../vector/snapshot/snapshot-state.ts'
 import {
+  type CollectionSnapshot,
+  type CollectionSnapshotState,
   isPinActive,
   isVisible,
   type QualifiedName,
   type RestoreJob,
   type RestoreSource,
-  type Snapshot,
-  type SnapshotState,
   visibleSnapshot,
 } from '../../../../vector/snapshot/snapshot-state.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
@@ -87,7 +87,7 @@ export class SnapshotApi {
       const cuts = await Promise.all(
         shardsOf({ collectionId, shardCount }).map((shard) => router.ask(shard, pin, true)),
       )
-      if (cuts.map(parseCut).includes(null))
+      if (cuts.map(parsePinnedHead).includes(null))
         throw invalid(
           `snapshot ${ref.name} was not created: the collection was dropped, or the request timed out`,
         )
@@ -240,18 +240,18 @@ export class SnapshotApi {
     })
   }
 
-  async #ownSnapshot({ id, name }: Snapshot): Promise<ResolvedOrigin> {
+  async #ownSnapshot({ id, name }: CollectionSnapshot): Promise<ResolvedOrigin> {
     const descriptor = await this.#context.catalog.descriptor(id)
     return { source: { kind: 'snapshot', snapshot: id }, sourceName: name, ...layoutOf(descriptor) }
   }
 
-  async #requireObjects(snapshot: Snapshot): Promise<void> {
+  async #requireObjects(snapshot: CollectionSnapshot): Promise<void> {
     await this.#missing.check([snapshot])
     if (this.#missing.has(snapshot.id))
       throw objectsMissing({ name: snapshot.name, url: this.#urlOf(snapshot) })
   }
 
-  #inheritedFrom({ exported }: Snapshot): string | null {
+  #inheritedFrom({ exported }: CollectionSnapshot): string | null {
     return exported !== null && this.#context.stores.isOwnedElsewhere(exported.clusterId)
       ? exported.clusterId
       : null
@@ -262,19 +262,23 @@ export class SnapshotApi {
     return { collections, state: await this.#context.catalog.read() }
   }
 
-  #urlOf({ id, exported }: Snapshot): string {
+  #urlOf({ id, exported }: CollectionSnapshot): string {
     const { stores } = this.#context
     return stores.urlOf(snapshotDirectory(exported?.clusterId ?? stores.clusterId, id))
   }
 
-  #infos(catalogs: Catalogs, snapshots: readonly Snapshot[]): readonly SnapshotInfo[] {
+  #infos(catalogs: Catalogs, snapshots: readonly CollectionSnapshot[]): readonly SnapshotInfo[] {
     return snapshots.flatMap((snapshot) => {
       const owner = ownerOf(catalogs.collections, snapshot)
       return owner === null ? [] : [this.#info(catalogs, snapshot, owner)]
     })
   }
 
-  #info({ collections, state }: Catalogs, snapshot: Snapshot, requested: QualifiedName): SnapshotInfo {
+  #info(
+    { collections, state }: Catalogs,
+    snapshot: CollectionSnapshot,
+    requested: QualifiedName,
+  ): SnapshotInfo {
     const { clock, options } = this.#context
     const { id, name, description, progress, createdMs, exported, dropped } = snapshot
     const { database, collection } = ownerOf(collections, snapshot) ?? requested
@@ -298,7 +302,7 @@ export class SnapshotApi {
     }
   }
 
-  #jobInfo(snapshots: SnapshotState, job: RestoreJob): RestoreInfo {
+  #jobInfo(snapshots: CollectionSnapshotState, job: RestoreJob): RestoreInfo {
     const { id, sourceName, target, state, progress, startedMs, endedMs } = job
     const reason = isActive(job) ? (awaitedExport(snapshots, job)?.problem ?? '') : job.reason
     const elapsedMs = Math.max(1, (endedMs ?? this.#context.clock.wallMs()) - startedMs)

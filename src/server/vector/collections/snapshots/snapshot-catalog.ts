@@ -10,13 +10,13 @@ import type { StateStore } from '../../../../replica/state/state-store.ts'
 import type { Allocation, SnapshotChange } from '../../../../vector/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
+  type CollectionSnapshotState,
   decodeSnapshotState,
   NO_SNAPSHOTS,
-  type SnapshotState,
 } from '../../../../vector/snapshot/snapshot-state.ts'
 import type { ControlReply } from '../../../control/control-machine.ts'
 import { RecordWatcher } from '../../../control/record-watcher.ts'
-import { SNAPSHOTS_KEY, type SnapshotCommand } from '../../../control/snapshot-machine.ts'
+import { type CollectionSnapshotCommand, SNAPSHOTS_KEY } from '../../../control/snapshot-machine.ts'
 import { failureError } from '../../../routing/failure-error.ts'
 import { type CatalogSources, ChangeRefused } from '../collection-catalog.ts'
 
@@ -40,7 +40,7 @@ export class SnapshotCatalog {
   }
 
   /** The newest state that this node has seen. It may be stale. */
-  get known(): SnapshotState {
+  get known(): CollectionSnapshotState {
     return this.#known
   }
 
@@ -54,12 +54,12 @@ export class SnapshotCatalog {
   }
 
   /** A linearizable read. */
-  read(): Promise<SnapshotState> {
+  read(): Promise<CollectionSnapshotState> {
     return this.#stateAfter({ kind: 'readSnapshots', known: this.#known.version })
   }
 
   /** Returns the state right after the change. */
-  change(change: SnapshotChange): Promise<SnapshotState> {
+  change(change: SnapshotChange): Promise<CollectionSnapshotState> {
     return this.#stateAfter({ kind: 'changeSnapshots', change })
   }
 
@@ -78,13 +78,13 @@ export class SnapshotCatalog {
     return reply.descriptor
   }
 
-  #learn(state: SnapshotState): void {
+  #learn(state: CollectionSnapshotState): void {
     if (state.version <= this.#known.version) return
     this.#known = state
     this.#sources.onChange()
   }
 
-  async #stateAfter(command: SnapshotCommand): Promise<SnapshotState> {
+  async #stateAfter(command: CollectionSnapshotCommand): Promise<CollectionSnapshotState> {
     const reply = await this.#submit(command)
     if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
     assert(reply.kind === 'snapshots')
@@ -92,7 +92,7 @@ export class SnapshotCatalog {
     return reply.state ?? this.#known
   }
 
-  #submit(command: SnapshotCommand): Promise<ControlReply> {
+  #submit(command: CollectionSnapshotCommand): Promise<ControlReply> {
     const router = this.#sources.router()
     if (router === null) return Promise.reject(failureError({ kind: 'noLeader' }))
     const isWrite = command.kind === 'changeSnapshots'

@@ -6,17 +6,17 @@ import { COLLECTION, snapshotManifest } from '../../../../../test/faults/fuzz/ma
 import { makeField } from '../../../../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../../../../vector/schema.ts'
 import {
+  type CollectionSnapshotManifest,
   encodeSnapshotManifest,
   manifestObject,
   readSnapshotManifest,
-  type SnapshotManifest,
 } from './snapshot-manifest.ts'
 
 const CORRUPT = { name: 'snapshotCorrupt' }
 
-async function read(manifest: object): Promise<SnapshotManifest> {
+async function read(manifest: object): Promise<CollectionSnapshotManifest> {
   const store = createSimObjectStore().connect()
-  await store.put(manifestObject(1), encodeSnapshotManifest(manifest as SnapshotManifest, null))
+  await store.put(manifestObject(1), encodeSnapshotManifest(manifest as CollectionSnapshotManifest, null))
   return (await readSnapshotManifest(store, 1, null)).manifest
 }
 

@@ -25,7 +25,7 @@ import { frameManifest, isSignedWith, unframeManifest } from '../../../../storag
 import type { Run } from '../../../../storage/objects/run-records.ts'
 import { objectsUnder } from '../../../../storage/objects/store-prefix.ts'
 import { isValidCollection } from '../../../../vector/catalog/valid-collection.ts'
-import type { ShardCut } from '../../../../vector/shard/snapshot-steps.ts'
+import type { PinnedHead } from '../../../../vector/shard/snapshot-steps.ts'
 import type { CollectionDescriptor } from '../../../../vector/snapshot/snapshot-state.ts'
 
 const MANIFEST_FORMAT = FORMAT_VERSIONS.snapshotManifest
@@ -37,9 +37,9 @@ const OBJECT_NAME = /^(?:manifest-([0-9a-f]{8})|runs\/([0-9a-f]{8})[0-9a-f]{16}\
 /** The records of a shard with sequences in [from, to). `run` is null if there are none. */
 export type Segment = { readonly from: number; readonly to: number; readonly run: Run | null }
 /** The segments cover [1, cut.next) without gaps. */
-export type ShardManifest = { readonly cut: ShardCut; readonly segments: readonly Segment[] }
+export type ShardManifest = { readonly cut: PinnedHead; readonly segments: readonly Segment[] }
 
-export type SnapshotManifest = {
+export type CollectionSnapshotManifest = {
   readonly clusterId: string
   readonly id: number
   readonly name: string
@@ -51,7 +51,7 @@ export type SnapshotManifest = {
 }
 
 export type StoredManifest = {
-  readonly manifest: SnapshotManifest
+  readonly manifest: CollectionSnapshotManifest
   readonly bytes: Buffer
   readonly digest: string
 }
@@ -82,11 +82,11 @@ function hex(value: number): string {
   return value.toString(16).padStart(8, '0')
 }
 
-export function runsOf({ shards }: Pick<SnapshotManifest, 'shards'>): readonly Run[] {
+export function runsOf({ shards }: Pick<CollectionSnapshotManifest, 'shards'>): readonly Run[] {
   return shards.flatMap(({ segments }) => segments.flatMap(({ run }) => run ?? []))
 }
 
-export function encodeSnapshotManifest(manifest: SnapshotManifest, key: BackupKey | null): Buffer {
+export function encodeSnapshotManifest(manifest: CollectionSnapshotManifest, key: BackupKey | null): Buffer {
   return frameManifest(toWideJson({ format: MANIFEST_FORMAT, rowFormat: ROW_FORMAT, ...manifest }), key)
 }
 
@@ -116,7 +116,7 @@ export async function readSnapshotManifest(
   const digest = sha256Hex(bytes)
   if (expected !== null && digest !== expected)
     throw corrupt(`it has the SHA-256 ${digest}, expected ${expected}`)
-  type Versioned = SnapshotManifest & { readonly format: unknown; readonly rowFormat: unknown }
+  type Versioned = CollectionSnapshotManifest & { readonly format: unknown; readonly rowFormat: unknown }
   const { format, rowFormat, ...manifest } = unframeManifest(bytes, fromWideJson, corrupt) as Versioned
   if (!isCount(format) || !isCount(rowFormat)) throw corrupt('it has no format version')
   if (format !== MANIFEST_FORMAT || rowFormat !== ROW_FORMAT) {
@@ -169,7 +169,7 @@ const hasManifestShape = objectWith({
   ),
 })
 
-function isWellFormed(manifest: SnapshotManifest): boolean {
+function isWellFormed(manifest: CollectionSnapshotManifest): boolean {
   if (!hasManifestShape(manifest)) return false
   const { descriptor, shards } = manifest
   return shards.length === descriptor.collection.shardCount && shards.every(coversShard)

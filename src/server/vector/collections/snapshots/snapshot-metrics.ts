@@ -2,19 +2,19 @@
 import { countTasks, JOB_STATES } from '../../../../vector/jobs/job.ts'
 import { isSameName } from '../../../../vector/snapshot/change-restores.ts'
 import {
+  type CollectionSnapshotState,
   isPinActive,
   type RestoreJob,
   SNAPSHOT_PHASES,
-  type SnapshotState,
 } from '../../../../vector/snapshot/snapshot-state.ts'
 import type { Metric } from '../../../monitoring/metrics-text.ts'
-import type { SnapshotReconciler } from './snapshot-reconciler.ts'
+import type { CollectionSnapshotReconciler } from './snapshot-reconciler.ts'
 
 const RECENT_FAILURE_MS = 15 * 60_000
 
 export function snapshotMetrics(
-  { snapshots, pins, jobs }: SnapshotState,
-  { stalledMs, isGcFailing }: SnapshotReconciler['health'],
+  { snapshots, pins, jobs }: CollectionSnapshotState,
+  { stalledMs, isGcFailing }: CollectionSnapshotReconciler['health'],
   nowMs: number,
 ): readonly Metric[] {
   const isRedone = ({ id, target }: RestoreJob): boolean =>

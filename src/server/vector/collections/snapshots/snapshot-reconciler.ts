@@ -8,7 +8,7 @@
 import type { Timer } from '../../../../env/clock.ts'
 import { startPeriodicTask } from '../../../../env/periodic-task.ts'
 import { expire } from '../../../../vector/snapshot/change-snapshots.ts'
-import type { RestoreJob, Snapshot } from '../../../../vector/snapshot/snapshot-state.ts'
+import type { CollectionSnapshot, RestoreJob } from '../../../../vector/snapshot/snapshot-state.ts'
 import { JobRunner } from '../../jobs/job-runner.ts'
 import { type Activity, pause, Workers } from '../../jobs/workers.ts'
 import { collectGarbage, isCollectable } from './collect-garbage.ts'
@@ -32,7 +32,7 @@ export type ReconcilerSources = {
   readonly onTaskCompleted: (tookMs: number) => void
 }
 
-export class SnapshotReconciler {
+export class CollectionSnapshotReconciler {
   readonly #context: SnapshotContext
   readonly #sources: ReconcilerSources
   readonly #workers: Workers
@@ -124,7 +124,7 @@ export class SnapshotReconciler {
 
   async #export(id: number, signal: AbortSignal): Promise<void> {
     const { catalog, clock } = this.#context
-    const current = (): Snapshot | undefined => catalog.known.snapshots.find((one) => one.id === id)
+    const current = (): CollectionSnapshot | undefined => catalog.known.snapshots.find((one) => one.id === id)
     const heartbeat = (): number => (this.#sources.isOnlyNode() ? 0 : (current()?.heartbeat ?? 0))
     try {
       for (let seen = 0; heartbeat() > seen; await pause(clock, TAKEOVER_MS, signal)) seen = heartbeat()
@@ -139,7 +139,7 @@ export class SnapshotReconciler {
     }
   }
 
-  async #unpin(snapshot: Snapshot): Promise<void> {
+  async #unpin(snapshot: CollectionSnapshot): Promise<void> {
     await releaseShardPins(this.#context, snapshot)
     await this.#context.catalog.change({ kind: 'shardsUnpinned', snapshot: snapshot.id })
   }

@@ -10,7 +10,7 @@ import { SnapshotApi } from './snapshot-api.ts'
 import { SnapshotCatalog } from './snapshot-catalog.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 import { snapshotMetrics } from './snapshot-metrics.ts'
-import { SnapshotReconciler } from './snapshot-reconciler.ts'
+import { CollectionSnapshotReconciler } from './snapshot-reconciler.ts'
 import { SnapshotStores, type StoreSources } from './snapshot-stores.ts'
 
 export type SnapshotServiceSources = StoreSources &
@@ -21,11 +21,11 @@ export type SnapshotServiceSources = StoreSources &
     readonly controlGroup: () => AnyGroup | null
   }
 
-export class SnapshotService {
+export class CollectionSnapshotService {
   readonly api: SnapshotApi
   readonly #controlGroup: () => AnyGroup | null
   readonly #context: SnapshotContext
-  readonly #reconciler: SnapshotReconciler
+  readonly #reconciler: CollectionSnapshotReconciler
   readonly #stopping = new AbortController()
 
   constructor(sources: SnapshotServiceSources) {
@@ -40,7 +40,7 @@ export class SnapshotService {
     this.#controlGroup = sources.controlGroup
     this.#context = { ...sources, catalog, stores: new SnapshotStores(sources) }
     this.api = new SnapshotApi(this.#context, this.#stopping.signal)
-    this.#reconciler = new SnapshotReconciler(this.#context, {
+    this.#reconciler = new CollectionSnapshotReconciler(this.#context, {
       isLeader: () => this.#isLeader(),
       isOnlyNode: () => sources.cluster()?.nodes.length === 1,
       refresh: () => {

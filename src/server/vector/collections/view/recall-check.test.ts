@@ -29,8 +29,8 @@ for (const [name, needed, expected] of [
     const folder = weakIndexes(needed, expansions)
     for (const isRestart of [false, true]) {
       const { indexes, distanceToNearest } = start(folder)
-      for (let look = 0; look < 200; look++) {
-        indexes.look()
+      for (let poll = 0; poll < 200; poll++) {
+        indexes.poll()
         await setImmediate()
         if (!isRestart) assert.equal(distanceToNearest(), 0)
       }
@@ -62,7 +62,7 @@ function start(folder: IndexFolder): {
   view.apply({
     sequence: 1,
     time: 1n,
-    piece: { kind: 'rows', partition: 1, rows: { count: NUMBERS.length, columns } },
+    batch: { kind: 'rows', partition: 1, rows: { count: NUMBERS.length, columns } },
   })
   indexes.applied(SHARD)
   const request = {

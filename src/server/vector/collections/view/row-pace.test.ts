@@ -6,7 +6,7 @@ import { RowPace } from './row-pace.ts'
 function expectations(rowsSeen: readonly number[]): readonly number[] {
   const pace = new RowPace()
   return rowsSeen.map((rows) => {
-    pace.look(rows)
+    pace.poll(rows)
     return pace.expectedWithin(10)
   })
 }

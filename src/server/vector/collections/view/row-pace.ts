@@ -10,28 +10,28 @@
 /** A pause this many times longer than recent ones ends the load. */
 const PAUSE_FACTOR = 2
 /** Rows that arrive after a longer pause start a new load. */
-const PAUSE_LOOKS_MAX = 40
+const PAUSE_POLLS_MAX = 40
 
 export class RowPace {
   #rows = 0
-  #quietLooks = 0
+  #idlePolls = 0
   /** The longest recent pause. Older pauses decay. */
-  #pauseLooks = 1
-  #rowsPerLook = 0
+  #pausePolls = 1
+  #rowsPerPoll = 0
 
   /** `rows` is the current total. */
-  look(rows: number): void {
-    const came = rows - this.#rows
+  poll(rows: number): void {
+    const added = rows - this.#rows
     this.#rows = rows
-    this.#quietLooks += 1
-    if (came <= 0) return
-    this.#pauseLooks = Math.max(Math.min(this.#quietLooks, PAUSE_LOOKS_MAX), this.#pauseLooks / 2)
-    this.#rowsPerLook = came / this.#quietLooks
-    this.#quietLooks = 0
+    this.#idlePolls += 1
+    if (added <= 0) return
+    this.#pausePolls = Math.max(Math.min(this.#idlePolls, PAUSE_POLLS_MAX), this.#pausePolls / 2)
+    this.#rowsPerPoll = added / this.#idlePolls
+    this.#idlePolls = 0
   }
 
-  /** The number of new rows expected within `looks` polls; 0 once the load has ended. */
-  expectedWithin(looks: number): number {
-    return this.#quietLooks > this.#pauseLooks * PAUSE_FACTOR ? 0 : this.#rowsPerLook * looks
+  /** The number of new rows expected within `polls` polls; 0 once the load has ended. */
+  expectedWithin(polls: number): number {
+    return this.#idlePolls > this.#pausePolls * PAUSE_FACTOR ? 0 : this.#rowsPerPoll * polls
   }
 }

@@ -7,7 +7,7 @@ import { MemoryVectorFile } from '../../../../../test/support/vector/memory-vect
 import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../../env/nearest-index.ts'
 import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
 import type { VectorStorage } from '../../../../vector/distance/vector-storage.ts'
-import type { PlainPiece } from '../../../../vector/piece.ts'
+import type { PlainBatch } from '../../../../vector/record-batch.ts'
 import { DataType, type Schema } from '../../../../vector/schema.ts'
 import { shardId } from '../../../../vector/shard/shard-records.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
@@ -31,7 +31,7 @@ const CHEAP = { searchCostOf: () => 0 }
 test('an index is built once inserts stop, and proposes only live rows', async () => {
   const world = createWorld()
   const { indexes, view } = world.begin([insertion(0, ROWS), deletion(0, 2)])
-  indexes.look()
+  indexes.poll()
   assert.equal(world.files.size, 0, 'rows may still be coming')
   assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: ROWS }])
   settle(indexes)
@@ -77,11 +77,11 @@ test('a row whose vector is not the indexed one is scanned after a restart', asy
 
 test('segments start where they did before the restart, so each index finds its rows', async () => {
   const world = createWorld()
-  const pieces = [insertion(0, ROWS), insertion(ROWS, 2 * ROWS)]
+  const batches = [insertion(0, ROWS), insertion(ROWS, 2 * ROWS)]
   const first = world.begin([])
   first.view.startSegmentsAt([2])
-  for (const [at, piece] of pieces.entries()) first.view.apply({ sequence: at + 1, time: 1n, piece })
-  for (const _ of pieces) {
+  for (const [at, batch] of batches.entries()) first.view.apply({ sequence: at + 1, time: 1n, batch })
+  for (const _ of batches) {
     settle(first.indexes)
     await world.built()
   }
@@ -98,8 +98,8 @@ test('segments start where they did before the restart, so each index finds its 
 
 test('a legacy index is used if its fingerprint matches, and its extension survives compaction', async () => {
   const world = createWorld()
-  const pieces = [insertion(0, ROWS), deletion(0, 2)]
-  const fingerprint = world.begin(pieces).view.fingerprintOf(0, ROWS) ?? assert.fail()
+  const batches = [insertion(0, ROWS), deletion(0, 2)]
+  const fingerprint = world.begin(batches).view.fingerprintOf(0, ROWS) ?? assert.fail()
   const legacy = {
     shard: hexOfShard(SHARD),
     segment: 0,
@@ -116,10 +116,10 @@ test('a legacy index is used if its fingerprint matches, and its extension survi
     })
   }
   store()
-  assert.equal(world.begin(pieces.toReversed()).indexes.proposerOf(SHARD, 3), null)
+  assert.equal(world.begin(batches.toReversed()).indexes.proposerOf(SHARD, 3), null)
   assert.equal(world.files.size, 0)
   store()
-  const { indexes, view } = world.begin([...pieces, insertion(ROWS, ROWS + 10)])
+  const { indexes, view } = world.begin([...batches, insertion(ROWS, ROWS + 10)])
   assert.deepEqual(proposedKeys(indexes, view, 2), [2n, 3n])
   settle(indexes)
   await world.built()
@@ -131,10 +131,10 @@ test('a legacy index is used if its fingerprint matches, and its extension survi
 test('an index serves a compacted segment until its successor is ready', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, 2 * ROWS)])
-  view.apply({ sequence: 2, time: 2n, piece: deletion(1, ROWS + 1) })
+  view.apply({ sequence: 2, time: 2n, batch: deletion(1, ROWS + 1) })
   assert.equal(view.segments[0]?.count, ROWS, 'the segment was compacted')
   const before = [...world.files]
-  indexes.look()
+  indexes.poll()
   assert.deepEqual(proposedKeys(indexes, view, ROWS).slice(0, 2), [0n, BigInt(ROWS + 1)])
   await world.built()
   assert.equal(world.added, ROWS)
@@ -146,10 +146,10 @@ test('a segment is compacted only after its build, whose index then follows the 
   const world = createWorld()
   const { indexes, view } = world.begin([insertion(0, 2 * ROWS)])
   settle(indexes)
-  view.apply({ sequence: 2, time: 2n, piece: deletion(0, ROWS) })
+  view.apply({ sequence: 2, time: 2n, batch: deletion(0, ROWS) })
   assert.equal(view.segments[0]?.count, 2 * ROWS)
   await world.built()
-  indexes.look()
+  indexes.poll()
   assert.equal(view.segments[0]?.count, ROWS)
   assert.equal(proposedKeys(indexes, view, ROWS)[0], BigInt(ROWS))
 })
@@ -189,14 +189,14 @@ test('an index is removed if its rows are never loaded after a restart', async (
 test('an index is removed with most of its rows, or when the collection drops it', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
-  view.apply({ sequence: 2, time: 2n, piece: deletion(0, ROWS - 10) })
+  view.apply({ sequence: 2, time: 2n, batch: deletion(0, ROWS - 10) })
   assert.equal(view.segments[0]?.count, 10, 'the segment was copied without its dead rows')
-  indexes.look()
+  indexes.poll()
   assert.equal(world.files.size, 0)
 
   const second = await world.buildOnce([insertion(0, ROWS)])
   second.indexes.change(SHARD, [])
-  second.indexes.look()
+  second.indexes.poll()
   assert.equal(world.files.size, 0)
   assert.equal(world.openCount, 0)
 })
@@ -205,7 +205,7 @@ test('later rows extend the index, unless too many of its rows are dead', async 
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
   const more = ROWS / 10
-  view.apply({ sequence: 2, time: 2n, piece: insertion(ROWS, ROWS + more) })
+  view.apply({ sequence: 2, time: 2n, batch: insertion(ROWS, ROWS + more) })
   settle(indexes)
   await world.built()
   assert.equal(world.added, more)
@@ -215,8 +215,8 @@ test('later rows extend the index, unless too many of its rows are dead', async 
   assert.equal(proposed?.covered, ROWS + more)
   assert.equal(proposed?.rows.length, ROWS + more)
 
-  view.apply({ sequence: 3, time: 3n, piece: deletion(0, 100) })
-  view.apply({ sequence: 4, time: 4n, piece: insertion(ROWS * 2, ROWS * 2 + more) })
+  view.apply({ sequence: 3, time: 3n, batch: deletion(0, 100) })
+  view.apply({ sequence: 4, time: 4n, batch: insertion(ROWS * 2, ROWS * 2 + more) })
   settle(indexes)
   await world.built()
   assert.equal(world.added, ROWS - 100 + more * 2)
@@ -224,12 +224,12 @@ test('later rows extend the index, unless too many of its rows are dead', async 
 
 test('an index that cannot be opened is rebuilt', async () => {
   const world = createWorld()
-  const pieces = [insertion(0, ROWS)]
-  await world.buildOnce(pieces)
-  world.isDamaged = true
-  const { indexes } = world.begin(pieces)
+  const batches = [insertion(0, ROWS)]
+  await world.buildOnce(batches)
+  world.isCorrupt = true
+  const { indexes } = world.begin(batches)
   assert.equal(world.files.size, 0)
-  world.isDamaged = false
+  world.isCorrupt = false
   settle(indexes)
   await world.built()
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
@@ -241,39 +241,39 @@ test('a failed index build is retried with backoff', async () => {
   world.isDiskFull = true
   settle(indexes)
   await world.built()
-  for (let look = 0; look < 1_000; look++) {
-    indexes.look()
+  for (let poll = 0; poll < 1_000; poll++) {
+    indexes.poll()
     await world.built()
   }
   assert.equal(world.builds, 5)
   world.isDiskFull = false
-  for (let look = 0; look < 1_000; look++) indexes.look()
+  for (let poll = 0; poll < 1_000; poll++) indexes.poll()
   await world.built()
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
 })
 
 test('a large load is indexed in steps that end with a record, and each step serves searches', async () => {
   const world = createWorld()
-  const pieces = [0, 100, 200, 300, 400].map((from) => insertion(from, from + 100))
-  const { indexes } = world.begin(pieces, { stepRows: 150 })
+  const batches = [0, 100, 200, 300, 400].map((from) => insertion(from, from + 100))
+  const { indexes } = world.begin(batches, { stepRows: 150 })
   for (const covered of [200, 400, 500]) {
     settle(indexes)
     await world.built()
     assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
     assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 500 - covered }])
-    assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null, 'the index survives a restart')
+    assert.notEqual(world.begin(batches).indexes.proposerOf(SHARD, 3), null, 'the index survives a restart')
   }
 })
 
 test('no build starts while the rows of a stored index are still being loaded', async () => {
   const world = createWorld()
-  const pieces = Array.from({ length: 100 }, (_, at) => insertion(2 * at, 2 * at + 2))
-  await world.buildOnce(pieces)
+  const batches = Array.from({ length: 100 }, (_, at) => insertion(2 * at, 2 * at + 2))
+  await world.buildOnce(batches)
   const { indexes, view } = world.begin([])
-  for (const [at, piece] of pieces.entries()) {
-    view.apply({ sequence: at + 1, time: 1n, piece })
+  for (const [at, batch] of batches.entries()) {
+    view.apply({ sequence: at + 1, time: 1n, batch })
     indexes.applied(SHARD)
-    indexes.look()
+    indexes.poll()
   }
   assert.equal(world.builds, 1)
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
@@ -282,7 +282,7 @@ test('no build starts while the rows of a stored index are still being loaded', 
 test('distorted codes are discarded: the quantiser is retrained, and then omitted', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
-  view.apply({ sequence: 2, time: 2n, piece: insertion(ROWS, ROWS + 10) })
+  view.apply({ sequence: 2, time: 2n, batch: insertion(ROWS, ROWS + 10) })
   world.isDistorting = true
   for (const [added, covered] of [
     [10, ROWS],
@@ -299,7 +299,7 @@ test('distorted codes are discarded: the quantiser is retrained, and then omitte
 
 /** Polls until the load counts as finished (row-pace.ts). */
 function settle(indexes: SegmentIndexes): void {
-  for (let look = 0; look < 100; look++) indexes.look()
+  for (let poll = 0; poll < 100; poll++) indexes.poll()
 }
 
 function proposedKeys(indexes: SegmentIndexes, view: ShardView, count: number): readonly bigint[] {
@@ -316,7 +316,7 @@ function keysOf(from: number, to: number) {
   )
 }
 
-function insertion(from: number, to: number, byte = 0): PlainPiece {
+function insertion(from: number, to: number, byte = 0): PlainBatch {
   const count = to - from
   const values = new Uint8Array(count * VECTOR.length).fill(byte)
   return {
@@ -332,7 +332,7 @@ function insertion(from: number, to: number, byte = 0): PlainPiece {
   }
 }
 
-function deletion(from: number, to: number): PlainPiece {
+function deletion(from: number, to: number): PlainBatch {
   return { kind: 'deletion', rows: { count: to - from, columns: new Map([[KEY.id, keysOf(from, to)]]) } }
 }
 
@@ -354,7 +354,7 @@ function createWorld() {
     files: new Set<string>(),
     stored: new Map<string, Stored>(),
     openCount: 0,
-    isDamaged: false,
+    isCorrupt: false,
     isDiskFull: false,
     isDistorting: false,
     builds: 0,
@@ -364,21 +364,21 @@ function createWorld() {
     built: () => new Promise((resolve) => setImmediate(resolve)),
     /** Simulates a restart. */
     begin(
-      pieces: readonly PlainPiece[],
+      batches: readonly PlainBatch[],
       thresholds: Partial<IndexThresholds> = CHEAP,
       storage: VectorStorage | null = null,
     ) {
       const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'), thresholds)
       const view = new ShardView(SCHEMA, new VectorArena(), ROWS / 2, storage)
       indexes.open(SHARD, view, GRAPHS)
-      for (const [at, piece] of pieces.entries()) {
-        view.apply({ sequence: at + 1, time: 1n, piece })
+      for (const [at, batch] of batches.entries()) {
+        view.apply({ sequence: at + 1, time: 1n, batch })
         indexes.applied(SHARD)
       }
       return { indexes, view }
     },
-    async buildOnce(pieces: readonly PlainPiece[]) {
-      const begun = this.begin(pieces)
+    async buildOnce(batches: readonly PlainBatch[]) {
+      const begun = this.begin(batches)
       settle(begun.indexes)
       await this.built()
       assert.equal(this.files.size, 1)
@@ -393,7 +393,7 @@ type Circumstances = {
   readonly files: Set<string>
   readonly stored: Map<string, Stored>
   openCount: number
-  readonly isDamaged: boolean
+  readonly isCorrupt: boolean
   readonly isDiskFull: boolean
   readonly isDistorting: boolean
   builds: number
@@ -404,7 +404,7 @@ function createFolder(world: Circumstances): IndexFolder {
   const files = world.stored
   const open = (path: string): NearestIndex => {
     const stored = files.get(path)
-    if (stored === undefined || world.isDamaged) throw new Error('damaged')
+    if (stored === undefined || world.isCorrupt) throw new Error('damaged')
     world.openCount += 1
     const { labels: rows, rowIds } = stored
     return {

@@ -57,13 +57,13 @@ const BESIDE_SHARE = 1 / 8
 /** They must also be this share of the indexed rows, because the whole file is rewritten. */
 const REST_SHARE_MIN = 1 / 256
 /** While rows keep arriving, a build waits for five seconds' worth of them. */
-const BUSY_LOOKS_MIN = 20
+const BUSY_POLLS_MIN = 20
 /** It also waits for a minute's worth, or for this share of the indexed rows if that is less. */
-const BUSY_LOOKS_MAX = 240
+const BUSY_POLLS_MAX = 240
 const BUSY_REST_SHARE = 1 / 16
 /** The backoff after a failed build, in polls. It starts at ten seconds and doubles up to about twenty minutes. */
-const PAUSE_LOOKS = 40
-const PAUSE_LOOKS_MAX = 5_000
+const PAUSE_POLLS = 40
+const PAUSE_POLLS_MAX = 5_000
 
 export type IndexFolder = {
   readonly nearest: NearestIndexes
@@ -96,7 +96,7 @@ export class SegmentIndexes {
   #isBuilding = false
   /** Failed builds since the last successful one. */
   #failures = 0
-  #pauseLooks = 0
+  #pausePolls = 0
 
   constructor(folder: IndexFolder, logger: Logger, thresholds: Partial<IndexThresholds> = {}) {
     this.#folder = folder
@@ -142,8 +142,8 @@ export class SegmentIndexes {
     if (tracked !== undefined) this.#takeWaiting(tracked, false)
   }
 
-  /** `isCalm`: no more rows are arriving, so a legacy file whose rows are still missing is obsolete. */
-  #takeWaiting(tracked: Tracked, isCalm: boolean): void {
+  /** `isIdle`: no more rows are arriving, so a legacy file whose rows are still missing is obsolete. */
+  #takeWaiting(tracked: Tracked, isIdle: boolean): void {
     const { view } = tracked
     tracked.waiting = tracked.waiting.filter((file) => {
       if ('start' in file) {
@@ -155,7 +155,7 @@ export class SegmentIndexes {
       }
       if (view.time < file.time) return true
       const count = view.segments[file.segment]?.count ?? 0
-      if (view.time === file.time && count < file.rows && !isCalm) return true
+      if (view.time === file.time && count < file.rows && !isIdle) return true
       if (view.fingerprintOf(file.segment, file.rows) === file.fingerprint)
         this.#adopt(tracked, file, file.segment, null, (indexed) => rowNumberLabels(indexed, file.rows))
       else this.#folder.remove(formatIndexFile(file))
@@ -216,21 +216,21 @@ export class SegmentIndexes {
   }
 
   /** Call periodically. Starts an index build if one is due. */
-  look(): void {
-    this.#pauseLooks = Math.max(0, this.#pauseLooks - 1)
+  poll(): void {
+    this.#pausePolls = Math.max(0, this.#pausePolls - 1)
     this.#checkRecall()
     for (const [shard, tracked] of this.#shards) {
       const { view } = tracked
       view.compactSegments()
-      tracked.pace.look(view.segments.reduce((sum, { count }) => sum + count, 0))
-      const rowsPerLook = tracked.pace.expectedWithin(1)
-      if (rowsPerLook === 0) this.#takeWaiting(tracked, true)
+      tracked.pace.poll(view.segments.reduce((sum, { count }) => sum + count, 0))
+      const rowsPerPoll = tracked.pace.expectedWithin(1)
+      if (rowsPerPoll === 0) this.#takeWaiting(tracked, true)
       this.#removeUnused(tracked)
-      const isReloading = rowsPerLook > 0 && tracked.waiting.length > 0
-      if (this.#isBuilding || this.#pauseLooks > 0 || isReloading || view.isCorrupt) continue
+      const isReloading = rowsPerPoll > 0 && tracked.waiting.length > 0
+      if (this.#isBuilding || this.#pausePolls > 0 || isReloading || view.isCorrupt) continue
       for (const [number, segment] of view.segments.entries())
         for (const graph of tracked.graphs)
-          if (!this.#isBuilding && this.#isDue(segment, indexOf(tracked, number, graph), graph, rowsPerLook))
+          if (!this.#isBuilding && this.#isDue(segment, indexOf(tracked, number, graph), graph, rowsPerPoll))
             this.#build(shard, tracked, number, graph)
     }
   }
@@ -276,14 +276,14 @@ export class SegmentIndexes {
     )
   }
 
-  #isDue(segment: Segment, index: OpenIndex | null, graph: Graph, rowsPerLook: number): boolean {
+  #isDue(segment: Segment, index: OpenIndex | null, graph: Graph, rowsPerPoll: number): boolean {
     const rest = unindexedCount(segment, index)
-    if (index === null) return this.#needsIndex(segment, graph) && rest >= rowsPerLook * BUSY_LOOKS_MIN
+    if (index === null) return this.#needsIndex(segment, graph) && rest >= rowsPerPoll * BUSY_POLLS_MIN
     if (index.isStale) return this.#needsIndex(segment, graph)
     if (rest * graph.field.dimension < this.#thresholds.restNumbersMin * BESIDE_SHARE) return false
     const { livingCount } = index
-    const busyRestMin = Math.min(rowsPerLook * BUSY_LOOKS_MAX, livingCount * BUSY_REST_SHARE)
-    return rest >= Math.max(livingCount * REST_SHARE_MIN, rowsPerLook * BUSY_LOOKS_MIN, busyRestMin)
+    const busyRestMin = Math.min(rowsPerPoll * BUSY_POLLS_MAX, livingCount * BUSY_REST_SHARE)
+    return rest >= Math.max(livingCount * REST_SHARE_MIN, rowsPerPoll * BUSY_POLLS_MIN, busyRestMin)
   }
 
   #build(shard: ByteString, tracked: Tracked, number: number, graph: Graph): void {
@@ -330,7 +330,7 @@ export class SegmentIndexes {
       })
       .catch((error: unknown) => {
         if (!isNeeded()) return
-        this.#pauseLooks = backoff(PAUSE_LOOKS, PAUSE_LOOKS_MAX, this.#failures)
+        this.#pausePolls = backoff(PAUSE_POLLS, PAUSE_POLLS_MAX, this.#failures)
         this.#failures += 1
         this.#logger.warning('index build failed; searches scan unindexed vectors until a retry succeeds', {
           error,

@@ -38,7 +38,7 @@ for (const [offset, expected] of [
     view.apply({
       sequence: 1,
       time: 1n,
-      piece: { kind: 'rows', partition: 1, rows: { count: COUNT, columns } },
+      batch: { kind: 'rows', partition: 1, rows: { count: COUNT, columns } },
     })
 
     const indexes = createUsearchIndexes()

@@ -14,11 +14,11 @@ import type { Column, Rows } from '../../../../vector/column.ts'
 import type { ScanPool } from '../../../../vector/distance/parallel-scan.ts'
 import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
 import { FilterError } from '../../../../vector/filter/filter-error.ts'
-import { decodeStoredPiece } from '../../../../vector/piece.ts'
+import { decodeStoredBatch } from '../../../../vector/record-batch.ts'
 import { type Field, primaryKeyOf, type Schema } from '../../../../vector/schema.ts'
-import { AnswerTooLarge } from '../../../../vector/view/answer-room.ts'
 import type { Choice } from '../../../../vector/view/choice.ts'
 import { searchGroups } from '../../../../vector/view/group-hits.ts'
+import { AnswerTooLarge } from '../../../../vector/view/result-size.ts'
 import { allowedIn } from '../../../../vector/view/search.ts'
 import { isSampled } from '../../../../vector/view/search-sampled.ts'
 import { firstLookups, type Proposer, type SearchRequest } from '../../../../vector/view/search-segment.ts'
@@ -108,11 +108,11 @@ export class ViewHost {
     hosted.filters.clear()
   }
 
-  /** Applies record batches in order, in the form that `takeOutPiece` returns. */
-  apply(shard: ByteString, pieces: readonly Uint8Array[]): void {
+  /** Applies record batches in order, in the form that `extractBatch` returns. */
+  apply(shard: ByteString, batches: readonly Uint8Array[]): void {
     const { view } = this.#hosted(shard)
-    for (const piece of pieces) {
-      view.apply(decodeStoredPiece(piece))
+    for (const batch of batches) {
+      view.apply(decodeStoredBatch(batch))
       this.#indexes?.applied(shard)
     }
   }

@@ -7,12 +7,12 @@ import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import type { RunningNode } from '../node-options.ts'
 
-async function checkLogins(story: Scenario, node: SimNode): Promise<void> {
-  const { call } = await connectScenarioClient(story, node)
+async function checkLogins(scenario: Scenario, node: SimNode): Promise<void> {
+  const { call } = await connectScenarioClient(scenario, node)
   const milvusCode = async (token: string): Promise<number | undefined> => {
     const headers = new Map([['authorization', Buffer.from(token).toString('base64')]])
     const reply = (node.running as RunningNode).milvus.call('GetVersion', {}, (name) => headers.get(name))
-    const { status, code } = (await story.settle(token, reply)) as {
+    const { status, code } = (await scenario.settle(token, reply)) as {
       status?: { code: number }
       code?: number
     }
@@ -29,19 +29,19 @@ async function checkLogins(story: Scenario, node: SimNode): Promise<void> {
 }
 
 test('the password works at cluster version 2, where users cannot be created', async () => {
-  const story = await startScenario({ seed: 'password', nodes: 1, node: { holdClusterVersion: 2 } })
-  const node = story.cluster.nodes[0] as SimNode
-  await checkLogins(story, node)
-  const { call } = await connectScenarioClient(story, node)
+  const scenario = await startScenario({ seed: 'password', nodes: 1, node: { holdClusterVersion: 2 } })
+  const node = scenario.cluster.nodes[0] as SimNode
+  await checkLogins(scenario, node)
+  const { call } = await connectScenarioClient(scenario, node)
   assert.match(String(await call('AUTH app secret')), /^WRONGPASS/)
   assert.match(String(await call('AUTH secret', 'ACL SETUSER app on')), /cluster version 3/)
   assert.deepEqual(await call('ACL USERS'), ['default', 'root'])
 })
 
 test('the password works on a node that is cut off from the control group', async () => {
-  const story = await startScenario({ seed: 'password', nodes: 3 })
-  const { cluster } = story
+  const scenario = await startScenario({ seed: 'password', nodes: 3 })
+  const { cluster } = scenario
   cluster.network.partition(cluster.nodes.map(({ host }) => [host]))
   await cluster.run(15_000)
-  await checkLogins(story, cluster.nodes[0] as SimNode)
+  await checkLogins(scenario, cluster.nodes[0] as SimNode)
 })

@@ -1,5 +1,5 @@
 /**
- * Record batches (`Piece`), the unit of a write to a shard: docs/internals/formats/collections.md, "Record
+ * Record batches, the unit of a write to a shard: docs/internals/formats/collections.md, "Record
  * batches".
  */
 import assert from 'node:assert/strict'
@@ -11,7 +11,7 @@ import { sliceRows } from './gather-rows.ts'
 import type { HybridTime } from './hybrid-time.ts'
 import { decodeRows, rowsBytes, writeRows } from './rows-codec.ts'
 
-export type PlainPiece =
+export type PlainBatch =
   | { readonly kind: 'rows'; readonly partition: number; readonly rows: Rows }
   /** `rows` holds the primary keys to delete. */
   | { readonly kind: 'deletion'; readonly rows: Rows }
@@ -19,12 +19,16 @@ export type PlainPiece =
   /** Deletes all rows written before this Unix time. */
   | { readonly kind: 'expiry'; readonly beforeSeconds: number }
 
-export type Piece =
-  | PlainPiece
+export type RecordBatch =
+  | PlainBatch
   /** The result of compacting several records. Applied in order. */
-  | { readonly kind: 'several'; readonly pieces: readonly PlainPiece[] }
+  | { readonly kind: 'several'; readonly batches: readonly PlainBatch[] }
 
-export type StoredPiece = { readonly sequence: number; readonly time: HybridTime; readonly piece: Piece }
+export type StoredBatch = {
+  readonly sequence: number
+  readonly time: HybridTime
+  readonly batch: RecordBatch
+}
 
 const Kind = { rows: 1, deletion: 2, droppedPartition: 3, several: 4, expiry: 5 } as const
 /** The kind and one numeric argument. */
@@ -33,7 +37,7 @@ const HEADER_BYTES = 16
 const PREFIX_BYTES = 16
 /** The length prefix of each nested batch. */
 const LENGTH_BYTES = 8
-export const PIECE_BYTES: number = 256 * 1024
+export const BATCH_BYTES: number = 256 * 1024
 /**
  * Compacted rows have an extra column with the Unix time in seconds at which each was written, as an unsigned
  * integer. Other rows have the timestamp of their record. Collection fields have higher ids.
@@ -42,31 +46,31 @@ export const SECONDS_FIELD = 1
 const EMPTY_ROWS: Rows = { count: 0, columns: new Map() }
 
 /** Reused for encoding, because allocating a buffer per batch costs ten times as much as filling it. */
-const scratch = Buffer.allocUnsafeSlow(PIECE_BYTES * 2)
+const scratch = Buffer.allocUnsafeSlow(BATCH_BYTES * 2)
 
-export function encodePiece(piece: Piece): ByteString {
-  if (piece.kind === 'several') return encodeSeveral(piece.pieces)
-  const rows = piece.kind === 'rows' || piece.kind === 'deletion' ? piece.rows : EMPTY_ROWS
+export function encodeRecordBatch(batch: RecordBatch): ByteString {
+  if (batch.kind === 'several') return encodeSeveral(batch.batches)
+  const rows = batch.kind === 'rows' || batch.kind === 'deletion' ? batch.rows : EMPTY_ROWS
   const length = HEADER_BYTES + rowsBytes(rows)
   const bytes = length <= scratch.length ? scratch.subarray(0, length).fill(0) : Buffer.alloc(length)
-  bytes[0] = Kind[piece.kind]
-  bytes.writeBigUInt64LE(BigInt(detailOf(piece)), 8)
+  bytes[0] = Kind[batch.kind]
+  bytes.writeBigUInt64LE(BigInt(detailOf(batch)), 8)
   writeRows(rows, bytes, HEADER_BYTES)
   return bufferToBytes(bytes)
 }
 
-function detailOf(piece: PlainPiece): number {
-  if (piece.kind === 'expiry') return piece.beforeSeconds
-  return piece.kind === 'deletion' ? 0 : piece.partition
+function detailOf(batch: PlainBatch): number {
+  if (batch.kind === 'expiry') return batch.beforeSeconds
+  return batch.kind === 'deletion' ? 0 : batch.partition
 }
 
-function encodeSeveral(pieces: readonly PlainPiece[]): ByteString {
+function encodeSeveral(batches: readonly PlainBatch[]): ByteString {
   const head = Buffer.alloc(HEADER_BYTES)
   head[0] = Kind.several
-  head.writeBigUInt64LE(BigInt(pieces.length), 8)
+  head.writeBigUInt64LE(BigInt(batches.length), 8)
   const parts = [bufferToBytes(head)]
-  for (const piece of pieces) {
-    const bytes = encodePiece(piece)
+  for (const batch of batches) {
+    const bytes = encodeRecordBatch(batch)
     const length = Buffer.alloc(LENGTH_BYTES)
     length.writeBigUInt64LE(BigInt(bytes.length))
     parts.push(bufferToBytes(length), bytes)
@@ -75,59 +79,59 @@ function encodeSeveral(pieces: readonly PlainPiece[]): ByteString {
 }
 
 /** Flattens a `several` batch. */
-export function plainPieces(piece: Piece): readonly PlainPiece[] {
-  return piece.kind === 'several' ? piece.pieces : [piece]
+export function plainBatches(batch: RecordBatch): readonly PlainBatch[] {
+  return batch.kind === 'several' ? batch.batches : [batch]
 }
 
-/** Splits rows into batches of about `PIECE_BYTES`. */
-export function piecesOf(rows: Rows, partition: number): readonly Piece[] {
-  return cut(rows).map((part) => ({ kind: 'rows', partition, rows: part }))
+/** Splits rows into batches of about `BATCH_BYTES`. */
+export function batchesOf(rows: Rows, partition: number): readonly RecordBatch[] {
+  return split(rows).map((part) => ({ kind: 'rows', partition, rows: part }))
 }
 
-export function deletionsOf(keys: Rows): readonly Piece[] {
-  return cut(keys).map((rows) => ({ kind: 'deletion', rows }))
+export function deletionsOf(keys: Rows): readonly RecordBatch[] {
+  return split(keys).map((rows) => ({ kind: 'deletion', rows }))
 }
 
-function cut(rows: Rows): readonly Rows[] {
+function split(rows: Rows): readonly Rows[] {
   if (rows.count === 0) return []
-  const parts = Math.ceil(rowsBytes(rows) / PIECE_BYTES)
-  const rowsPerPiece = Math.ceil(rows.count / parts)
-  const cuts: Rows[] = []
-  for (let from = 0; from < rows.count; from += rowsPerPiece)
-    cuts.push(sliceRows(rows, from, Math.min(rowsPerPiece, rows.count - from)))
-  return cuts
+  const parts = Math.ceil(rowsBytes(rows) / BATCH_BYTES)
+  const rowsPerBatch = Math.ceil(rows.count / parts)
+  const splits: Rows[] = []
+  for (let from = 0; from < rows.count; from += rowsPerBatch)
+    splits.push(sliceRows(rows, from, Math.min(rowsPerBatch, rows.count - from)))
+  return splits
 }
 
 /** Copies the sequence and the record into a new buffer that can be transferred to another thread. */
-export function takeOutPiece(sequence: number, record: ByteString): Uint8Array<ArrayBuffer> {
+export function extractBatch(sequence: number, record: ByteString): Uint8Array<ArrayBuffer> {
   const bytes = Buffer.from(new ArrayBuffer(8 + record.length))
   bytes.writeBigUInt64BE(BigInt(sequence))
   bytes.latin1Write(record, 8, record.length)
   return new Uint8Array(bytes.buffer)
 }
 
-/** Decodes the output of `takeOutPiece`. The rows are views of `taken`. */
-export function decodeStoredPiece(taken: Uint8Array): StoredPiece {
+/** Decodes the output of `extractBatch`. The rows are views of `taken`. */
+export function decodeStoredBatch(taken: Uint8Array): StoredBatch {
   const bytes = Buffer.from(taken.buffer, taken.byteOffset, taken.length)
   const sequence = Number(bytes.readBigUInt64BE(0))
   const time = bytes.readBigUInt64BE(8)
-  return { sequence, time, piece: decodePiece(bytes.subarray(PREFIX_BYTES)) }
+  return { sequence, time, batch: decodeRecordBatch(bytes.subarray(PREFIX_BYTES)) }
 }
 
-function decodePiece(bytes: Buffer): Piece {
+function decodeRecordBatch(bytes: Buffer): RecordBatch {
   if (bytes[0] !== Kind.several) return decodePlain(bytes)
-  const pieces: PlainPiece[] = []
+  const batches: PlainBatch[] = []
   let at = HEADER_BYTES
   for (let left = bytes.readBigUInt64LE(8); left > 0n; left--) {
     const end = at + LENGTH_BYTES + Number(bytes.readBigUInt64LE(at))
-    pieces.push(decodePlain(bytes.subarray(at + LENGTH_BYTES, end)))
+    batches.push(decodePlain(bytes.subarray(at + LENGTH_BYTES, end)))
     at = end
   }
   assert(at === bytes.length, 'nested batches must fill their record exactly')
-  return { kind: 'several', pieces }
+  return { kind: 'several', batches }
 }
 
-function decodePlain(bytes: Buffer): PlainPiece {
+function decodePlain(bytes: Buffer): PlainBatch {
   assert(bytes.length >= HEADER_BYTES, 'the record batch is shorter than its header')
   const detail = Number(bytes.readBigUInt64LE(8))
   const kind = bytes[0]

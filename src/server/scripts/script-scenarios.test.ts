@@ -28,19 +28,22 @@ function rolesOf({ cluster }: Scenario): { leader: SimNode; follower: SimNode } 
   return { leader: find('leader'), follower: find('follower') }
 }
 
-async function caller(story: Scenario, node: SimNode): Promise<(...args: string[]) => Promise<ClientReply>> {
-  const client = await story.client(node)
-  return (...args) => story.settle(args.join(' '), client.call(...args))
+async function caller(
+  scenario: Scenario,
+  node: SimNode,
+): Promise<(...args: string[]) => Promise<ClientReply>> {
+  const client = await scenario.client(node)
+  return (...args) => scenario.settle(args.join(' '), client.call(...args))
 }
 
 test('PUBLISH in a script or transaction counts the subscribers of all nodes', async () => {
-  const story = await startScenario({ seed: 2, nodes: 3 })
-  const { leader, follower } = rolesOf(story)
-  const other = story.cluster.nodes.find((node) => node !== leader && node !== follower) as SimNode
-  const call = await caller(story, follower)
+  const scenario = await startScenario({ seed: 2, nodes: 3 })
+  const { leader, follower } = rolesOf(scenario)
+  const other = scenario.cluster.nodes.find((node) => node !== leader && node !== follower) as SimNode
+  const call = await caller(scenario, follower)
   const [local, remote] = [
-    await connectScenarioClient(story, leader),
-    await connectScenarioClient(story, other),
+    await connectScenarioClient(scenario, leader),
+    await connectScenarioClient(scenario, other),
   ]
   const expectReceivers = async (name: string, count: number): Promise<void> => {
     assert.deepEqual(await call('EVAL', `return redis.call('${name}', 'news', 'x')`, '0'), integer(count))
@@ -63,17 +66,17 @@ test('PUBLISH in a script or transaction counts the subscribers of all nodes', a
 })
 
 test('concurrent scripts on one key share log entries, and each sees the writes before it', async () => {
-  const story = await startScenario({ seed: 1, nodes: 4 })
-  const { leader } = rolesOf(story)
+  const scenario = await startScenario({ seed: 1, nodes: 4 })
+  const { leader } = rolesOf(scenario)
   const clients = []
-  for (const node of story.cluster.nodes) clients.push(await story.client(node))
+  for (const node of scenario.cluster.nodes) clients.push(await scenario.client(node))
   const before = groupAt(leader).commit
   const calls = clients.flatMap((client) =>
     Array.from({ length: 100 }, (_, at) =>
       at % 4 === 0 ? client.call('INCR', 'n') : client.call('EVAL', INCREMENT, '1', 'n'),
     ),
   )
-  const numbers = (await story.settle('scripts', Promise.all(calls))).map((reply) =>
+  const numbers = (await scenario.settle('scripts', Promise.all(calls))).map((reply) =>
     reply.kind === 'integer' ? reply.value : 0,
   )
   assert.deepEqual(
@@ -85,12 +88,12 @@ test('concurrent scripts on one key share log entries, and each sees the writes 
 
 test('the limits of pipelined entries do not split a batch of scripts', async () => {
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 1 }
-  const story = await startScenario({ seed: 7, nodes: 3, node: { groupOptions: { proposer } } })
-  const { leader } = rolesOf(story)
-  const client = await story.client(leader)
+  const scenario = await startScenario({ seed: 7, nodes: 3, node: { groupOptions: { proposer } } })
+  const { leader } = rolesOf(scenario)
+  const client = await scenario.client(leader)
   const before = groupAt(leader).commit
   const calls = Array.from({ length: 50 }, () => client.call('EVAL', INCREMENT, '1', 'n'))
-  assert.deepEqual((await story.settle('scripts', Promise.all(calls))).at(-1), integer(50))
+  assert.deepEqual((await scenario.settle('scripts', Promise.all(calls))).at(-1), integer(50))
   assert.ok(groupAt(leader).commit - before < 10, `${groupAt(leader).commit - before} entries`)
 })
 
@@ -106,58 +109,61 @@ test('a batch that stops at a maintenance command takes all commands before the 
 
 test('scripts in flight during a leader crash apply once, and the script cache survives', async () => {
   for (const delayMs of [0, 2]) {
-    const story = await startScenario({ seed: 2 + delayMs, nodes: 4 })
-    const { leader, follower } = rolesOf(story)
-    const gateway = story.cluster.nodes.find((node) => !hasReplica(node)) ?? assert.fail()
-    const sha = textOf(await (await caller(story, leader))('SCRIPT', 'LOAD', INCREMENT))
-    const clients = [await story.client(follower), await story.client(gateway)]
+    const scenario = await startScenario({ seed: 2 + delayMs, nodes: 4 })
+    const { leader, follower } = rolesOf(scenario)
+    const gateway = scenario.cluster.nodes.find((node) => !hasReplica(node)) ?? assert.fail()
+    const sha = textOf(await (await caller(scenario, leader))('SCRIPT', 'LOAD', INCREMENT))
+    const clients = [await scenario.client(follower), await scenario.client(gateway)]
     const calls = clients.flatMap((client) =>
       Array.from({ length: 10 }, () => client.call('EVALSHA', sha, '1', 'n')),
     )
-    await story.cluster.run(delayMs)
+    await scenario.cluster.run(delayMs)
     leader.crash('nothing', true)
-    assert.ok((await story.settle('scripts', Promise.all(calls))).every(({ kind }) => kind === 'integer'))
-    assert.equal(textOf(await (await caller(story, follower))('GET', 'n')), '20')
+    assert.ok((await scenario.settle('scripts', Promise.all(calls))).every(({ kind }) => kind === 'integer'))
+    assert.equal(textOf(await (await caller(scenario, follower))('GET', 'n')), '20')
   }
 })
 
 test('a runaway script fails without effects or an election, while reads continue', async () => {
-  const story = await startScenario({ seed: 3, nodes: 3 })
-  const { leader, follower } = rolesOf(story)
+  const scenario = await startScenario({ seed: 3, nodes: 3 })
+  const { leader, follower } = rolesOf(scenario)
   const { term } = groupAt(leader)
-  const [call, client] = [await caller(story, leader), await story.client(follower)]
+  const [call, client] = [await caller(scenario, leader), await scenario.client(follower)]
   const runaway = [
     'EVAL',
     "redis.call('set', 'a', 1) while true do pcall(function() while true do end end) end",
     '0',
   ]
   const [timedOut, next] = [client.call(...runaway), client.call('INCR', 'a')]
-  await story.cluster.run(1_000)
+  await scenario.cluster.run(1_000)
   assert.deepEqual(await call('GET', 'a'), { kind: 'nil' })
-  assert.match(textOf(await story.settle('the timeout', timedOut)), /^ERR Script killed after 5 seconds/)
-  assert.deepEqual(await story.settle('INCR', next), integer(1))
+  assert.match(textOf(await scenario.settle('the timeout', timedOut)), /^ERR Script killed after 5 seconds/)
+  assert.deepEqual(await scenario.settle('INCR', next), integer(1))
   const killed = client.call(...runaway)
-  await story.cluster.run(100)
+  await scenario.cluster.run(100)
   assert.equal(textOf(await call('SCRIPT', 'KILL')), 'OK')
-  assert.match(textOf(await story.settle('the kill', killed)), /^ERR Script killed by user/)
+  assert.match(textOf(await scenario.settle('the kill', killed)), /^ERR Script killed by user/)
   assert.equal(groupAt(leader).term, term)
 })
 
 test('a script that exceeds the write limit of cluster version 3 changes nothing', async () => {
-  const story = await startScenario({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
-  const client = await story.client(story.cluster.nodes[0] as SimNode)
+  const scenario = await startScenario({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
+  const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
   const script = ['EVAL', "for n = 1, 500 do redis.call('incr', 'n') end", '0']
   const commands = [['MULTI'], ...Array.from({ length: 33 }, () => script), ['EXEC'], ['GET', 'n']]
-  const replies = await story.settle('EXEC', Promise.all(commands.map((command) => client.call(...command))))
+  const replies = await scenario.settle(
+    'EXEC',
+    Promise.all(commands.map((command) => client.call(...command))),
+  )
   assert.match(JSON.stringify(replies.at(-2)), /at most 16384 write commands/)
   assert.equal(textOf(replies.at(-1) as ClientReply), '16000')
 })
 
 test('with several groups, scripts and functions are shared and undeclared keys must be local', async () => {
-  const story = await startScenario({ seed: 5, nodes: 3, node: { dataGroups: 2 } })
+  const scenario = await startScenario({ seed: 5, nodes: 3, node: { dataGroups: 2 } })
   const [first, second] = [
-    await caller(story, rolesOf(story).leader),
-    await caller(story, rolesOf(story).follower),
+    await caller(scenario, rolesOf(scenario).leader),
+    await caller(scenario, rolesOf(scenario).follower),
   ]
   // {a} hashes into the second group, and {b} into the first, which stores the scripts.
   const sha = textOf(await first('SCRIPT', 'LOAD', "return redis.call('incr', KEYS[1] .. ':undeclared')"))
@@ -176,13 +182,13 @@ test('with several groups, scripts and functions are shared and undeclared keys 
 })
 
 test('scripts and functions keep running while their keys and the script slot move', async () => {
-  const story = await startScenario({ seed: 6, nodes: 3, node: { dataGroups: 2 } })
-  const { cluster } = story
-  const call = await caller(story, rolesOf(story).follower)
+  const scenario = await startScenario({ seed: 6, nodes: 3, node: { dataGroups: 2 } })
+  const { cluster } = scenario
+  const call = await caller(scenario, rolesOf(scenario).follower)
   const sha = textOf(await call('SCRIPT', 'LOAD', "return redis.call('incr', KEYS[1] .. ':undeclared')"))
   await call('FUNCTION', 'LOAD', LIBRARY)
   const clients = []
-  for (let at = 0; at < 60; at++) clients.push(await story.client(cluster.nodes[at % 3] as SimNode))
+  for (let at = 0; at < 60; at++) clients.push(await scenario.client(cluster.nodes[at % 3] as SimNode))
   const replies: Promise<ClientReply>[] = []
   // The target serves a slot for a few milliseconds before the catalog names it as the owner.
   for (const slot of [slotOf('b'), SCRIPT_SLOT]) {
@@ -199,7 +205,7 @@ test('scripts and functions keep running while their keys and the script slot mo
   }
   for (const client of clients.slice(0, 1))
     replies.push(client.call('EVALSHA', sha, '1', '{b}'), client.call('FCALL', 'bump', '1', '{b}'))
-  const failures = (await story.settle('scripts', Promise.all(replies))).filter(
+  const failures = (await scenario.settle('scripts', Promise.all(replies))).filter(
     ({ kind }) => kind !== 'integer',
   )
   assert.deepEqual(failures, [])

@@ -17,18 +17,18 @@ import type { NodeStatus } from './monitoring/node-status.ts'
 
 const SEED = 1
 
-type ClusterStory = Scenario & {
+type ClusterScenario = Scenario & {
   leader(group?: number): SimNode
   followers(group?: number): SimNode[]
 }
 
-async function tell(nodes: number): Promise<ClusterStory> {
-  const story = await startScenario({ seed: SEED, nodes })
-  const { cluster } = story
+async function beginScenario(nodes: number): Promise<ClusterScenario> {
+  const scenario = await startScenario({ seed: SEED, nodes })
+  const { cluster } = scenario
   const isLeading = (node: SimNode, gid: number): boolean =>
     node.running?.status().groups.find((group) => group.gid === gid)?.local?.role === 'leader'
   return {
-    ...story,
+    ...scenario,
     leader: (gid = 1) =>
       cluster.nodes.find((node) => isLeading(node, gid)) ?? assert.fail(`group ${gid} has no leader`),
     followers: (gid = 1) => cluster.nodes.filter((node) => node.isUp && !isLeading(node, gid)),
@@ -43,106 +43,106 @@ const votersOf = (node: SimNode, gid: number): readonly number[] =>
     .map(({ replicaId }) => replicaId)
 
 test('every node serves reads and writes, even one without a data replica', async () => {
-  const story = await tell(4)
+  const scenario = await beginScenario(4)
   let expected = 0
-  for (const node of story.cluster.nodes) {
-    const client = await story.client(node)
+  for (const node of scenario.cluster.nodes) {
+    const client = await scenario.client(node)
     for (let again = 0; again < 3; again++) {
       expected += 1
-      assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(expected))
-      const read = await story.settle('GET', client.call('GET', 'n'))
+      assert.deepEqual(await scenario.settle('INCR', client.call('INCR', 'n')), count(expected))
+      const read = await scenario.settle('GET', client.call('GET', 'n'))
       assert.deepEqual(read, { kind: 'bulk', text: String(expected) })
     }
   }
 })
 
 test('while there is no leader a command waits, and is answered as soon as there is one', async () => {
-  const story = await tell(3)
-  const [gateway] = story.followers() as [SimNode]
-  const client = await story.client(gateway)
-  story.leader().crash('nothing', true)
-  const beforeMs = story.cluster.scheduler.nowMs
-  assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(1))
-  const tookMs = story.cluster.scheduler.nowMs - beforeMs
+  const scenario = await beginScenario(3)
+  const [gateway] = scenario.followers() as [SimNode]
+  const client = await scenario.client(gateway)
+  scenario.leader().crash('nothing', true)
+  const beforeMs = scenario.cluster.scheduler.nowMs
+  assert.deepEqual(await scenario.settle('INCR', client.call('INCR', 'n')), count(1))
+  const tookMs = scenario.cluster.scheduler.nowMs - beforeMs
   assert.ok(tookMs > 50 && tookMs < 1_500, `${tookMs} ms`)
 })
 
 test('a partitioned follower reports at the deadline that nothing was changed', async () => {
-  const story = await tell(3)
-  const [alone] = story.followers() as [SimNode]
-  const client = await story.client(alone)
-  await cutOff(story, alone)
-  await story.cluster.run(1_000)
-  const beforeMs = story.cluster.scheduler.nowMs
-  const reply = await story.settle('SET', client.call('SET', 'k', 'v'))
+  const scenario = await beginScenario(3)
+  const [alone] = scenario.followers() as [SimNode]
+  const client = await scenario.client(alone)
+  await isolate(scenario, alone)
+  await scenario.cluster.run(1_000)
+  const beforeMs = scenario.cluster.scheduler.nowMs
+  const reply = await scenario.settle('SET', client.call('SET', 'k', 'v'))
   assert.ok(reply.kind === 'error')
   assert.match(reply.text, /^CLUSTERDOWN 8002 noLeader: .*nothing was changed/)
-  const tookMs = story.cluster.scheduler.nowMs - beforeMs
+  const tookMs = scenario.cluster.scheduler.nowMs - beforeMs
   // The deadline follows the node's own clock, which may run slightly fast.
   assert.ok(tookMs >= 9_990 && tookMs < 10_200, `${tookMs} ms`)
 })
 
 test('a partitioned node and its peers raise alerts until the partition heals', async () => {
-  const story = await tell(3)
-  const [alone, other] = story.followers() as [SimNode, SimNode]
-  const client = await story.client(alone)
+  const scenario = await beginScenario(3)
+  const [alone, other] = scenario.followers() as [SimNode, SimNode]
+  const client = await scenario.client(alone)
   const alertsOf = (node: SimNode): readonly string[] =>
     (node.running?.status().alerts ?? []).map(({ name, labels }) =>
       [name, ...Object.values(labels)].join(' '),
     )
-  await story.cluster.run(60_000)
+  await scenario.cluster.run(60_000)
   assert.deepEqual([alertsOf(alone), alertsOf(other)], [[], []])
-  await cutOff(story, alone)
+  await isolate(scenario, alone)
   const replies = Array.from({ length: 12 }, () => client.call('SET', 'k', 'v'))
-  await story.cluster.run(40_000)
+  await scenario.cluster.run(40_000)
   assert.ok((await Promise.all(replies)).every(({ kind }) => kind === 'error'))
   assert.deepEqual(alertsOf(alone), ['HoldfastHighErrorRate', 'HoldfastNoLeader 0', 'HoldfastNoLeader 1'])
-  await story.cluster.run(60_000)
+  await scenario.cluster.run(60_000)
   assert.deepEqual(alertsOf(other), [`HoldfastNodeUnreachable ${alone.running?.nodeId} unreachable`])
-  story.cluster.network.heal()
-  await story.cluster.run(70_000)
+  scenario.cluster.network.heal()
+  await scenario.cluster.run(70_000)
   assert.deepEqual([alertsOf(alone), alertsOf(other)], [[], []])
 })
 
 test('a partitioned leader reports an unknown outcome for a write that takes no effect', async () => {
-  const story = await tell(3)
-  const alone = story.leader()
-  const client = await story.client(alone)
-  await cutOff(story, alone)
-  const reply = await story.settle('SET', client.call('SET', 'k', 'v'))
+  const scenario = await beginScenario(3)
+  const alone = scenario.leader()
+  const client = await scenario.client(alone)
+  await isolate(scenario, alone)
+  const reply = await scenario.settle('SET', client.call('SET', 'k', 'v'))
   assert.ok(reply.kind === 'error')
   assert.match(reply.text, /^ERR 8004 outcomeUnknown: /)
-  story.cluster.network.heal()
-  const other = await story.client(story.cluster.nodes.find((node) => node !== alone) as SimNode)
-  assert.deepEqual(await story.settle('GET', other.call('GET', 'k')), { kind: 'nil' })
+  scenario.cluster.network.heal()
+  const other = await scenario.client(scenario.cluster.nodes.find((node) => node !== alone) as SimNode)
+  assert.deepEqual(await scenario.settle('GET', other.call('GET', 'k')), { kind: 'nil' })
 })
 
 test('a write whose leader dies between executing and answering takes effect once', async () => {
   for (const delayMs of [0, 1, 2, 3, 5, 8]) {
-    const story = await tell(3)
-    const leader = story.leader()
-    const [gateway, other] = story.followers() as [SimNode, SimNode]
-    const client = await story.client(gateway)
-    assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(1))
+    const scenario = await beginScenario(3)
+    const leader = scenario.leader()
+    const [gateway, other] = scenario.followers() as [SimNode, SimNode]
+    const client = await scenario.client(gateway)
+    assert.deepEqual(await scenario.settle('INCR', client.call('INCR', 'n')), count(1))
     // The gateway's request arrives, but the response is lost.
-    story.cluster.network.block(leader.host, gateway.host)
+    scenario.cluster.network.block(leader.host, gateway.host)
     const answer = client.call('INCR', 'n')
-    await story.cluster.run(delayMs)
+    await scenario.cluster.run(delayMs)
     leader.crash('nothing', true)
-    story.cluster.network.heal()
-    assert.deepEqual(await story.settle('INCR', answer), count(2), `${delayMs} ms`)
-    const witness = await story.client(other)
-    const read = await story.settle('GET', witness.call('GET', 'n'))
+    scenario.cluster.network.heal()
+    assert.deepEqual(await scenario.settle('INCR', answer), count(2), `${delayMs} ms`)
+    const witness = await scenario.client(other)
+    const read = await scenario.settle('GET', witness.call('GET', 'n'))
     assert.deepEqual(read, { kind: 'bulk', text: '2' }, `${delayMs} ms`)
   }
 })
 
 test('pipelined writes through a gateway keep their order when the leader crashes', async () => {
   for (const delayMs of [1, 2, 4, 6]) {
-    const story = await tell(3)
-    const leader = story.leader()
-    const [gateway] = story.followers() as [SimNode]
-    const network = story.cluster.network.attach('pipeline', createSimClock(story.cluster.scheduler))
+    const scenario = await beginScenario(3)
+    const leader = scenario.leader()
+    const [gateway] = scenario.followers() as [SimNode]
+    const network = scenario.cluster.network.attach('pipeline', createSimClock(scenario.cluster.scheduler))
     const connection = network.connect({ host: gateway.host, port: REDIS_PORT }, { timeoutMs: 1_000 })
     let answers = ''
     connection.handle({
@@ -162,53 +162,53 @@ test('pipelined writes through a gateway keep their order when the leader crashe
         text += `*3\r\n$6\r\nAPPEND\r\n$1\r\nk\r\n$${word.length}\r\n${word}\r\n`
       }
       connection.write(text)
-      await story.cluster.run(1)
+      await scenario.cluster.run(1)
       if (!crashed && from >= total / 3) {
         crashed = true
-        await story.cluster.run(delayMs)
+        await scenario.cluster.run(delayMs)
         leader.crash('reset', true)
       }
     }
     const isAnswered = (): boolean => answers.split('\r\n').length > total
-    await story.cluster.runUntil('the pipeline is answered', isAnswered, 20_000)
+    await scenario.cluster.runUntil('the pipeline is answered', isAnswered, 20_000)
     assert.ok(!answers.includes('-'), answers)
-    const client = await story.client(gateway)
-    const read = await story.settle('GET', client.call('GET', 'k'))
+    const client = await scenario.client(gateway)
+    const read = await scenario.settle('GET', client.call('GET', 'k'))
     const expected = Array.from({ length: total }, (_, at) => `${at},`).join('')
     assert.deepEqual(read, { kind: 'bulk', text: expected }, `${delayMs} ms`)
   }
 })
 
 test('a stopping leader hands over at once, and no client of another node notices', async () => {
-  const story = await tell(3)
-  const leader = story.leader()
-  const [gateway] = story.followers() as [SimNode]
-  const client = await story.client(gateway)
-  const own = await story.client(leader)
+  const scenario = await beginScenario(3)
+  const leader = scenario.leader()
+  const [gateway] = scenario.followers() as [SimNode]
+  const client = await scenario.client(gateway)
+  const own = await scenario.client(leader)
   const replies: ClientReply[] = []
   let slowestMs = 0
   let isOver = false
   const work = (async () => {
     while (!isOver) {
-      const beforeMs = story.cluster.scheduler.nowMs
+      const beforeMs = scenario.cluster.scheduler.nowMs
       replies.push(await client.call('INCR', 'n'))
-      slowestMs = Math.max(slowestMs, story.cluster.scheduler.nowMs - beforeMs)
+      slowestMs = Math.max(slowestMs, scenario.cluster.scheduler.nowMs - beforeMs)
     }
   })()
-  await story.cluster.run(200)
+  await scenario.cluster.run(200)
   const lastOfOwn = own.call('INCR', 'own')
-  const beforeMs = story.cluster.scheduler.nowMs
-  await story.settle('stop', leader.running?.stop() ?? assert.fail())
-  const stopMs = story.cluster.scheduler.nowMs - beforeMs
+  const beforeMs = scenario.cluster.scheduler.nowMs
+  await scenario.settle('stop', leader.running?.stop() ?? assert.fail())
+  const stopMs = scenario.cluster.scheduler.nowMs - beforeMs
   assert.deepEqual(
-    await story.settle('the client of the stopping node', lastOfOwn),
+    await scenario.settle('the client of the stopping node', lastOfOwn),
     count(1),
     'the pending request is answered',
   )
   assert.ok(!own.isConnected, 'the node then disconnects its clients')
-  await story.cluster.run(500)
+  await scenario.cluster.run(500)
   isOver = true
-  await story.settle('the client ends', work)
+  await scenario.settle('the client ends', work)
   assert.deepEqual(
     replies,
     replies.map((_, at) => count(at + 1)),
@@ -218,25 +218,25 @@ test('a stopping leader hands over at once, and no client of another node notice
 })
 
 test('a stop finishes in time with a write in flight and all other nodes down', async () => {
-  const story = await tell(3)
-  const leader = story.leader()
-  const client = await story.client(leader)
-  for (const other of story.followers()) other.crash('nothing', true)
+  const scenario = await beginScenario(3)
+  const leader = scenario.leader()
+  const client = await scenario.client(leader)
+  for (const other of scenario.followers()) other.crash('nothing', true)
   const answer = client.call('INCR', 'n')
-  const beforeMs = story.cluster.scheduler.nowMs
-  await story.settle('stop', leader.running?.stop() ?? assert.fail())
-  assert.ok(story.cluster.scheduler.nowMs - beforeMs < 4_500)
-  const reply = await story.settle('the open write', answer)
+  const beforeMs = scenario.cluster.scheduler.nowMs
+  await scenario.settle('stop', leader.running?.stop() ?? assert.fail())
+  assert.ok(scenario.cluster.scheduler.nowMs - beforeMs < 4_500)
+  const reply = await scenario.settle('the open write', answer)
   assert.ok(reply.kind === 'lost' || reply.kind === 'error', reply.kind)
 })
 
 test('a node that repeats its join request stays the same member', async () => {
-  const story = await tell(2)
-  const [first, second] = story.cluster.nodes as [SimNode, SimNode]
+  const scenario = await beginScenario(2)
+  const [first, second] = scenario.cluster.nodes as [SimNode, SimNode]
   second.crash('reset', true)
   second.start()
-  await story.cluster.runUntil('the node has restarted', () => second.running !== null, 10_000)
-  await story.cluster.run(1_000)
+  await scenario.cluster.runUntil('the node has restarted', () => second.running !== null, 10_000)
+  await scenario.cluster.run(1_000)
   assert.deepEqual(
     statusOf(first).nodes.map(({ id }) => id),
     ['n1', 'n2'],
@@ -245,10 +245,10 @@ test('a node that repeats its join request stays the same member', async () => {
 })
 
 test('a wiped node rejoins under its name as a new replica, and the old replica is removed', async () => {
-  const story = await tell(3)
-  const [first, , third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
-  const client = await story.client(first)
-  await story.settle('SET', client.call('SET', 'k', 'v'))
+  const scenario = await beginScenario(3)
+  const [first, , third] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
+  const client = await scenario.client(first)
+  await scenario.settle('SET', client.call('SET', 'k', 'v'))
   const before = votersOf(first, 1)
   third.crash('reset', true)
   third.wipe([{ host: 'n1', port: PEER_PORT }])
@@ -258,37 +258,37 @@ test('a wiped node rejoins under its name as a new replica, and the old replica 
       const voters = votersOf(first, gid)
       return voters.length === 3 && voters.some((voter) => !before.includes(voter))
     })
-  await story.cluster.runUntil('the new replica votes', isReplaced, 30_000)
+  await scenario.cluster.runUntil('the new replica votes', isReplaced, 30_000)
   assert.equal(statusOf(first).nodes.filter(({ id }) => id === 'n3').length, 1)
   assert.deepEqual(votersOf(first, 1).filter((voter) => before.includes(voter)).length, 2)
-  const other = await story.client(third)
-  assert.deepEqual(await story.settle('GET', other.call('GET', 'k')), { kind: 'bulk', text: 'v' })
+  const other = await scenario.client(third)
+  assert.deepEqual(await scenario.settle('GET', other.call('GET', 'k')), { kind: 'bulk', text: 'v' })
 })
 
 test('a node that restarts on other ports is found again', async () => {
-  const story = await tell(3)
-  const [first, second, third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
+  const scenario = await beginScenario(3)
+  const [first, second, third] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
   third.crash('reset', true)
   third.changes = { peerPort: 7_777, redisPort: 7_778 }
   third.start()
-  await story.cluster.runUntil('the node serves', () => third.running !== null, 10_000)
-  await story.cluster.run(1_000)
+  await scenario.cluster.runUntil('the node serves', () => third.running !== null, 10_000)
+  await scenario.cluster.run(1_000)
   for (const node of [first, second]) {
     const known = statusOf(node).nodes.find(({ id }) => id === 'n3')
     assert.deepEqual([known?.address.port, known?.redis?.port, known?.state], [7_777, 7_778, 'serving'])
   }
   second.crash('reset', true)
-  const client = await story.client(first)
+  const client = await scenario.client(first)
   assert.deepEqual(
-    await story.settle('INCR', client.call('INCR', 'n')),
+    await scenario.settle('INCR', client.call('INCR', 'n')),
     count(1),
     'the restarted node counts as a voter',
   )
 })
 
 test('a node that was replaced under its name stops with a reason, also after a restart', async () => {
-  const story = await tell(4)
-  const { nodes, network } = story.cluster
+  const scenario = await beginScenario(4)
+  const { nodes, network } = scenario.cluster
   const votes = ({ replicas }: SimNode): boolean =>
     replicas.some(({ group, raft }) => group === CONTROL_GROUP && isVoter(raft.status().membership, raft.id))
   const successor = nodes.find((node) => !votes(node)) ?? assert.fail('all nodes vote')
@@ -297,86 +297,90 @@ test('a node that was replaced under its name stops with a reason, also after a 
   successor.changes = { nodeId: makeNodeId(third.host) }
   successor.wipe([{ host: 'n1', port: PEER_PORT }])
   successor.start()
-  await story.cluster.run(5_000)
+  await scenario.cluster.run(5_000)
   assert.deepEqual([successor.running, third.failure], [null, null], 'a live node is not replaced')
   // A partitioned node counts as dead.
   const others = nodes.filter((node) => node !== third)
   for (const { host } of others) network.block(host, third.host)
   for (const { host } of others) network.block(third.host, host)
-  await story.cluster.runUntil('the successor serves', () => successor.running !== null, 30_000)
+  await scenario.cluster.runUntil('the successor serves', () => successor.running !== null, 30_000)
   for (const { host } of others) network.unblock(host, third.host)
   for (const { host } of others) network.unblock(third.host, host)
-  await story.cluster.runUntil('the node learns that it was replaced', () => third.failure !== null, 20_000)
-  assertExpelled(third.failure)
+  await scenario.cluster.runUntil(
+    'the node learns that it was replaced',
+    () => third.failure !== null,
+    20_000,
+  )
+  assertRemoved(third.failure)
   third.crash('reset', false)
-  await story.cluster.run(5_000)
+  await scenario.cluster.run(5_000)
   third.start()
   const isOver = (): boolean => third.startFailure !== null || third.failure !== null
-  await story.cluster.runUntil('the restarted node learns that it was replaced', isOver, 30_000)
-  assertExpelled(third.startFailure ?? third.failure)
+  await scenario.cluster.runUntil('the restarted node learns that it was replaced', isOver, 30_000)
+  assertRemoved(third.startFailure ?? third.failure)
 })
 
 test('a node replaced before its replica had any data learns of it at its next start', async () => {
-  const story = await tell(3)
-  const [first, second, third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
+  const scenario = await beginScenario(3)
+  const [first, second, third] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
   third.crash('reset', true)
   third.wipe([{ host: 'n1', port: PEER_PORT }])
   third.start()
-  await story.cluster.runUntil('the node has joined', () => third.replicas.length > 0, 20_000)
-  for (const { host } of [first, second]) story.cluster.network.block(host, 'n3')
+  await scenario.cluster.runUntil('the node has joined', () => third.replicas.length > 0, 20_000)
+  for (const { host } of [first, second]) scenario.cluster.network.block(host, 'n3')
   // Long enough to persist its identity, but too short for any group to promote it.
-  await story.cluster.run(20)
+  await scenario.cluster.run(20)
   third.crash('reset', true)
-  for (const { host } of [first, second]) story.cluster.network.unblock(host, 'n3')
-  await joinLate(story, 'n3', 'd'.repeat(32))
-  await story.cluster.run(1_000)
+  for (const { host } of [first, second]) scenario.cluster.network.unblock(host, 'n3')
+  await joinLate(scenario, 'n3', 'd'.repeat(32))
+  await scenario.cluster.run(1_000)
   third.start()
-  await story.cluster.runUntil(
+  await scenario.cluster.runUntil(
     'the node learns that it was replaced',
     () => third.startFailure !== null,
     30_000,
   )
-  assertExpelled(third.startFailure)
+  assertRemoved(third.startFailure)
 })
 
 test('a one-second event loop stall on a follower causes no election', async () => {
-  const story = await tell(3)
+  const scenario = await beginScenario(3)
   const termOf = (node: SimNode): number => Math.max(...statusOf(node).groups.map(({ term }) => term))
-  const before = story.cluster.nodes.map(termOf)
-  const [frozen] = story.followers() as [SimNode]
+  const before = scenario.cluster.nodes.map(termOf)
+  const [frozen] = scenario.followers() as [SimNode]
   for (let again = 0; again < 5; again++) {
     frozen.clock?.freeze()
-    await story.cluster.run(1_000)
+    await scenario.cluster.run(1_000)
     frozen.clock?.thaw()
-    await story.cluster.run(300)
+    await scenario.cluster.run(300)
   }
-  assert.deepEqual(story.cluster.nodes.map(termOf), before)
+  assert.deepEqual(scenario.cluster.nodes.map(termOf), before)
 })
 
 test('a client that is idle beyond CONFIG timeout is closed, and an active one is not', async () => {
-  const story = await tell(1)
-  const [node] = story.cluster.nodes as [SimNode]
-  const silent = await story.client(node)
-  const lively = await story.client(node)
-  await story.settle('CONFIG', lively.call('CONFIG', 'SET', 'timeout', '3'))
+  const scenario = await beginScenario(1)
+  const [node] = scenario.cluster.nodes as [SimNode]
+  const silent = await scenario.client(node)
+  const liveClient = await scenario.client(node)
+  await scenario.settle('CONFIG', liveClient.call('CONFIG', 'SET', 'timeout', '3'))
   for (let second = 0; second < 8; second++) {
-    assert.deepEqual(await story.settle('INCR', lively.call('INCR', 'n')), count(second + 1))
-    await story.cluster.run(1_000)
+    assert.deepEqual(await scenario.settle('INCR', liveClient.call('INCR', 'n')), count(second + 1))
+    await scenario.cluster.run(1_000)
   }
-  assert.deepEqual([silent.isConnected, lively.isConnected], [false, true])
+  assert.deepEqual([silent.isConnected, liveClient.isConnected], [false, true])
 })
 
 test('INFO names the port, and counts the keys', async () => {
-  const story = await tell(1)
-  const client = await story.client(story.cluster.nodes[0] as SimNode)
-  for (const key of ['a', 'b', 'c']) await story.settle('SET', client.call('SET', key, 'v'))
-  const info = await story.settle('INFO', client.call('INFO'))
+  const scenario = await beginScenario(1)
+  const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
+  for (const key of ['a', 'b', 'c']) await scenario.settle('SET', client.call('SET', key, 'v'))
+  const info = await scenario.settle('INFO', client.call('INFO'))
   assert.ok(info.kind === 'bulk')
   assert.match(info.text, /^tcp_port:6379\r$/m)
   assert.match(info.text, /^db0:keys=3,expires=0,avg_ttl=0\r$/m)
 })
 
-function assertExpelled(error: unknown): void {
+function assertRemoved(error: unknown): void {
   assert.ok(error instanceof StorageError, String(error))
   assert.equal(error.name, 'joinRefused')
   assert.match(error.message, /does not belong to the cluster/)
@@ -384,8 +388,8 @@ function assertExpelled(error: unknown): void {
 }
 
 /** Delivers a delayed join request from the node's previous data directory, with the address that it still has. */
-async function joinLate(story: Scenario, nodeId: string, joinToken: string): Promise<void> {
-  const { scheduler, network, log, random } = story.cluster
+async function joinLate(scenario: Scenario, nodeId: string, joinToken: string): Promise<void> {
+  const { scheduler, network, log, random } = scenario.cluster
   const clock = createSimClock(scheduler)
   const address = { host: 'late', port: PEER_PORT }
   const logger = log.logger(address.host)
@@ -414,24 +418,24 @@ async function joinLate(story: Scenario, nodeId: string, joinToken: string): Pro
   const joined = joinCluster(
     { transport, clock, logger: log.logger(address.host) },
     { facts: node, isStopping: false },
-    { addresses: () => [{ host: 'n1', port: PEER_PORT }], findObstacle: async () => 'no answer' },
+    { addresses: () => [{ host: 'n1', port: PEER_PORT }], findBlocker: async () => 'no answer' },
   )
-  await story.settle('the late request is carried out', joined)
+  await scenario.settle('the late request is carried out', joined)
   await transport.stop()
 }
 
-async function cutOff(story: Scenario, node: SimNode): Promise<void> {
-  for (const other of story.cluster.nodes) {
+async function isolate(scenario: Scenario, node: SimNode): Promise<void> {
+  for (const other of scenario.cluster.nodes) {
     if (other === node) continue
-    story.cluster.network.block(node.host, other.host)
-    story.cluster.network.block(other.host, node.host)
+    scenario.cluster.network.block(node.host, other.host)
+    scenario.cluster.network.block(other.host, node.host)
   }
 }
 
 test('a node whose control engine is corrupt at startup serves once the engine is replaced', async () => {
-  const story = await tell(3)
-  const { cluster } = story
-  const [victim] = story.followers(0)
+  const scenario = await beginScenario(3)
+  const { cluster } = scenario
+  const [victim] = scenario.followers(0)
   assert(victim !== undefined)
   // Wait until no more entries are written, not even state checks, so that no apply can wake the node.
   await cluster.run(10_000)
@@ -443,30 +447,30 @@ test('a node whose control engine is corrupt at startup serves once the engine i
 })
 
 test('a partitioned node serves stale reads to READONLY clients, without expired keys', async () => {
-  const story = await tell(3)
-  const [alone] = story.followers() as [SimNode]
-  const client = await story.client(alone)
+  const scenario = await beginScenario(3)
+  const [alone] = scenario.followers() as [SimNode]
+  const client = await scenario.client(alone)
   const ask = (...words: readonly string[]): Promise<ClientReply> =>
-    story.settle(words.join(' '), client.call(...words))
-  const isCutOff = async (...words: readonly string[]): Promise<void> => {
+    scenario.settle(words.join(' '), client.call(...words))
+  const isIsolated = async (...words: readonly string[]): Promise<void> => {
     const reply = await ask(...words)
     assert.match(reply.kind === 'error' ? reply.text : '', /^CLUSTERDOWN /, words.join(' '))
   }
   await ask('SET', 'lasting', 'old')
   await ask('SET', 'brief', 'old', 'PX', '5000')
   await ask('GET', 'lasting')
-  await cutOff(story, alone)
-  const elsewhere = await story.client(story.leader())
-  await story.settle('SET', elsewhere.call('SET', 'lasting', 'new'))
+  await isolate(scenario, alone)
+  const elsewhere = await scenario.client(scenario.leader())
+  await scenario.settle('SET', elsewhere.call('SET', 'lasting', 'new'))
 
-  await isCutOff('GET', 'lasting')
+  await isIsolated('GET', 'lasting')
   await ask('READONLY')
   assert.match(JSON.stringify(await ask('CLIENT', 'INFO')), / flags=r /)
   assert.deepEqual(await ask('GET', 'lasting'), { kind: 'bulk', text: 'old' })
   assert.deepEqual(await ask('GET', 'brief'), { kind: 'nil' })
   assert.deepEqual(await ask('KEYS', '*'), { kind: 'array', items: [{ kind: 'bulk', text: 'lasting' }] })
-  await isCutOff('SET', 'lasting', 'x')
-  await isCutOff('WATCH', 'lasting')
+  await isIsolated('SET', 'lasting', 'x')
+  await isIsolated('WATCH', 'lasting')
   await ask('READWRITE')
-  await isCutOff('GET', 'lasting')
+  await isIsolated('GET', 'lasting')
 })

@@ -4,11 +4,11 @@ import { EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { encodePayload } from '../../replica/entry-payload.ts'
 import { emptyApplied } from '../../replica/open-group.ts'
 import { createControlMachine } from './control-machine.ts'
-import { foreseeCatalog } from './foresee-catalog.ts'
+import { predictCatalog } from './predict-catalog.ts'
 
 test('entries after an unsupported version entry are not decoded', () => {
   const machine = createControlMachine()
-  const foreseeBehind = (machineVersion: number): unknown => {
+  const predictBehind = (machineVersion: number): unknown => {
     const version = encodePayload(machine, { kind: 'version', timeMs: 0, machineVersion })
     const entries = [version, Uint8Array.of(99, 0, 0, 0, 0, 0, 0, 0, 0)].map((payload, at) => ({
       index: makeLogIndex(at + 1),
@@ -16,10 +16,10 @@ test('entries after an unsupported version entry are not decoded', () => {
       kind: EntryKind.command,
       payload,
     }))
-    return foreseeCatalog(machine, null, emptyApplied(new Uint8Array(0)), entries)
+    return predictCatalog(machine, null, emptyApplied(new Uint8Array(0)), entries)
   }
-  assert.throws(() => foreseeBehind(machine.version), /unknown payload kind/)
-  assert.equal(foreseeBehind(machine.version + 1), null)
+  assert.throws(() => predictBehind(machine.version), /unknown payload kind/)
+  assert.equal(predictBehind(machine.version + 1), null)
 })
 
 test('a command runs at its minimum version even if the version entry was compacted away', () => {
@@ -32,7 +32,7 @@ test('a command runs at its minimum version even if the version entry was compac
   const commands = [{ kind: 'changeSnapshots', change: { kind: 'claimExport', snapshot: 2 } }] as const
   const payload = encodePayload(machine, { kind: 'commands', timeMs: 0, seed: 0, commands, marks: [] })
   const entries = [{ index: makeLogIndex(124), term: makeTerm(1), kind: EntryKind.command, payload }]
-  foreseeCatalog(
+  predictCatalog(
     { ...machine, execute, minimumVersion: () => 2 },
     null,
     emptyApplied(new Uint8Array(0)),

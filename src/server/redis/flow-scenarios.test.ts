@@ -10,7 +10,7 @@ const TIMEOUT_MS = 10_000
 const INCR = ['INCR', 'n']
 const EVAL = ['EVAL', "return redis.call('incr', KEYS[1])", '1', 'n']
 
-function beginSlowStory(nodes: number): Promise<Scenario> {
+function beginSlowScenario(nodes: number): Promise<Scenario> {
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 16 }
   return startScenario({
     seed: 1,
@@ -25,21 +25,21 @@ const valueOf = (reply: ClientReply): number | string =>
 
 for (const role of ['leader', 'follower', 'node without a replica']) {
   test(`a pipeline that outlasts the timeout succeeds through a ${role}, and another client passes it`, async () => {
-    const story = await beginSlowStory(4)
-    const { nodes, scheduler } = story.cluster
-    const leader = leaderOf(story)
+    const scenario = await beginSlowScenario(4)
+    const { nodes, scheduler } = scenario.cluster
+    const leader = leaderOf(scenario)
     const others = nodes.filter((node) => node !== leader)
     const hasReplica = role === 'follower'
     const other = others.find(({ replicas }) => replicas.some(({ group }) => group === 1) === hasReplica)
     const gateway = role === 'leader' ? leader : (other ?? assert.fail(`no ${role}`))
-    const [bulk, ordinary] = [await story.client(gateway), await story.client(gateway)]
+    const [bulk, ordinary] = [await scenario.client(gateway), await scenario.client(gateway)]
     const startedMs = scheduler.nowMs
     const replies = Promise.all(Array.from({ length: 10_000 }, () => bulk.call(...INCR)))
-    await story.cluster.run(3_000)
+    await scenario.cluster.run(3_000)
     const askedMs = scheduler.nowMs
-    assert.equal(valueOf(await story.settle('the other write', ordinary.call('INCR', 'other'))), 1)
+    assert.equal(valueOf(await scenario.settle('the other write', ordinary.call('INCR', 'other'))), 1)
     assert.ok(scheduler.nowMs - askedMs < 1_000, `the other client waited ${scheduler.nowMs - askedMs} ms`)
-    const values = (await story.settle('the pipeline', replies, 120_000)).map(valueOf)
+    const values = (await scenario.settle('the pipeline', replies, 120_000)).map(valueOf)
     assert.equal(
       values.find((value, at) => value !== at + 1),
       undefined,
@@ -49,35 +49,41 @@ for (const role of ['leader', 'follower', 'node without a replica']) {
 }
 
 test('only a window of pipelined scripts runs before the write of another client', async () => {
-  const story = await startScenario({ seed: 2, nodes: 3 })
-  const [bulk, ordinary] = [await story.client(leaderOf(story)), await story.client(leaderOf(story))]
+  const scenario = await startScenario({ seed: 2, nodes: 3 })
+  const [bulk, ordinary] = [
+    await scenario.client(leaderOf(scenario)),
+    await scenario.client(leaderOf(scenario)),
+  ]
   const replies = Array.from({ length: 2_000 }, () => bulk.call(...EVAL))
-  await story.settle('the first scripts', replies[200] ?? assert.fail())
-  const position = valueOf(await story.settle('the other write', ordinary.call(...INCR)))
+  await scenario.settle('the first scripts', replies[200] ?? assert.fail())
+  const position = valueOf(await scenario.settle('the other write', ordinary.call(...INCR)))
   assert.ok(Number(position) < 1_000, `the write ran at position ${position}`)
-  assert.equal(valueOf(await story.settle('the last script', replies.at(-1) ?? assert.fail())), 2_001)
+  assert.equal(valueOf(await scenario.settle('the last script', replies.at(-1) ?? assert.fail())), 2_001)
 })
 
 test('writes queued behind many clients on other nodes do not time out while the log advances', async () => {
-  const story = await beginSlowStory(3)
-  const leader = leaderOf(story)
+  const scenario = await beginSlowScenario(3)
+  const leader = leaderOf(scenario)
   const clients = []
-  for (let count = 0; count < 600; count++) clients.push(await story.client(leader))
-  const late = await story.client(story.cluster.nodes.find((node) => node !== leader) ?? assert.fail())
+  for (let count = 0; count < 600; count++) clients.push(await scenario.client(leader))
+  const late = await scenario.client(scenario.cluster.nodes.find((node) => node !== leader) ?? assert.fail())
   const replies = clients.flatMap((client) => Array.from({ length: 15 }, () => client.call(...INCR)))
-  await story.cluster.run(100)
-  const askedMs = story.cluster.scheduler.nowMs
-  assert.equal(valueOf(await story.settle('the late write', late.call(...INCR), 60_000)), replies.length + 1)
-  assert.ok(story.cluster.scheduler.nowMs - askedMs > TIMEOUT_MS)
-  assert.ok((await story.settle('all', Promise.all(replies))).every(({ kind }) => kind === 'integer'))
+  await scenario.cluster.run(100)
+  const askedMs = scenario.cluster.scheduler.nowMs
+  assert.equal(
+    valueOf(await scenario.settle('the late write', late.call(...INCR), 60_000)),
+    replies.length + 1,
+  )
+  assert.ok(scenario.cluster.scheduler.nowMs - askedMs > TIMEOUT_MS)
+  assert.ok((await scenario.settle('all', Promise.all(replies))).every(({ kind }) => kind === 'integer'))
 })
 
 test('without a quorum, a long pipeline fails within two timeouts', async () => {
-  const story = await startScenario({ seed: 3, nodes: 3 })
-  const leader = leaderOf(story)
-  const client = await story.client(leader)
-  for (const node of story.cluster.nodes) if (node !== leader) node.crash('reset', false)
+  const scenario = await startScenario({ seed: 3, nodes: 3 })
+  const leader = leaderOf(scenario)
+  const client = await scenario.client(leader)
+  for (const node of scenario.cluster.nodes) if (node !== leader) node.crash('reset', false)
   const replies = Promise.all(Array.from({ length: 2_000 }, () => client.call(...INCR)))
-  const failed = await story.settle('the pipeline', replies, 2 * TIMEOUT_MS + 1_000)
+  const failed = await scenario.settle('the pipeline', replies, 2 * TIMEOUT_MS + 1_000)
   assert.ok(failed.every(({ kind }) => kind === 'error'))
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { createProgressJudge, MAX_SAMPLE_GAP_MS, type ProgressSample } from './progress-judge.ts'
+import { createProgressMonitor, MAX_SAMPLE_GAP_MS, type ProgressSample } from './progress-monitor.ts'
 
 const LIMITS = { mainLimitMs: 1_000, logLimitMs: 3_000 }
 
@@ -10,34 +10,38 @@ function sample(nowMs: number, beats: number, logBegun = 0, logFinished = 0): Pr
 
 describe('the event loop', () => {
   test('is alive while it beats, wedged after the limit, and alive as soon as it beats again', () => {
-    const judge = createProgressJudge(LIMITS)
+    const evaluate = createProgressMonitor(LIMITS)
     for (let nowMs = 0; nowMs <= 1_000; nowMs += 100) {
-      assert.equal(judge.judge(sample(nowMs, nowMs)).kind, 'alive')
+      assert.equal(evaluate.evaluate(sample(nowMs, nowMs)).kind, 'alive')
     }
     for (let nowMs = 1_100; nowMs <= 2_000; nowMs += 100) {
-      assert.equal(judge.judge(sample(nowMs, 1_000)).kind, 'alive', `${nowMs}`)
+      assert.equal(evaluate.evaluate(sample(nowMs, 1_000)).kind, 'alive', `${nowMs}`)
     }
-    assert.deepEqual(judge.judge(sample(2_001, 1_000)), { kind: 'wedged', part: 'main loop', stuckMs: 1_001 })
-    assert.equal(judge.judge(sample(2_100, 1_001)).kind, 'alive')
+    assert.deepEqual(evaluate.evaluate(sample(2_001, 1_000)), {
+      kind: 'wedged',
+      part: 'main loop',
+      stuckMs: 1_001,
+    })
+    assert.equal(evaluate.evaluate(sample(2_100, 1_001)).kind, 'alive')
   })
 
   test('is not wedged by a period in which the watchdog was suspended too', () => {
-    const judge = createProgressJudge(LIMITS)
-    judge.judge(sample(0, 1))
-    assert.equal(judge.judge(sample(60_000, 1)).kind, 'alive')
-    assert.equal(judge.judge(sample(60_000 + MAX_SAMPLE_GAP_MS, 1)).kind, 'alive')
-    assert.equal(judge.judge(sample(61_000, 1)).kind, 'alive')
-    assert.equal(judge.judge(sample(61_001, 1)).kind, 'wedged')
+    const evaluate = createProgressMonitor(LIMITS)
+    evaluate.evaluate(sample(0, 1))
+    assert.equal(evaluate.evaluate(sample(60_000, 1)).kind, 'alive')
+    assert.equal(evaluate.evaluate(sample(60_000 + MAX_SAMPLE_GAP_MS, 1)).kind, 'alive')
+    assert.equal(evaluate.evaluate(sample(61_000, 1)).kind, 'alive')
+    assert.equal(evaluate.evaluate(sample(61_001, 1)).kind, 'wedged')
   })
 })
 
 describe('the WAL', () => {
   test('must make progress only while a write is in flight', () => {
-    const judge = createProgressJudge(LIMITS)
+    const evaluate = createProgressMonitor(LIMITS)
     let nowMs = 0
     const at = (begun: number, finished: number): string => {
       nowMs += 400
-      return judge.judge(sample(nowMs, nowMs, begun, finished)).kind
+      return evaluate.evaluate(sample(nowMs, nowMs, begun, finished)).kind
     }
     for (let round = 0; round < 20; round++) assert.equal(at(7, 7), 'alive')
     for (let round = 0; round < 20; round++)

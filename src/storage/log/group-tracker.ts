@@ -12,7 +12,7 @@ import { unreachable } from '../../base/unreachable.ts'
 import type { FrameWriter } from './frame-writer.ts'
 import { GroupIndex } from './group-index.ts'
 import { FRAME_BYTES_MAX } from './log-format.ts'
-import type { LogDamage, LogRecord, RecoveredGroup } from './shared-log.ts'
+import type { LogCorruption, LogRecord, RecoveredGroup } from './shared-log.ts'
 
 /**
  * Upper bound on a record's size excluding payloads, including its share of sector tags and the group list.
@@ -20,14 +20,14 @@ import type { LogDamage, LogRecord, RecoveredGroup } from './shared-log.ts'
 export const RECORD_OVERHEAD_BYTES = 96
 const ENTRY_OVERHEAD_BYTES = 20
 
-export class GroupBook {
+export class GroupTracker {
   readonly groups: Map<number, GroupIndex>
   /** No segment is removed until these groups are repaired. */
-  readonly damagedGroups: Map<number, LogDamage>
+  readonly corruptGroups: Map<number, LogCorruption>
 
-  constructor(groups: Map<number, GroupIndex>, damagedGroups: Map<number, LogDamage>) {
+  constructor(groups: Map<number, GroupIndex>, corruptGroups: Map<number, LogCorruption>) {
     this.groups = groups
-    this.damagedGroups = damagedGroups
+    this.corruptGroups = corruptGroups
   }
 
   /** The groups that need this segment or an older one. */
@@ -40,7 +40,7 @@ export class GroupBook {
   /** Upper bound on the frame space that the records need if they are the next to be `put`. */
   boundOf(records: readonly LogRecord[]): number {
     let bytes = 0
-    let newDamageBytes = 0
+    let newCorruptionBytes = 0
     for (let at = 0; at < records.length; at++) {
       const record = records[at] as LogRecord
       bytes += RECORD_OVERHEAD_BYTES
@@ -49,12 +49,12 @@ export class GroupBook {
       else if (record.kind === 'whole')
         bytes += 2 * RECORD_OVERHEAD_BYTES + record.membership.length + boundOfEntries(record.entries)
       else if (record.kind === 'damaged') {
-        bytes += boundOfDamage(record.damage)
-        newDamageBytes += boundOfDamage(record.damage)
+        bytes += boundOfCorruption(record.corruption)
+        newCorruptionBytes += boundOfCorruption(record.corruption)
       }
       if (record.kind === 'hardState' || record.kind === 'whole') {
-        const known = this.damagedGroups.get(record.group)
-        bytes += newDamageBytes + (known === undefined ? 0 : boundOfDamage(known))
+        const known = this.corruptGroups.get(record.group)
+        bytes += newCorruptionBytes + (known === undefined ? 0 : boundOfCorruption(known))
       }
     }
     // One tag per sector, including the sectors that hold the displaced bytes.
@@ -100,21 +100,21 @@ export class GroupBook {
       }
       case 'dropGroup':
         this.groups.delete(record.group)
-        this.damagedGroups.delete(record.group)
+        this.corruptGroups.delete(record.group)
         return writer.dropGroup(record.group)
       case 'damaged': {
         // Only a repair clears `isVoteLost`.
         const isVoteLost =
-          record.damage.isVoteLost || this.damagedGroups.get(record.group)?.isVoteLost === true
-        const damage = { ...record.damage, isVoteLost }
-        this.damagedGroups.set(record.group, damage)
-        return writer.damage(record.group, this.#indexOf(record.group).last, damage)
+          record.corruption.isVoteLost || this.corruptGroups.get(record.group)?.isVoteLost === true
+        const corruption = { ...record.corruption, isVoteLost }
+        this.corruptGroups.set(record.group, corruption)
+        return writer.corruption(record.group, this.#indexOf(record.group).last, corruption)
       }
       case 'whole':
         return this.#putWhole(writer, segment, record)
       case 'repaired': {
         const index = this.#indexOf(record.group)
-        this.damagedGroups.delete(record.group)
+        this.corruptGroups.delete(record.group)
         writer.repaired(record.group, index.last, index.lastTerm)
         if (index.hardState !== null) this.#putHardState(writer, segment, record.group, index.hardState)
         return
@@ -127,11 +127,11 @@ export class GroupBook {
   #putWhole(writer: FrameWriter, segment: number, record: Extract<LogRecord, { kind: 'whole' }>): void {
     const { group, base, membership, entries, hardState } = record
     const index = this.#indexOf(group)
-    const damage = this.damagedGroups.get(group)
+    const corruption = this.corruptGroups.get(group)
     // The record that reset the group may be among those lost. The indexed base then predates the reset.
-    if (damage !== undefined) index.setBase(base, membership, segment, false)
+    if (corruption !== undefined) index.setBase(base, membership, segment, false)
     // A lost vote may have become readable again. The replica never saw it, so it still counts as lost.
-    if (damage?.isVoteLost === true) index.hardState = null
+    if (corruption?.isVoteLost === true) index.hardState = null
     this.put(writer, segment, { kind: 'base', group, position: base, membership, discardsTail: true })
     this.put(writer, segment, { kind: 'entries', group, entries })
     this.#putHardState(writer, segment, group, hardState)
@@ -149,8 +149,8 @@ export class GroupBook {
     // Replay treats a hard state after a loss as proof that the group is intact. A hard state written by a
     // corrupt replica proves nothing, so repeat the damage record after it: a later loss could destroy every
     // earlier damage record.
-    const damage = this.damagedGroups.get(group)
-    if (damage !== undefined) writer.damage(group, index.last, damage)
+    const corruption = this.corruptGroups.get(group)
+    if (corruption !== undefined) writer.corruption(group, index.last, corruption)
   }
 
   #putEntries(writer: FrameWriter, segment: number, group: GroupId, entries: readonly Entry[]): void {
@@ -191,6 +191,6 @@ function boundOfEntries(entries: readonly Entry[]): number {
 }
 
 /** UTF-8 needs at most four bytes per character. */
-function boundOfDamage({ path, detail }: LogDamage): number {
+function boundOfCorruption({ path, detail }: LogCorruption): number {
   return RECORD_OVERHEAD_BYTES + 4 * (path.length + detail.length)
 }

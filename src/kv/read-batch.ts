@@ -6,7 +6,7 @@ import type { KvTransaction } from './transaction.ts'
  * every item was read. Returns undefined after a cache miss; `read` has then requested the missing records,
  * and the host fetches as many as fit its memory budget.
  */
-export function readPiece<Item, Found>(
+export function readBatch<Item, Found>(
   transaction: KvTransaction,
   items: readonly Item[],
   read: (item: Item) => Found | undefined,
@@ -15,7 +15,7 @@ export function readPiece<Item, Found>(
   const found: Found[] = []
   let isMissing = false
   for (const item of items) {
-    if (transaction.readBytes - beginBytes > transaction.limits.pieceBytesMax) break
+    if (transaction.readBytes - beginBytes > transaction.limits.batchBytesMax) break
     const one = read(item)
     if (one === undefined) isMissing = true
     else found.push(one)

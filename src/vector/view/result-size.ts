@@ -15,7 +15,7 @@ export class AnswerTooLarge extends Error {
 }
 
 /** Throws `AnswerTooLarge` if the rows would exceed the limit. */
-export function checkRoom(rowCount: number, rowBytes: number): void {
+export function checkResultSize(rowCount: number, rowBytes: number): void {
   const refusal = refusalOf(rowCount, rowCount * rowBytes)
   if (refusal !== null) throw new AnswerTooLarge(refusal)
 }

@@ -15,7 +15,7 @@ const RETRY_MS = 5_000
 const DISK_RETRY_MS = 60_000
 const MIB = 1024 * 1024
 
-export class LoadingRoom {
+export class LoadBudget {
   readonly #availableBytes: () => number
   #readBytes = 0
   /** Bytes read by the longest aborted load. */

@@ -90,14 +90,14 @@ describe('a bad sector', () => {
     const lastSector = Math.floor((usedBytes(sim, path) - 1) / SECTOR_BYTES)
     const flipped = sim.fork(createSimRandom(1))
     flipped.flipBit(path, lastSector * SECTOR_BYTES + 9, 1)
-    const damaged = (await openLogOn(flipped)).takeRecovered()[0]
-    assert(damaged?.damage)
-    assert.equal(damaged.entries.length, 1)
+    const corrupt = (await openLogOn(flipped)).takeRecovered()[0]
+    assert(corrupt?.corruption)
+    assert.equal(corrupt.entries.length, 1)
     const zeroed = sim.fork(createSimRandom(1))
     zeroed.zeroSector(path, lastSector)
     const truncated = (await openLogOn(zeroed)).takeRecovered()[0]
     // The format's one known blind spot: see docs/internals/formats/log.md.
-    assert.equal(truncated?.damage, null)
+    assert.equal(truncated?.corruption, null)
     assert.equal(truncated?.entries.length, 1)
   })
 
@@ -109,7 +109,7 @@ describe('a bad sector', () => {
     const path = lastUsedSegment(sim)
     const frame = Math.floor((usedBytes(sim, path) - 1) / SECTOR_BYTES) - 1
     sim.zeroSector(path, frame)
-    assert((await openLogOn(sim)).takeRecovered()[0]?.damage)
+    assert((await openLogOn(sim)).takeRecovered()[0]?.corruption)
   })
 })
 
@@ -145,7 +145,7 @@ test('a segment that could not be read back receives no more appends (seed 54930
   assert(sim.paths().includes('log/evidence/0000000001.segment'))
   sim.crash()
   const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
-  assert.deepEqual([found?.damage, found?.entries], [null, whole.entries])
+  assert.deepEqual([found?.corruption, found?.entries], [null, whole.entries])
 })
 
 describe('deleting the active segment of a running WAL', () => {
@@ -171,15 +171,15 @@ describe('deleting the active segment of a running WAL', () => {
     await append(log, [{ kind: 'whole', ...whole }])
     sim.kill()
     const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
-    assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
+    assert.deepEqual([found?.corruption, found?.entries.length], [null, 20])
   })
 
   test('is reported by readBack', async () => {
     const { log, whole } = await running()
-    assert.ok((await log.readBack())[0]?.damage)
+    assert.ok((await log.readBack())[0]?.corruption)
     await append(log, [{ kind: 'whole', ...whole }])
     const [found] = await log.readBack()
-    assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
+    assert.deepEqual([found?.corruption, found?.entries.length], [null, 20])
   })
 
   test('does not prevent a reopen', async () => {
@@ -191,14 +191,14 @@ describe('deleting the active segment of a running WAL', () => {
     await assert.rejects(append(log, entries(GROUP, 21, 1, 20)))
     writes = true
     await log.reopen()
-    assert.ok(log.takeRecovered()[0]?.damage)
+    assert.ok(log.takeRecovered()[0]?.corruption)
     await append(log, [
       { kind: 'whole', ...whole },
       { kind: 'repaired', group: GROUP },
     ])
     sim.kill()
     const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
-    assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
+    assert.deepEqual([found?.corruption, found?.entries.length], [null, 20])
   })
 })
 
@@ -212,7 +212,7 @@ test('the loss of the segment named by a seal is detected, even if all later seg
   for (const path of later) sim.loseFile(path)
   const log = await openLogOn(sim)
   assert.match(log.losses[0]?.detail ?? '', /announces/)
-  assert(log.takeRecovered()[0]?.damage)
+  assert(log.takeRecovered()[0]?.corruption)
 })
 
 test('every open detects lost segments when only the preallocated one remains', async () => {
@@ -233,7 +233,7 @@ test('every open detects lost segments when only the preallocated one remains', 
 })
 
 test('every open detects the loss of the newest segment, even if the preallocated one has an unreadable header', async () => {
-  for (const harm of ['breakSector', 'zeroSector', 'flipBit'] as const) {
+  for (const fault of ['breakSector', 'zeroSector', 'flipBit'] as const) {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
     // Startup continues in a new segment that no seal names.
@@ -245,12 +245,12 @@ test('every open detects the loss of the newest segment, even if the preallocate
     const [newest, prepared] = segmentsOf(sim).slice(-2)
     assert(newest !== undefined && prepared !== undefined && newest === lastUsedSegment(sim))
     sim.loseFile(newest)
-    if (harm === 'flipBit') sim.flipBit(prepared, 100, 3)
-    else sim[harm](prepared, 0)
+    if (fault === 'flipBit') sim.flipBit(prepared, 100, 3)
+    else sim[fault](prepared, 0)
     for (let open = 1; open <= 3; open++) {
       const found = await openLogOn(sim)
       const group = found.takeRecovered()[0]
-      assert(group?.damage, `${harm}, open ${open}: ${JSON.stringify({ group, losses: found.losses })}`)
+      assert(group?.corruption, `${fault}, open ${open}: ${JSON.stringify({ group, losses: found.losses })}`)
       sim.crash()
     }
   }
@@ -267,7 +267,7 @@ describe('repair', () => {
     let log = await openLogOn(sim)
     let found = log.takeRecovered()[0] as RecoveredGroup
     assert.equal(found.entries.length, 3)
-    assert.equal(found.damage?.lastSyncedIndex, 6)
+    assert.equal(found.corruption?.lastSyncedIndex, 6)
     await append(log, entries(1, 4, 2, 100))
     await append(log, [
       {
@@ -279,7 +279,7 @@ describe('repair', () => {
     sim.crash()
     log = await openLogOn(sim)
     found = log.takeRecovered()[0] as RecoveredGroup
-    assert(found.damage, 'entries alone must not clear the corruption')
+    assert(found.corruption, 'entries alone must not clear the corruption')
     assert.equal(found.entries.length, 4)
     await append(log, entries(1, 5, 2, 100))
     await append(log, [{ kind: 'repaired', group: 1 as GroupId }])
@@ -287,7 +287,7 @@ describe('repair', () => {
     sim.crash()
     log = await openLogOn(sim)
     found = log.takeRecovered()[0] as RecoveredGroup
-    assert.equal(found.damage, null)
+    assert.equal(found.corruption, null)
     assert.deepEqual(
       found.entries.map((entry) => entry.term),
       [1, 1, 1, 2, 2],
@@ -300,15 +300,15 @@ describe('repair', () => {
     sim.kill()
     sim.flipBit(segmentsOf(sim)[0] as string, 5 * SECTOR_BYTES + 60, 0)
     const log = await openLogOn(sim)
-    const { damage, ...found } = log.takeRecovered()[0] as RecoveredGroup
-    assert(damage)
+    const { corruption, ...found } = log.takeRecovered()[0] as RecoveredGroup
+    assert(corruption)
     sim.flipBit(lastUsedSegment(sim), SECTOR_BYTES + 60, 0)
     const { groups } = await log.verify(() => undefined)
     assert.deepEqual(groups, [1])
     await append(log, [{ kind: 'whole', ...found }])
     sim.crash()
     const again = (await openLogOn(sim)).takeRecovered()[0] as RecoveredGroup
-    assert.equal(again.damage?.lastSyncedIndex, damage.lastSyncedIndex)
+    assert.equal(again.corruption?.lastSyncedIndex, corruption.lastSyncedIndex)
     assert.deepEqual(again.entries.length, found.entries.length)
   })
 
@@ -319,7 +319,7 @@ describe('repair', () => {
     const path = segmentsOf(sim)[0] as string
     sim.flipBit(path, 3 * SECTOR_BYTES + 60, 0)
     const log = await openLogOn(sim)
-    assert(log.takeRecovered()[0]?.damage)
+    assert(log.takeRecovered()[0]?.corruption)
     const base = { index: 40 as LogIndex, term: 3 as Term }
     await append(log, [
       { kind: 'base', group: 1 as GroupId, position: base, membership: Buffer.from('m'), discardsTail: true },
@@ -341,7 +341,7 @@ describe('repair', () => {
     sim.breakSector(path, 4)
     const log = await openLogOn(sim)
     const found = log.takeRecovered()[0]
-    assert(found?.damage)
+    assert(found?.corruption)
     assert.equal(found.entries.length, 1)
     for (let index = 2; index <= 12; index++) await append(log, entries(1, index, 2, 20))
     await append(log, [{ kind: 'repaired', group: 1 as GroupId }])
@@ -351,7 +351,7 @@ describe('repair', () => {
     sim.setFaults(null)
     await log.reopen()
     const reopened = log.takeRecovered()[0]
-    assert.equal(reopened?.damage, null)
+    assert.equal(reopened?.corruption, null)
     assert.deepEqual(
       reopened?.entries.map((entry) => entry.term),
       [1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2],
@@ -361,7 +361,7 @@ describe('repair', () => {
     assert(!sim.paths().includes(path), 'its one live entry was copied')
     sim.kill()
     const again = (await openLogOn(sim)).takeRecovered()[0]
-    assert.deepEqual([again?.damage, again?.entries.length], [null, 12])
+    assert.deepEqual([again?.corruption, again?.entries.length], [null, 12])
   })
 
   test('an unreadable segment header loses no data, and blocks neither a reopen nor garbage collection', async () => {
@@ -371,7 +371,7 @@ describe('repair', () => {
     const path = segmentsOf(sim)[0] as string
     sim.breakSector(path, 0)
     const log = await openLogOn(sim)
-    assert.equal(log.takeRecovered()[0]?.damage, null)
+    assert.equal(log.takeRecovered()[0]?.corruption, null)
     sim.setFaults((call) => (call.operation === 'datasync' ? { kind: 'error', errno: 'ENOSPC' } : null))
     await assert.rejects(append(log, entries(1, 13, 2, 20)))
     sim.setFaults(null)
@@ -396,7 +396,7 @@ describe('repair', () => {
     // The first process's last frame is obsolete: its records were copied to the next segment.
     sim.breakSector(path, Math.floor((usedBytes(sim, path) - 1) / SECTOR_BYTES))
     log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
-    assert.deepEqual([log.takeRecovered()[0]?.damage, log.losses], [null, []])
+    assert.deepEqual([log.takeRecovered()[0]?.corruption, log.losses], [null, []])
     for (let index = 7; index <= 12; index++) await append(log, entries(1, index, 1, 20))
 
     // So are the sectors after the last synced frame of the failed segment, and those of the preallocated
@@ -413,13 +413,13 @@ describe('repair', () => {
     sim.breakSector(prepared, 1)
     await log.reopen()
     const reopened = log.takeRecovered()[0]
-    assert.deepEqual([reopened?.damage, reopened?.entries.length], [null, 12])
+    assert.deepEqual([reopened?.corruption, reopened?.entries.length], [null, 12])
 
     await log.collectGarbage()
     assert(!sim.paths().includes(path), 'its live entries were copied')
     sim.kill()
     const again = (await openLogOn(sim)).takeRecovered()[0]
-    assert.deepEqual([again?.damage, again?.entries.length], [null, 12])
+    assert.deepEqual([again?.corruption, again?.entries.length], [null, 12])
   })
 
   test('a running process retries failed reads, and reports corruption only if they keep failing', async () => {
@@ -445,7 +445,7 @@ describe('repair', () => {
         await log.reopen().catch((error: unknown) => assert.match(String(error), /EIO/))
       }
       assert.equal(attempts, heals ? 4 : 6)
-      assert.equal(log.takeRecovered()[0]?.damage === null, heals)
+      assert.equal(log.takeRecovered()[0]?.corruption === null, heals)
     }
   })
 
@@ -464,7 +464,7 @@ describe('repair', () => {
     sim.kill()
     sim.flipBit(path, 2 * SECTOR_BYTES + 44, 0)
     const found = (await openLogOn(sim)).takeRecovered()[0]
-    assert(found?.damage)
+    assert(found?.corruption)
     assert.equal(found.membership.length, 0)
   })
 
@@ -479,7 +479,7 @@ describe('repair', () => {
     let log = await openLogOn(sim)
     const found = log.takeRecovered()
     assert.deepEqual(
-      found.map((one) => [one.group, one.entries.length, one.damage === null]),
+      found.map((one) => [one.group, one.entries.length, one.corruption === null]),
       [
         [1, 2, true],
         [2, 0, false],
@@ -490,7 +490,7 @@ describe('repair', () => {
     sim.crash()
     log = await openLogOn(sim)
     assert.deepEqual(
-      log.takeRecovered().map((one) => [one.group, one.damage]),
+      log.takeRecovered().map((one) => [one.group, one.corruption]),
       [[1, null]],
     )
   })
@@ -510,7 +510,7 @@ describe('repair', () => {
     sim.kill()
     sim.flipBit(segmentsOf(sim)[0] as string, 4 * SECTOR_BYTES + 60, 0)
     const found = (await openLogOn(sim)).takeRecovered()[0]
-    assert.equal(found?.damage, null)
+    assert.equal(found?.corruption, null)
     assert.deepEqual(
       found?.entries.map((entry) => entry.term),
       [1, 2],

@@ -13,17 +13,17 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Respond } from '../../replica/transport/transport.ts'
-import { freezeHere } from './frozen-here.ts'
+import { freezeLocal } from './frozen-local.ts'
 import type { FrozenState } from './frozen-state.ts'
 import { Step, writeDone, writeError, writePage } from './state-codec.ts'
 
 /** The idle timeout. A reader sends a keepalive every 30 seconds. */
 const IDLE_MS_MAX = 300_000
 const POLL_MS = 30_000
-const LENT_MAX = 256
-const PIECE_BYTES = 4 * 1024 * 1024
+const HANDLES_MAX = 256
+const CHUNK_BYTES = 4 * 1024 * 1024
 
-type Lent = {
+type StateHandle = {
   readonly state: FrozenState
   usedMs: number
   pass: number
@@ -33,10 +33,10 @@ type Lent = {
   pages: AsyncIterator<readonly KeyValue[]> | null
 }
 
-export class StateLender {
+export class StateServer {
   readonly #clock: Clock
   readonly #groupHere: (group: GroupId) => AnyGroup | null
-  readonly #lent = new Map<number, Lent>()
+  readonly #handles = new Map<number, StateHandle>()
   /** The last handle issued. It starts at random, because readers may still use the handles of an earlier process. */
   #last: number
   #timer: Timer | null = null
@@ -62,7 +62,7 @@ export class StateLender {
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
-    await Promise.all([...this.#lent.keys()].map((id) => this.#close(id)))
+    await Promise.all([...this.#handles.keys()].map((id) => this.#close(id)))
   }
 
   async #answer(body: ByteReader): Promise<(writer: ByteWriter) => void> {
@@ -73,26 +73,26 @@ export class StateLender {
       await this.#close(number)
       return () => {}
     }
-    const lent = this.#lent.get(number)
-    if (lent === undefined) throw unknownState(number)
-    lent.usedMs = this.#clock.monotonicMs()
+    const handles = this.#handles.get(number)
+    if (handles === undefined) throw unknownState(number)
+    handles.usedMs = this.#clock.monotonicMs()
     if (step === Step.check) {
-      await lent.state.assertSound()
+      await handles.state.assertSound()
       return () => {}
     }
-    const records = await nextPage(lent, body.varint(), body.varint())
+    const records = await nextPage(handles, body.varint(), body.varint())
     return (writer) => writePage(writer, records)
   }
 
   async #freeze(id: GroupId): Promise<(writer: ByteWriter) => void> {
     const group = this.#groupHere(id)
-    if (group === null || this.#isStopped || this.#lent.size >= LENT_MAX)
+    if (group === null || this.#isStopped || this.#handles.size >= HANDLES_MAX)
       throw storageError('groupUnavailable', { message: `this node cannot serve a snapshot of group ${id}` })
-    const state = await freezeHere(group, this.#clock)
+    const state = await freezeLocal(group, this.#clock)
     this.#last += 1
     const number = this.#last
     const usedMs = this.#clock.monotonicMs()
-    this.#lent.set(number, { state, usedMs, pass: 0, page: -1, reading: Promise.resolve([]), pages: null })
+    this.#handles.set(number, { state, usedMs, pass: 0, page: -1, reading: Promise.resolve([]), pages: null })
     // The node may have stopped while the state was being frozen.
     if (this.#isStopped) await this.#close(number)
     else this.#timer ??= this.#watch()
@@ -104,19 +104,19 @@ export class StateLender {
   }
 
   async #close(number: number): Promise<void> {
-    const lent = this.#lent.get(number)
-    if (lent === undefined) return
-    this.#lent.delete(number)
-    await lent.reading.catch(() => undefined)
-    await lent.pages?.return?.()
-    await lent.state.close()
+    const handles = this.#handles.get(number)
+    if (handles === undefined) return
+    this.#handles.delete(number)
+    await handles.reading.catch(() => undefined)
+    await handles.pages?.return?.()
+    await handles.state.close()
   }
 
   #watch(): Timer {
     return startPeriodicTask(this.#clock, POLL_MS, () => {
       const sinceMs = this.#clock.monotonicMs() - IDLE_MS_MAX
-      for (const [number, { usedMs }] of this.#lent) if (usedMs < sinceMs) void this.#close(number)
-      if (this.#lent.size > 0) return
+      for (const [number, { usedMs }] of this.#handles) if (usedMs < sinceMs) void this.#close(number)
+      if (this.#handles.size > 0) return
       this.#timer?.cancel()
       this.#timer = null
     })
@@ -124,14 +124,14 @@ export class StateLender {
 }
 
 /** Splits pages into chunks, because an engine page may exceed the frame limit. */
-async function* inPieces(
+async function* inChunks(
   pages: AsyncIterable<readonly KeyValue[]>,
 ): AsyncGenerator<readonly KeyValue[], void, undefined> {
   for await (const page of pages) {
     let from = 0
     let bytes = 0
     for (const [at, { key, value }] of page.entries()) {
-      if (bytes > PIECE_BYTES) {
+      if (bytes > CHUNK_BYTES) {
         yield page.slice(from, at)
         from = at
         bytes = 0
@@ -143,26 +143,26 @@ async function* inPieces(
 }
 
 /** Returns the last page again if it is requested twice, because its response may have been lost. */
-function nextPage(lent: Lent, pass: number, page: number): Promise<readonly KeyValue[]> {
-  if (pass === lent.pass && page === lent.page) return lent.reading
-  const isNewPass = pass > lent.pass && page === 0
-  if (!isNewPass && (pass !== lent.pass || page !== lent.page + 1))
+function nextPage(handles: StateHandle, pass: number, page: number): Promise<readonly KeyValue[]> {
+  if (pass === handles.pass && page === handles.page) return handles.reading
+  const isNewPass = pass > handles.pass && page === 0
+  if (!isNewPass && (pass !== handles.pass || page !== handles.page + 1))
     throw storageError('peerProtocol', {
       message: `page ${page} of a frozen state was requested out of order`,
     })
-  const before = lent.reading
-  const left = isNewPass ? lent.pages : null
-  if (isNewPass) lent.pages = inPieces(lent.state.pages())
-  const pages = lent.pages as AsyncIterator<readonly KeyValue[]>
-  lent.pass = pass
-  lent.page = page
-  lent.reading = (async () => {
+  const before = handles.reading
+  const left = isNewPass ? handles.pages : null
+  if (isNewPass) handles.pages = inChunks(handles.state.pages())
+  const pages = handles.pages as AsyncIterator<readonly KeyValue[]>
+  handles.pass = pass
+  handles.page = page
+  handles.reading = (async () => {
     await before.catch(() => undefined)
     await left?.return?.()
     const next = await pages.next()
     return next.done === true ? [] : next.value
   })()
-  return lent.reading
+  return handles.reading
 }
 
 function unknownState(number: number): Error {

@@ -18,7 +18,7 @@ import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
 import type { ControlCommand, ControlReply } from './control-machine.ts'
 
 /** `stored`: the catalog of the state that `applied` describes. */
-export function foreseeCatalog(
+export function predictCatalog(
   machine: Machine<ControlCommand, ControlReply>,
   stored: ByteString | null,
   applied: AppliedRecord,
@@ -53,7 +53,7 @@ export function foreseeCatalog(
 }
 
 /** Predicts the catalog of a node that has just read its WAL. Returns null if it knows no cluster. */
-export async function foreseeFrom(
+export async function predictFrom(
   host: GroupHost,
   machine: Machine<ControlCommand, ControlReply>,
   recovered: readonly RecoveredGroup[],
@@ -64,5 +64,5 @@ export async function foreseeFrom(
   const { values } = await control.store.fetch([CATALOG_KEY], [])
   // Entries applied since startup may be in memory only.
   const stored = control.store.get(CATALOG_KEY) ?? values.get(CATALOG_KEY) ?? null
-  return foreseeCatalog(machine, stored, control.store.applied, entries)
+  return predictCatalog(machine, stored, control.store.applied, entries)
 }

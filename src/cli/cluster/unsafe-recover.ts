@@ -11,7 +11,7 @@ import { findDataDirectory, repeatFlags, startAdvice } from '../target/settings.
 
 export type SurvivorFlags = DirectoryFlags & { readonly cluster?: string }
 
-export async function recoverAlone(flags: SurvivorFlags, context: CommandContext): Promise<number> {
+export async function unsafeRecover(flags: SurvivorFlags, context: CommandContext): Promise<number> {
   const { cluster } = flags
   try {
     const dataDir = await findDataDirectory(flags, context)

@@ -27,11 +27,11 @@ export type Verdict =
 /** A longer gap between samples means that the watchdog itself was suspended. */
 export const MAX_SAMPLE_GAP_MS = 500
 
-export interface ProgressJudge {
-  judge(sample: ProgressSample): Verdict
+export interface ProgressMonitor {
+  evaluate(sample: ProgressSample): Verdict
 }
 
-export function createProgressJudge(limits: ProgressLimits): ProgressJudge {
+export function createProgressMonitor(limits: ProgressLimits): ProgressMonitor {
   assert(limits.mainLimitMs > 0 && limits.logLimitMs > 0)
   let last: ProgressSample | null = null
   let mainProgressMs = 0
@@ -48,7 +48,7 @@ export function createProgressJudge(limits: ProgressLimits): ProgressJudge {
   }
 
   return {
-    judge: (sample) => {
+    evaluate: (sample) => {
       assert(last === null || sample.nowMs >= last.nowMs, 'time must not go backwards')
       note(sample)
       const mainStuckMs = sample.nowMs - mainProgressMs

@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Column } from './column.ts'
-import { encodePiece, type Piece } from './piece.ts'
+import { encodeRecordBatch, type RecordBatch } from './record-batch.ts'
 
 test('the encoding of a record batch does not depend on the previous one', () => {
-  const short = pieceOf('a')
-  const before = encodePiece(short)
+  const short = batchOf('a')
+  const before = encodeRecordBatch(short)
   // This batch fills the scratch buffer where the short one has padding.
-  encodePiece(pieceOf('\xff'.repeat(1_000)))
-  assert.equal(encodePiece(short), before)
+  encodeRecordBatch(batchOf('\xff'.repeat(1_000)))
+  assert.equal(encodeRecordBatch(short), before)
 })
 
 test('a record batch may be larger than the scratch buffer', () => {
   const text = 'long'.repeat(1_000_000)
-  assert(encodePiece(pieceOf(text)).includes(text))
+  assert(encodeRecordBatch(batchOf(text)).includes(text))
 })
 
-function pieceOf(text: string): Piece {
+function batchOf(text: string): RecordBatch {
   const values = Buffer.from(text, 'latin1')
   const column: Column = {
     kind: 'texts',

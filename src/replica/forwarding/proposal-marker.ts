@@ -11,7 +11,7 @@ import { makeReplicaId, type ReplicaId } from '../../base/ids.ts'
  * Commands `ordinal` to `ordinal + count - 1` of an entry have the stream positions `first`, `first + 1`, and
  * so on.
  */
-export type ProposalMark = {
+export type ProposalMarker = {
   readonly gateway: ReplicaId
   /** The incarnation of the gateway's process. */
   readonly incarnation: number
@@ -21,10 +21,10 @@ export type ProposalMark = {
   readonly count: number
 }
 
-export const NO_MARKS: readonly ProposalMark[] = []
+export const NO_MARKERS: readonly ProposalMarker[] = []
 
 /** `marks` must be disjoint and sorted by ordinal. */
-export function writeMarks(writer: ByteWriter, marks: readonly ProposalMark[]): void {
+export function writeMarkers(writer: ByteWriter, marks: readonly ProposalMarker[]): void {
   writer.varint(marks.length)
   let end = 0
   for (const { gateway, incarnation, stream, first, ordinal, count } of marks) {
@@ -39,10 +39,10 @@ export function writeMarks(writer: ByteWriter, marks: readonly ProposalMark[]): 
 }
 
 /** `commands` is the number of commands in the entry. */
-export function readMarks(reader: ByteReader, commands: number): readonly ProposalMark[] {
+export function readMarkers(reader: ByteReader, commands: number): readonly ProposalMarker[] {
   const runs = reader.varint()
   if (runs === 0 || runs > commands) throw new MalformedBytes(`${runs} marks for ${commands} commands`)
-  const marks: ProposalMark[] = []
+  const marks: ProposalMarker[] = []
   let end = 0
   while (marks.length < runs) {
     const ordinal = end + reader.varint()

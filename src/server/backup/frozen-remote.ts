@@ -17,10 +17,10 @@ import { readOutcome, readPage, Step } from './state-codec.ts'
 
 const ANSWER_ATTEMPTS_MAX = 60
 const PAUSE_MS = 500
-/** The keepalive interval, well below the server's idle timeout (state-lender.ts). */
+/** The keepalive interval, well below the server's idle timeout (state-server.ts). */
 const KEEP_MS = 30_000
 
-export type LenderWorld = {
+export type RemoteStateWorld = {
   readonly clock: Clock
   readonly transport: Pick<Transport, 'request' | 'isConnected'>
   readonly replicasOf: (group: GroupId) => readonly ReplicaId[]
@@ -28,7 +28,7 @@ export type LenderWorld = {
 }
 
 /** Uses the first replica that can freeze its state. Throws the last error if none can. */
-export async function freezeElsewhere(world: LenderWorld, group: GroupId): Promise<FrozenState> {
+export async function freezeRemote(world: RemoteStateWorld, group: GroupId): Promise<FrozenState> {
   let failure: StorageError = storageError('groupUnavailable', {
     message: `backup failed: no replica of group ${group} is reachable`,
   })
@@ -39,7 +39,7 @@ export async function freezeElsewhere(world: LenderWorld, group: GroupId): Promi
         writer.varint(group)
       })
       if (answer === null) continue
-      return new LentState(world, replica, answer)
+      return new RemoteState(world, replica, answer)
     } catch (error) {
       failure = toStorageError(error)
     }
@@ -47,18 +47,18 @@ export async function freezeElsewhere(world: LenderWorld, group: GroupId): Promi
   throw failure
 }
 
-class LentState implements FrozenState {
+class RemoteState implements FrozenState {
   readonly encoded: string
   readonly digest: string
-  readonly #world: LenderWorld
-  readonly #lender: ReplicaId
+  readonly #world: RemoteStateWorld
+  readonly #server: ReplicaId
   readonly #number: number
   #pass = 0
   #timer: Timer
 
-  constructor(world: LenderWorld, lender: ReplicaId, answer: ByteReader) {
+  constructor(world: RemoteStateWorld, server: ReplicaId, answer: ByteReader) {
     this.#world = world
-    this.#lender = lender
+    this.#server = server
     this.#number = answer.varint()
     this.encoded = answer.byteString()
     this.digest = answer.byteString()
@@ -87,7 +87,7 @@ class LentState implements FrozenState {
   /** If the request is lost, the server closes the state after its idle timeout. */
   async close(): Promise<void> {
     this.#timer.cancel()
-    await ask(this.#world, this.#lender, (writer) => this.#write(writer, Step.close)).catch(() => undefined)
+    await ask(this.#world, this.#server, (writer) => this.#write(writer, Step.close)).catch(() => undefined)
   }
 
   async #page(pass: number, page: number): Promise<readonly KeyValue[]> {
@@ -98,19 +98,19 @@ class LentState implements FrozenState {
     return this.#world.clock.setTimer(KEEP_MS, () => {
       this.#timer = this.#keep()
       // Errors surface on the next read.
-      ask(this.#world, this.#lender, (writer) => this.#write(writer, Step.check)).catch(() => undefined)
+      ask(this.#world, this.#server, (writer) => this.#write(writer, Step.check)).catch(() => undefined)
     })
   }
 
   async #ask(step: number, ...numbers: readonly number[]): Promise<ByteReader> {
     for (let attempt = 1; attempt <= ANSWER_ATTEMPTS_MAX; attempt++) {
-      const answer = await ask(this.#world, this.#lender, (writer) => this.#write(writer, step, ...numbers))
+      const answer = await ask(this.#world, this.#server, (writer) => this.#write(writer, step, ...numbers))
       if (answer !== null) return answer
       if (this.#world.isStopping()) throw storageError('cancelled', { message: 'the node is stopping' })
       await sleep(this.#world.clock, PAUSE_MS)
     }
     throw storageError('groupUnavailable', {
-      message: `replica ${this.#lender}, the source of a group for this backup, is unreachable`,
+      message: `replica ${this.#server}, the source of a group for this backup, is unreachable`,
     })
   }
 
@@ -123,7 +123,7 @@ class LentState implements FrozenState {
 
 /** Returns null if there was no response, and throws if the response is an error. */
 function ask(
-  { transport }: LenderWorld,
+  { transport }: RemoteStateWorld,
   to: ReplicaId,
   write: (writer: ByteWriter) => void,
 ): Promise<ByteReader | null> {

@@ -200,7 +200,7 @@ function flipTests(): void {
         const file = files[trial % files.length] as string
         const { length } = await readFile(join(directory, 'g', file))
         await flip(join(directory, 'g', file), random(length), 1 << random(8))
-        seen[await tryDamaged(store, file, batches)]++
+        seen[await tryCorrupt(store, file, batches)]++
         await store.destroy('g')
       }
       assert(seen.fault > FLIPS / 4 && seen.right > 0 && seen.prefix > 0, JSON.stringify(seen))
@@ -382,7 +382,7 @@ function loadTests(): void {
 }
 
 /** Opens and classifies an engine with one byte of `file` changed. Incorrect data fails the test. */
-async function tryDamaged(
+async function tryCorrupt(
   store: EngineStore,
   file: string,
   batches: number,

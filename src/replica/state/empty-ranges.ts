@@ -8,39 +8,41 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 
-const STRETCHES_MAX = 4
+const RANGES_MAX = 4
 
 /** The state has no record in [from, to). Any engine records there have been deleted. */
-type Stretch = { readonly from: ByteString; readonly to: ByteString }
+type EmptyRange = { readonly from: ByteString; readonly to: ByteString }
 
-export class EmptyStretches {
-  #stretches: Stretch[] = []
+export class EmptyRanges {
+  #emptyRanges: EmptyRange[] = []
 
   /** Notes that the state has no record in [from, to). */
   learn(from: ByteString, to: ByteString): void {
     if (to <= from) return
-    const others = this.#stretches.filter((stretch) => stretch.from !== from)
-    this.#stretches = [{ from, to }, ...others].slice(0, STRETCHES_MAX)
+    const others = this.#emptyRanges.filter((emptyRange) => emptyRange.from !== from)
+    this.#emptyRanges = [{ from, to }, ...others].slice(0, RANGES_MAX)
   }
 
   /** Where a read of the range at `from` can start instead, capped at `end`. */
   beginOf(from: ByteString, end: ByteString): ByteString {
-    const found = this.#stretches.find((stretch) => stretch.from === from)
+    const found = this.#emptyRanges.find((emptyRange) => emptyRange.from === from)
     if (found === undefined) return from
     return found.to < end ? found.to : end
   }
 
   /** Call before writing a record at `key`. */
   put(key: ByteString): void {
-    for (const { from, to } of this.#stretches) {
+    for (const { from, to } of this.#emptyRanges) {
       if (key >= from && key < to) {
-        this.#stretches = this.#stretches.filter((stretch) => key < stretch.from || key >= stretch.to)
+        this.#emptyRanges = this.#emptyRanges.filter(
+          (emptyRange) => key < emptyRange.from || key >= emptyRange.to,
+        )
         return
       }
     }
   }
 
   clear(): void {
-    this.#stretches = []
+    this.#emptyRanges = []
   }
 }

@@ -8,7 +8,7 @@ import { openSocket } from '../../client/tls-socket.ts'
 import { callWords, decodeOutcome, encodeCall } from '../../library/remote/call-frames.ts'
 import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
 
-export type NodeSession = { readonly call: CallOperation; close(): void }
+export type CliSession = { readonly call: CallOperation; close(): void }
 
 /** A query waits while its collection loads. */
 const TIMEOUT_MS = 120_000
@@ -17,7 +17,7 @@ const TIMEOUT_MS = 120_000
 export async function openSession(
   target: NodeTarget,
   { database = 'default', db = '0' }: { readonly database?: string; readonly db?: string },
-): Promise<NodeSession> {
+): Promise<CliSession> {
   const { host, port } = target.address
   const connection = new RespConnection(openSocket({ host, port }, target.tls)).setTimeout(TIMEOUT_MS)
   const explain = (error: unknown): never => {

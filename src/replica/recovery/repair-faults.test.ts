@@ -25,8 +25,8 @@ type Place = { readonly path: string; readonly sector: number }
 const replicaOf = (node: ClusterNode) => groupOf(node) ?? assert.fail(`${node.host} has no replica`)
 
 function firstLoss(isVoteLost: boolean): LogRecord {
-  const damage = { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost, detail: 'the first loss' }
-  return { kind: 'damaged', group: CLUSTER_GROUP, damage }
+  const corruption = { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost, detail: 'the first loss' }
+  return { kind: 'damaged', group: CLUSTER_GROUP, corruption }
 }
 
 function lastSector({ disk }: ClusterNode): Place {
@@ -35,7 +35,7 @@ function lastSector({ disk }: ClusterNode): Place {
 }
 
 /** Flips a bit in the records of the frame that starts at this sector. */
-function rot({ disk }: ClusterNode, { path, sector }: Place): void {
+function injectCorruption({ disk }: ClusterNode, { path, sector }: Place): void {
   disk.flipBit(path, sector * SECTOR_BYTES + 44, 1)
 }
 
@@ -122,18 +122,18 @@ test('a leader does not transfer leadership to an intact follower that could not
     await append(cluster, 60)
     await cluster.wait(500)
     const leader = await cluster.leader()
-    const [down = assert.fail(), , ...damaged] = cluster.nodes.filter((node) => node !== leader)
-    for (const node of damaged) {
+    const [down = assert.fail(), , ...corrupt] = cluster.nodes.filter((node) => node !== leader)
+    for (const node of corrupt) {
       await loseEngine(cluster, node)
       node.engineDelayMs = 3_000
     }
     cluster.crash(down)
     await cluster.wait(1_000)
-    assert(replicaOf(leader).isLeader && damaged.every((node) => replicaOf(node).raft.isRepairing))
+    assert(replicaOf(leader).isLeader && corrupt.every((node) => replicaOf(node).raft.isRepairing))
     assert(!replicaOf(leader).handOver())
-    for (const node of damaged) node.engineDelayMs = 0
+    for (const node of corrupt) node.engineDelayMs = 0
     const isRepaired = (node: ClusterNode): boolean => !replicaOf(node).raft.isRepairing
-    await cluster.until('the replicas are repaired', () => damaged.every(isRepaired), 60_000)
+    await cluster.until('the replicas are repaired', () => corrupt.every(isRepaired), 60_000)
     await cluster.wait(100)
     assert(replicaOf(leader).handOver())
   })
@@ -173,10 +173,10 @@ for (const lost of ['term', 'vote']) {
       const vote = lastSector(victim)
       await log.close()
       for (const { host } of [leader, other]) cluster.network.block(host, victim.host)
-      rot(victim, vote)
+      injectCorruption(victim, vote)
       await cluster.start(victim)
       // Flip the bit back.
-      rot(victim, vote)
+      injectCorruption(victim, vote)
       await failLogOnce(victim)
       await cluster.wait(2_000)
       await cluster.stop(victim)
@@ -233,8 +233,8 @@ test("a snapshot's late WAL record is not a loss for a replica that failed on th
   })
 })
 
-for (const hasRot of [false, true]) {
-  test(`a replica recovers during a repair with its latest vote${hasRot ? ', corrupted in the WAL' : ''}`, () => {
+for (const hasCorruption of [false, true]) {
+  test(`a replica recovers during a repair with its latest vote${hasCorruption ? ', corrupted in the WAL' : ''}`, () => {
     const cluster = new ReplicaCluster(2, SMALL)
     return cluster.run(async () => {
       const { leader, one: victim, other } = await foundThree(cluster, 5)
@@ -250,7 +250,7 @@ for (const hasRot of [false, true]) {
       const vote = lastSector(victim)
       await log.close()
       await cluster.start(victim)
-      if (hasRot) rot(victim, vote)
+      if (hasCorruption) injectCorruption(victim, vote)
       const before = replicaOf(victim)
       victim.engineFaults = (call) =>
         before.isRunning && replicaOf(victim) === before && call === 'write' ? full() : null
@@ -259,7 +259,7 @@ for (const hasRot of [false, true]) {
     })
   })
 
-  test(`a replica that lost its engine ${hasRot ? 'does not resume from its log before the loss' : 'recovers too'}`, () => {
+  test(`a replica that lost its engine ${hasCorruption ? 'does not resume from its log before the loss' : 'recovers too'}`, () => {
     const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
     return cluster.run(async () => {
       const { one: victim } = await foundThree(cluster, 60)
@@ -267,18 +267,18 @@ for (const hasRot of [false, true]) {
       await loseEngine(cluster, victim)
       const beginning = lastSector(victim)
       await appendRecords(victim.log, [])
-      if (hasRot) rot(victim, beginning)
+      if (hasCorruption) injectCorruption(victim, beginning)
       const before = replicaOf(victim)
       // The snapshot reaches the engine but is not synced.
       victim.engineFaults = (call) =>
         before.isRunning && before.raft.status().firstIndex > 1 && call === 'persist' ? full() : null
-      await expectOutcome(cluster, victim, hasRot)
+      await expectOutcome(cluster, victim, hasCorruption)
     })
   })
 }
 
 /** A replica under repair whose entry at `index` was overwritten by the frames at `places`. One peer is unreachable. */
-async function replaceEntryAmidRepair(cluster: ReplicaCluster) {
+async function replaceEntryDuringRepair(cluster: ReplicaCluster) {
   const { leader: victim, one, other } = await foundThree(cluster, 3)
   for (const { host } of [one, other]) cluster.network.block(victim.host, host)
   void propose(victim, { kind: 'set', key: 'x', value: 'never committed' })
@@ -304,7 +304,7 @@ async function replaceEntryAmidRepair(cluster: ReplicaCluster) {
 test('a replica is notified of a WAL loss that was found while it was being opened', () => {
   const cluster = new ReplicaCluster(4)
   return cluster.run(async () => {
-    const { victim, index, term, places } = await replaceEntryAmidRepair(cluster)
+    const { victim, index, term, places } = await replaceEntryDuringRepair(cluster)
     const before = replicaOf(victim)
     victim.engineFaults = (call) => {
       if (call === 'open') victim.engineDelayMs = 500
@@ -312,7 +312,7 @@ test('a replica is notified of a WAL loss that was found while it was being open
     }
     await before.verifyEngine(() => undefined)
     await cluster.until('the engine is being opened', () => victim.engineDelayMs > 0)
-    for (const place of places) rot(victim, place)
+    for (const place of places) injectCorruption(victim, place)
     await failLogOnce(victim)
     victim.engineDelayMs = 0
     await cluster.until('the replica has restarted', () => replicaOf(victim) !== before)
@@ -332,8 +332,8 @@ test('a replica is notified of a WAL loss that was found while it was being open
 test('corruption that is retained for a running repair is not reported as repaired', () => {
   const cluster = new ReplicaCluster(5)
   return cluster.run(async () => {
-    const { victim, places } = await replaceEntryAmidRepair(cluster)
-    rot(victim, places.at(-1) as Place)
+    const { victim, places } = await replaceEntryDuringRepair(cluster)
+    injectCorruption(victim, places.at(-1) as Place)
     for (let pass = 0; pass < 2; pass++) {
       const { corrupt, waiting } = await scrubLog(victim.log, victim.groups.groups, () => undefined)
       assert.deepEqual([corrupt.length, waiting], [1, [CLUSTER_GROUP]])
@@ -351,5 +351,5 @@ test('a later corruption record does not clear the lost-vote flag', async () => 
     firstLoss(false),
   ])
   await log.close()
-  assert.equal((await openLogOn(disk)).takeRecovered()[0]?.damage?.isVoteLost, true)
+  assert.equal((await openLogOn(disk)).takeRecovered()[0]?.corruption?.isVoteLost, true)
 })

@@ -8,15 +8,15 @@ import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Failure } from '../../replica/outcome.ts'
+import { toReplicaFault } from '../../replica/replica-fault.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
-import { engineTrouble } from '../../replica/trouble.ts'
 import type { FrozenState } from './frozen-state.ts'
 
 /** Reads fail at once while there is no leader, so they are retried. */
 const READ_ATTEMPTS_MAX = 100
 const READ_PAUSE_MS = 100
 
-export async function freezeHere(group: AnyGroup, clock: Clock): Promise<FrozenState> {
+export async function freezeLocal(group: AnyGroup, clock: Clock): Promise<FrozenState> {
   assertSound(group)
   await readCurrent(group, clock)
   const state = await WholeState.freeze(group.store)
@@ -34,12 +34,12 @@ async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<reado
   try {
     yield* state.pages()
   } catch (error) {
-    const trouble = engineTrouble(`group ${group} cannot be read for a backup`, error)
-    if (trouble === null) throw error
-    const { message } = trouble.error
-    throw trouble.kind === 'damaged'
-      ? storageError('backupSourceDamaged', { message, cause: trouble.error })
-      : trouble.error
+    const fault = toReplicaFault(`group ${group} cannot be read for a backup`, error)
+    if (fault === null) throw error
+    const { message } = fault.error
+    throw fault.kind === 'damaged'
+      ? storageError('backupSourceDamaged', { message, cause: fault.error })
+      : fault.error
   }
 }
 
@@ -47,9 +47,9 @@ async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<reado
 function assertSound({ health, raft, id }: AnyGroup): void {
   if (health.kind === 'healthy' && !raft.isRepairing) return
   const reason = health.kind === 'healthy' ? 'its log is corrupt' : health.reason
-  const isDamage = raft.isRepairing || (health.kind === 'unfit' && health.trouble.kind !== 'refused')
+  const isCorruption = raft.isRepairing || (health.kind === 'unfit' && health.fault.kind !== 'refused')
   const message = `the local replica of group ${id} cannot be backed up: ${reason}`
-  throw storageError(isDamage ? 'backupSourceDamaged' : 'groupUnavailable', {
+  throw storageError(isCorruption ? 'backupSourceDamaged' : 'groupUnavailable', {
     message,
     context: { group: id },
   })

@@ -9,18 +9,18 @@ import { EngineFault } from '../env/engine.ts'
  * `refused`: the engine fails reads or writes, and reopening may help. `damaged`: its data is corrupt. `diverged`: a
  * majority agrees on a different state.
  */
-export type TroubleKind = 'refused' | 'damaged' | 'diverged'
+export type ReplicaFaultKind = 'refused' | 'damaged' | 'diverged'
 
-export type Trouble = { readonly kind: TroubleKind; readonly error: StorageError }
+export type ReplicaFault = { readonly kind: ReplicaFaultKind; readonly error: StorageError }
 
-const GRAVITY: Readonly<Record<TroubleKind, number>> = { refused: 0, damaged: 1, diverged: 2 }
+const SEVERITY: Readonly<Record<ReplicaFaultKind, number>> = { refused: 0, damaged: 1, diverged: 2 }
 
-export function isWorse(trouble: Trouble, than: Trouble): boolean {
-  return GRAVITY[trouble.kind] > GRAVITY[than.kind]
+export function isWorse(fault: ReplicaFault, than: ReplicaFault): boolean {
+  return SEVERITY[fault.kind] > SEVERITY[than.kind]
 }
 
 /** Returns null if `error` is not an engine fault, so it would recur after recovery. */
-export function engineTrouble(what: string, error: unknown): Trouble | null {
+export function toReplicaFault(what: string, error: unknown): ReplicaFault | null {
   if (!(error instanceof EngineFault)) return null
   const context = { path: error.path }
   const message = `${what}: ${error.message}`
@@ -30,6 +30,6 @@ export function engineTrouble(what: string, error: unknown): Trouble | null {
   return { kind: 'refused', error: storageError(known.name, { message, context, cause: error }) }
 }
 
-export function divergence(reason: string): Trouble {
+export function divergence(reason: string): ReplicaFault {
   return { kind: 'diverged', error: storageError('replicaDiverged', { message: reason }) }
 }

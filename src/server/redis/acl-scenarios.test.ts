@@ -10,28 +10,28 @@ const NO_KEY = 'NOPERM No permissions to access a key'
 
 /** The admin uses the data leader, and `login` another node if there is one. */
 async function begin(nodes: number, rules: string) {
-  const story = await startScenario({ seed: 'acl', nodes })
-  const leader = leaderOf(story)
-  const gateway = story.cluster.nodes.find((node) => node !== leader) ?? leader
-  const admin = await connectScenarioClient(story, leader)
+  const scenario = await startScenario({ seed: 'acl', nodes })
+  const leader = leaderOf(scenario)
+  const gateway = scenario.cluster.nodes.find((node) => node !== leader) ?? leader
+  const admin = await connectScenarioClient(scenario, leader)
   assert.equal(await admin.call(`ACL SETUSER app on >secret ${rules}`), 'OK')
   const login = async (node: SimNode = gateway): Promise<ScenarioClient> => {
-    const client = await connectScenarioClient(story, node)
+    const client = await connectScenarioClient(scenario, node)
     assert.equal(await client.call('AUTH app secret', 'ACL WHOAMI'), 'app')
     return client
   }
-  return { story, gateway, admin, login }
+  return { scenario, gateway, admin, login }
 }
 
 test("the leader applies the caller's rules to scripts, functions and transactions from any node", async () => {
-  const { story, admin, login } = await begin(4, '~app:* +@all -del')
+  const { scenario, admin, login } = await begin(4, '~app:* +@all -del')
   const library = "#!lua name=lib\nredis.register_function('f',function(_,a)return(redis.call(unpack(a)))end)"
-  await story.settle('load', admin.redis.call('FUNCTION', 'LOAD', library))
+  await scenario.settle('load', admin.redis.call('FUNCTION', 'LOAD', library))
   const script = 'EVAL return(redis.call(unpack(ARGV))) 0'
   const startedMs = Number(((await admin.call('TIME')) as string[])[0]) * 1_000
   const once = (sequence: number): string => `HOLDFAST.ONCE ${'a'.repeat(32)} ${startedMs} ${sequence} 1`
   let sequence = 0
-  for (const node of story.cluster.nodes) {
+  for (const node of scenario.cluster.nodes) {
     const { call } = await login(node)
     assert.equal(await call(`${script} set app:a 1`), 'OK')
     for (const lines of [
@@ -54,18 +54,18 @@ test("the leader applies the caller's rules to scripts, functions and transactio
 })
 
 test('a revocation reaches idle, subscribed, blocked and queueing connections on another node', async () => {
-  const { story, admin, login } = await begin(3, '~a ~b &one &two +@all')
+  const { scenario, admin, login } = await begin(3, '~a ~b &one &two +@all')
   const [idle, kept, dropped, queueing] = [await login(), await login(), await login(), await login()]
   await kept.call('SUBSCRIBE one')
   await dropped.call('SUBSCRIBE two')
   await queueing.call('MULTI', 'SELECT 1', 'SET a 1', 'SET b 1')
   const [onA, onB] = [(await login()).send('BLPOP a 0'), (await login()).send('BLPOP b 0')]
-  await story.cluster.run(100)
+  await scenario.cluster.run(100)
 
   await admin.call('ACL SETUSER app resetkeys ~a resetchannels &one -select')
-  assert.equal(await story.settle('blocked on b', onB), NO_KEY)
+  assert.equal(await scenario.settle('blocked on b', onB), NO_KEY)
   await admin.call('PUBLISH one 1', 'PUBLISH two 2')
-  await story.cluster.run(100)
+  await scenario.cluster.run(100)
   assert.deepEqual([kept.messages, dropped.messages], [[['message', 'one', '1']], []])
   assert.equal(await dropped.call('PING'), LOST)
   assert.equal(await idle.call('GET b'), NO_KEY)
@@ -76,12 +76,12 @@ test('a revocation reaches idle, subscribed, blocked and queueing connections on
   assert.deepEqual(await admin.call('MGET a b'), ['1', null])
 
   await admin.call('ACL SETUSER app off')
-  assert.equal(await story.settle('blocked on a', onA), LOST)
+  assert.equal(await scenario.settle('blocked on a', onA), LOST)
   assert.deepEqual([await idle.call('PING'), await kept.call('PING')], [LOST, LOST])
   await admin.call('ACL SETUSER app on')
   const again = await login()
   await admin.call('ACL DELUSER app')
-  await story.cluster.run(100)
+  await scenario.cluster.run(100)
   assert.equal(await again.call('PING'), LOST)
 })
 
@@ -122,8 +122,8 @@ test('rules cannot make a user an admin, and secrets appear in no reply', async 
 })
 
 test('a node that is cut off from the control group stops serving stored users until it is back', async () => {
-  const { story, gateway, login } = await begin(3, '~* &* +@all')
-  const { cluster } = story
+  const { scenario, gateway, login } = await begin(3, '~* &* +@all')
+  const { cluster } = scenario
   const [reader, subscriber] = [await login(), await login()]
   await reader.call('READONLY', 'SET k 1')
   await subscriber.call('SUBSCRIBE news')
@@ -134,7 +134,7 @@ test('a node that is cut off from the control group stops serving stored users u
     cluster.nodes.filter((node) => node !== gateway).map(({ host }) => host),
   ])
   await cluster.run(30_000)
-  assert.match(String(await story.settle('blocked', blocked)), /^(TRYAGAIN|CLUSTERDOWN)/)
+  assert.match(String(await scenario.settle('blocked', blocked)), /^(TRYAGAIN|CLUSTERDOWN)/)
   assert.match(String(await reader.call('GET k')), /^TRYAGAIN .*users/)
   assert.equal(await subscriber.call('PING'), LOST)
   cluster.network.heal()

@@ -9,7 +9,7 @@ import type { KeyRange, KeyValue } from '../../base/machine.ts'
 import type { Engine } from '../../env/engine.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { ExecutionView } from '../execution.ts'
-import { EmptyStretches } from './empty-stretches.ts'
+import { EmptyRanges } from './empty-ranges.ts'
 import { StateStore } from './state-store.ts'
 import { StoredHash } from './stored-hash.ts'
 
@@ -22,23 +22,23 @@ function digestOfSingle(key: string): string {
 }
 
 test('an empty stretch is skipped until a record is written into it', () => {
-  const stretches = new EmptyStretches()
-  stretches.learn('x', 'x5')
-  assert.equal(stretches.beginOf('x', 'y'), 'x5')
-  assert.equal(stretches.beginOf('x', 'x3'), 'x3', 'never beyond the end of the range')
-  assert.equal(stretches.beginOf('x1', 'y'), 'x1', 'only for ranges that begin there')
-  stretches.put('x5')
-  stretches.put('w')
-  assert.equal(stretches.beginOf('x', 'y'), 'x5')
-  stretches.put('x4')
-  assert.equal(stretches.beginOf('x', 'y'), 'x')
+  const emptyRanges = new EmptyRanges()
+  emptyRanges.learn('x', 'x5')
+  assert.equal(emptyRanges.beginOf('x', 'y'), 'x5')
+  assert.equal(emptyRanges.beginOf('x', 'x3'), 'x3', 'never beyond the end of the range')
+  assert.equal(emptyRanges.beginOf('x1', 'y'), 'x1', 'only for ranges that begin there')
+  emptyRanges.put('x5')
+  emptyRanges.put('w')
+  assert.equal(emptyRanges.beginOf('x', 'y'), 'x5')
+  emptyRanges.put('x4')
+  assert.equal(emptyRanges.beginOf('x', 'y'), 'x')
 })
 
 test('only the most recent stretches are kept', () => {
-  const stretches = new EmptyStretches()
-  for (let at = 0; at < 10; at++) stretches.learn(`x${at}`, 'y')
-  assert.equal(stretches.beginOf('x9', 'z'), 'y')
-  assert.equal(stretches.beginOf('x0', 'z'), 'x0')
+  const emptyRanges = new EmptyRanges()
+  for (let at = 0; at < 10; at++) emptyRanges.learn(`x${at}`, 'y')
+  assert.equal(emptyRanges.beginOf('x9', 'z'), 'y')
+  assert.equal(emptyRanges.beginOf('x0', 'z'), 'x0')
 })
 
 async function readRange(store: StateStore, range: KeyRange) {

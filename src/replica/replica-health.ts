@@ -4,25 +4,25 @@
  */
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupHealth } from './group-contract.ts'
-import { isWorse, type Trouble } from './trouble.ts'
+import { isWorse, type ReplicaFault } from './replica-fault.ts'
 
-export class Fitness {
+export class ReplicaHealth {
   #health: GroupHealth = { kind: 'healthy' }
-  #trouble: Trouble | null = null
+  #fault: ReplicaFault | null = null
   /** Apply has stopped, even for committed entries. */
   #hasStoppedApplying = false
   /** The replica has no state at all, not even a stale one. */
-  readonly isHollow: boolean
+  readonly isStateless: boolean
   readonly #isNewest: () => boolean
 
   /**
-   * `trouble`: set if the replica starts without a usable engine. `isNewest`: no other replica has a newer state, and
+   * `fault`: set if the replica starts without a usable engine. `isNewest`: no other replica has a newer state, and
    * none had one before this replica started.
    */
-  constructor(trouble: Trouble | null, isNewest: () => boolean) {
-    this.isHollow = trouble !== null
+  constructor(fault: ReplicaFault | null, isNewest: () => boolean) {
+    this.isStateless = fault !== null
     this.#isNewest = isNewest
-    if (trouble !== null) this.suffer(trouble, true)
+    if (fault !== null) this.recordFault(fault, true)
   }
 
   get health(): GroupHealth {
@@ -30,8 +30,8 @@ export class Fitness {
   }
 
   /** The worst known engine fault. It is retained after the replica fails or is closed. */
-  get trouble(): Trouble | null {
-    return this.#trouble
+  get fault(): ReplicaFault | null {
+    return this.#fault
   }
 
   /** Why the replica is unhealthy. */
@@ -45,7 +45,7 @@ export class Fitness {
   }
 
   /** The replica can take part in consensus. */
-  get hasVoice(): boolean {
+  get canVote(): boolean {
     return this.#health.kind === 'healthy' || this.#health.kind === 'unfit'
   }
 
@@ -56,18 +56,18 @@ export class Fitness {
    */
   get servesReads(): boolean {
     if (this.#health.kind === 'healthy') return true
-    if (this.#health.kind !== 'unfit' || this.#health.trouble.kind === 'diverged') return false
-    return !this.#hasStoppedApplying || (!this.isHollow && this.#isNewest())
+    if (this.#health.kind !== 'unfit' || this.#health.fault.kind === 'diverged') return false
+    return !this.#hasStoppedApplying || (!this.isStateless && this.#isNewest())
   }
 
   /** Records a fault. Returns null if it changes nothing, and otherwise whether it stops apply. */
-  suffer(trouble: Trouble, hasStopped: boolean): { readonly stopsApplying: boolean } | null {
-    const known = this.#trouble
+  recordFault(fault: ReplicaFault, hasStopped: boolean): { readonly stopsApplying: boolean } | null {
+    const known = this.#fault
     const stopsApplying = hasStopped && !this.#hasStoppedApplying
-    if (known !== null && !stopsApplying && !isWorse(trouble, known)) return null
-    const worst = known === null || isWorse(trouble, known) ? trouble : known
-    this.#trouble = worst
-    this.#health = { kind: 'unfit', reason: worst.error.message, trouble: worst }
+    if (known !== null && !stopsApplying && !isWorse(fault, known)) return null
+    const worst = known === null || isWorse(fault, known) ? fault : known
+    this.#fault = worst
+    this.#health = { kind: 'unfit', reason: worst.error.message, fault: worst }
     this.#hasStoppedApplying ||= hasStopped
     return { stopsApplying }
   }
@@ -78,8 +78,8 @@ export class Fitness {
   }
 
   /** Call after the faulty engine has been replaced. */
-  forgetTrouble(): void {
-    this.#trouble = null
+  clearFault(): void {
+    this.#fault = null
   }
 
   renew(): void {
