@@ -1,20 +1,20 @@
 /** Bugs in adding and removing nodes and groups. */
 import { edit, type Mutant } from './mutant.ts'
 
-const GROUP_KEEPER = 'src/server/control/group-reconciler.ts'
+const GROUP_RECONCILER = 'src/server/control/group-reconciler.ts'
 
 export const GROWING_MUTANTS: readonly Mutant[] = [
   {
     name: 'group-made-by-everybody',
     source: 'eRaft: each server of a new group bootstraps it independently',
-    edits: [edit(GROUP_KEEPER, 'if (founding?.by === self && ', 'if (founding !== null && ')],
+    edits: [edit(GROUP_RECONCILER, 'if (founding?.by === self && ', 'if (founding !== null && ')],
   },
   {
     name: 'node-forgotten-while-it-votes',
     source: 'etcd #5957 and others: a member removed from the list before it is out of the quorum',
     edits: [
       edit(
-        GROUP_KEEPER,
+        GROUP_RECONCILER,
         '!membershipPending && !hasPart(membership, id, node.replicaId)',
         'membership !== null || hasPart(membership, id, node.replicaId) || membershipPending',
       ),

@@ -12,8 +12,8 @@ const KEYS = 4
 type Recorded = readonly [operation: RowOperation, answer: RowAnswer | null]
 
 /** Checks sequential calls. A null reply means that none arrived. */
-function verdictOf(...told: readonly Recorded[]): string {
-  const calls = told.map(
+function verdictOf(...recorded: readonly Recorded[]): string {
+  const calls = recorded.map(
     ([input, output], at): Call<RowOperation, RowAnswer> => ({
       client: 'a',
       input,
@@ -62,29 +62,29 @@ describe('the row history checker', () => {
   test('decides a history with a hundred unanswered writes', () => {
     const random = createSimRandom(7)
     const rows = new Map<number, number>()
-    const told: Recorded[] = []
+    const recorded: Recorded[] = []
     for (let serial = 2; serial < 400; serial += 4) {
       const keys = random.shuffle([0, 1, 2, 3])
       const written = keys.slice(0, 2).map((key, at): Row => [key, serial + 2 * at])
       const lost = keys[3] as number
-      told.push(tried(...written), [{ kind: 'delete', key: lost }, null])
+      recorded.push(tried(...written), [{ kind: 'delete', key: lost }, null])
       if (random.chance(0.6)) for (const [key, own] of written) rows.set(key, own)
       if (random.chance(0.3)) rows.delete(lost)
-      if (random.chance(0.1)) told.push(read(...rows))
-      if (random.chance(0.2)) told.push(counted(null, rows.size))
+      if (random.chance(0.1)) recorded.push(read(...rows))
+      if (random.chance(0.2)) recorded.push(counted(null, rows.size))
     }
-    assert.equal(verdictOf(...told), 'linearizable')
+    assert.equal(verdictOf(...recorded), 'linearizable')
   })
 
   test('does not use writes that are read much later to explain counts (seed 546095)', () => {
     const rows = Array.from({ length: 36 }, (_, at): Row => [0, 2 + 2 * at])
     const [seen, unseen] = [rows.slice(0, 24), rows.slice(24)]
-    const told = [
+    const recorded = [
       ...rows.map((row) => tried(row)),
       ...unseen.flatMap(() => [counted(null, 1), deleted(0)]),
       ...seen.map((row) => read(row)),
     ]
-    assert.equal(verdictOf(...told), 'linearizable')
+    assert.equal(verdictOf(...recorded), 'linearizable')
   })
 
   test('rejects a row that was never written', () => {

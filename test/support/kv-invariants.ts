@@ -31,37 +31,37 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
     imbalances.set(name, (imbalances.get(name) ?? 0) + change)
   let versionCounter = 0
   for (const { key, value } of records) {
-    if (key.startsWith('\0c')) count(`keys of ${key.charCodeAt(2) || 0}`, uint(value, 0, 8))
+    if (key.startsWith('\0c')) count(`key count of database ${key.charCodeAt(2) || 0}`, uint(value, 0, 8))
     else if (key.startsWith('\0e')) {
-      count(`expiries of ${key.charCodeAt(2)}`, uint(value, 0, 8))
-      count(`expiry sum of ${key.charCodeAt(2)}`, uint(value, 8, 8) * 2 ** 24 + uint(value, 16, 8))
+      count(`expiry count of database ${key.charCodeAt(2)}`, uint(value, 0, 8))
+      count(`expiry sum of database ${key.charCodeAt(2)}`, uint(value, 8, 8) * 2 ** 24 + uint(value, 16, 8))
     } else if (key === '\0v') versionCounter = uint(value, 0, 8)
     else if (key.startsWith('x')) expiries.add(key)
     else if (key.startsWith('g')) garbage.add(key.slice(1))
     else if (key.startsWith('m'))
       members.set(key.slice(1, 11), (members.get(key.slice(1, 11)) ?? new Map()).set(key.slice(11), value))
     else if (databaseOf(key) !== -1)
-      count(`keys of ${databaseOf(key)}`, (uint(value, 0, 1) & 0x0f) === 0 ? 0 : -1)
-    else assert(/^\0[srt]/.test(key), 'a record of an unknown kind')
+      count(`key count of database ${databaseOf(key)}`, (uint(value, 0, 1) & 0x0f) === 0 ? 0 : -1)
+    else assert(/^\0[srt]/.test(key), 'a record has an unknown kind')
   }
   for (const { key, value } of records) {
     const database = databaseOf(key)
     if (database === -1) continue
     const name = key.slice(7)
-    assert.equal(uint(key, 1, 2), slotOf(name), 'slot')
-    assert.equal(uint(key, 3, 4), hashKey(name), 'hash')
+    assert.equal(uint(key, 1, 2), slotOf(name), 'a record has the wrong slot')
+    assert.equal(uint(key, 3, 4), hashKey(name), 'a record has the wrong key hash')
     const first = uint(value, 0, 1)
-    assert.equal(first & ((first & 0x0f) === 2 ? 0xc0 : 0xe0), 0x40, 'encoding')
+    assert.equal(first & ((first & 0x0f) === 2 ? 0xc0 : 0xe0), 0x40, 'a record has an invalid encoding')
     const flags = uint(value, value.length - 8, 1)
     const isWatchMarker = (first & 0x0f) === 0
-    assert(isWatchMarker ? flags === 1 && value.length === 17 : flags <= 3, 'flags of the trailer')
+    assert(isWatchMarker ? flags === 1 && value.length === 17 : flags <= 3, 'a trailer has invalid flags')
     const revision = uint(value, value.length - 7, 7)
-    assert(revision > 0 && revision <= versionCounter, 'a revision above the counter')
+    assert(revision > 0 && revision <= versionCounter, 'a revision is zero or exceeds the version counter')
     const hasExpiry = (first & 0x10) !== 0
     if ((flags & 2) !== 0) {
-      assert(hasExpiry, 'a counted key without an expiry')
-      count(`expiries of ${database}`, -1)
-      count(`expiry sum of ${database}`, -Math.min(uint(value, 1, 8), 2 ** 44))
+      assert(hasExpiry, 'a key is counted as expiring but has no expiry')
+      count(`expiry count of database ${database}`, -1)
+      count(`expiry sum of database ${database}`, -Math.min(uint(value, 1, 8), 2 ** 44))
     }
     const hasFieldExpiry = (first & 0x20) !== 0
     const collection = value.slice(hasExpiry ? 9 : 1, -8)
@@ -72,7 +72,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
     const owner = key.slice(1, 3) + collection.slice(0, 8)
     assert(
       uint(collection, 0, 8) <= versionCounter && !garbage.has(owner),
-      'a version is in the future, or garbage',
+      'an aggregate version exceeds the version counter or is marked as garbage',
     )
     const own = members.get(owner) ?? new Map()
     const plain = hasFieldExpiry
@@ -81,11 +81,11 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
     checkCollection(first & 0x0f, plain, own, garbagePages(garbage, owner))
     members.delete(owner)
   }
-  for (const [name, imbalance] of imbalances) assert.equal(imbalance, 0, name)
-  assert.equal(expiries.size, 0, 'the index names expiries that no key has')
+  for (const [name, imbalance] of imbalances) assert.equal(imbalance, 0, `the ${name} is wrong`)
+  assert.equal(expiries.size, 0, 'the expiry index has entries without a key')
   // An emptied aggregate can leave garbage pages behind.
   for (const owner of members.keys())
-    assert(garbage.has(owner) || garbagePages(garbage, owner).length > 0, 'members without a key')
+    assert(garbage.has(owner) || garbagePages(garbage, owner).length > 0, 'member records belong to no key')
 }
 
 /** The pages of a field expiry tree have the hash's version plus 2^52. */

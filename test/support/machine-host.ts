@@ -80,7 +80,7 @@ export function createMachineHost<Command, Reply>(
       if (outcome.kind !== 'need') return outcome as Exclude<Outcome, Need>
       view.provide(outcome as Need)
     }
-    throw new Error(`more than ${NEED_ROUNDS_MAX} rounds`)
+    throw new Error(`the state machine needed more than ${NEED_ROUNDS_MAX} fetch rounds`)
   }
 
   return {
@@ -141,7 +141,7 @@ function walk<Reply>(
     const reply = finish()
     if (reply !== undefined) return { kind: 'done', reply, writes: [], clearsData: false }
   }
-  throw new Error('a walk did not finish')
+  throw new Error(`a long read did not finish within ${WALK_FINISH_CALLS_MAX} calls`)
 }
 
 function nextOutcome<Reply>(steps: Steps<Done<Reply>>, onPause: () => void): Done<Reply> | Need {

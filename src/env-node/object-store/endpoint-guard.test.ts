@@ -215,7 +215,7 @@ describe('overload protection', () => {
           call(async () => assert.fail('the breaker is open')),
           (error: unknown) => {
             named('breakerOpen')(error)
-            assert.match(String(error), /last with: No process listens/)
+            assert.match(String(error), /stays open for \d+ s; last error: No process listens/)
             return true
           },
         )

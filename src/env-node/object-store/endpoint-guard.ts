@@ -265,9 +265,9 @@ export class EndpointGuard {
   }
 
   #breakerOpenError(waitMs: number): StorageError {
-    const last = this.#lastFailure === null ? '' : `, last with: ${this.#lastFailure.message}`
+    const last = this.#lastFailure === null ? '' : `; last error: ${this.#lastFailure.message}`
     return storageError('breakerOpen', {
-      message: `${this.#endpoint} failed repeatedly${last}; the circuit breaker stays open for ${Math.ceil(waitMs / 1_000)} s`,
+      message: `${this.#endpoint} failed repeatedly, so the circuit breaker stays open for ${Math.ceil(waitMs / 1_000)} s${last}`,
       context: { endpoint: this.#endpoint },
     })
   }

@@ -147,8 +147,8 @@ export class GroupTracker {
     index.setHardState(hardState, segment)
     writer.hardState(group, hardState)
     // Replay treats a hard state after a loss as proof that the group is intact. A hard state written by a
-    // corrupt replica proves nothing, so repeat the damage record after it: a later loss could destroy every
-    // earlier damage record.
+    // corrupt replica proves nothing, so repeat the corruption record after it: a later loss could destroy every
+    // earlier corruption record.
     const corruption = this.corruptGroups.get(group)
     if (corruption !== undefined) writer.corruption(group, index.last, corruption)
   }

@@ -294,7 +294,7 @@ describe('repair', () => {
     )
   })
 
-  test('a damage record is rewritten when it becomes corrupt itself', async () => {
+  test('a corruption record is rewritten when it becomes corrupt itself', async () => {
     const { sim, put } = await simpleLog()
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 100))
     sim.kill()

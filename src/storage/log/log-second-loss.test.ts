@@ -1,5 +1,5 @@
 /**
- * Records that a replica writes during its repair say nothing about the data it lost, so its damage record
+ * Records that a replica writes during its repair say nothing about the data it lost, so its corruption record
  * must survive any second loss.
  */
 import assert from 'node:assert/strict'
@@ -73,7 +73,7 @@ test('the vote is still reported as lost after a second loss of any sector or se
   }
 })
 
-test('frames reserve enough space for the damage record, however long its detail is', async () => {
+test('frames reserve enough space for the corruption record, however long its detail is', async () => {
   for (let length = 0; length < 3_000; length += 97) {
     const sim = createSimDisk({ random: createSimRandom(`room ${length}`) })
     const log = await openLogOn(sim)

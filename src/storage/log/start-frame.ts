@@ -15,7 +15,7 @@ export function startFrame(start: SegmentStart, losses: readonly LogCorruption[]
 }
 
 /**
- * The start frame after recovery. It also holds the carried records and a damage record per corrupt group.
+ * The start frame after recovery. It also holds the carried records and a corruption record per corrupt group.
  */
 export function openingFrame(contents: LogContents, recovered: readonly RecoveredGroup[]): FrameWriter {
   const frame = startFrame({ ...contents.link, floor: contents.floor }, contents.losses)

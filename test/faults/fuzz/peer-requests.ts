@@ -149,20 +149,20 @@ function seal(frame: ByteString): Uint8Array {
   )
 }
 
-type Peer = { readonly story: Scenario; readonly network: Network; cases: number }
+type Peer = { readonly scenario: Scenario; readonly network: Network; cases: number }
 let peer: Peer | null = null
 
 async function startNode(): Promise<Peer> {
-  const story = await startScenario({ seed: 1, nodes: 1, remembersFrames: false })
-  const { network, scheduler } = story.cluster
-  return { story, network: network.attach('sender', createSimClock(scheduler)), cases: 0 }
+  const scenario = await startScenario({ seed: 1, nodes: 1, remembersFrames: false })
+  const { network, scheduler } = scenario.cluster
+  return { scenario, network: network.attach('sender', createSimClock(scheduler)), cases: 0 }
 }
 
 /** Stands for the node's own cluster id. */
 const CLUSTER_ID = 'cluster'
 
 /** True if the connection is still open afterwards. */
-async function send({ story, network }: Peer, frame: ByteString): Promise<boolean> {
+async function send({ scenario, network }: Peer, frame: ByteString): Promise<boolean> {
   const connection = network.connect({ host: 'n1', port: PEER_PORT }, { timeoutMs: 1_000 })
   const splitter = new FrameSplitter()
   let [isGreeted, isOpen] = [false, true]
@@ -181,9 +181,9 @@ async function send({ story, network }: Peer, frame: ByteString): Promise<boolea
       isOpen = false
     },
   })
-  await story.cluster.runUntil('the node sends its hello', () => isGreeted, 1_000)
-  await story.cluster.run(ROUND_TRIPS_MS)
-  assert.equal(story.cluster.nodes[0]?.failure, null)
+  await scenario.cluster.runUntil('the node sends its hello', () => isGreeted, 1_000)
+  await scenario.cluster.run(ROUND_TRIPS_MS)
+  assert.equal(scenario.cluster.nodes[0]?.failure, null)
   const wasOpen = isOpen
   connection.destroy()
   return wasOpen
