@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { createKvClient, type KvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../test/support/kv-invariants.ts'
 import { NIL_ARRAY, OK, type Reply } from './reply.ts'
-import { TRACE_MS } from './transaction.ts'
+import { TOMBSTONE_MS } from './transaction.ts'
 
 const key = fc.constantFrom('a', 'b', '{b}2', 'h', '')
 const field = fc.constantFrom('f', 'g', 'h', 'i')
@@ -155,7 +155,7 @@ test('a tombstone is not counted as a key, and expires', () => {
   assert.deepEqual(client.call('keys', '*'), [])
   assert.equal(client.call('exists', 'k'), 0)
   assert.equal(client.call('randomkey'), null)
-  client.timeMs = TEST_START_MS + TRACE_MS
+  client.timeMs = TEST_START_MS + TOMBSTONE_MS
   assert.equal(client.maintain({ kind: 'expireDue', limit: 10 }), 1)
   assert(!client.host.records().some((record) => record.key.startsWith('d')))
   // Once the tombstone has expired, changes can no longer be detected, so EXEC aborts.
@@ -165,9 +165,9 @@ test('a tombstone is not counted as a key, and expires', () => {
 test('watching again extends a tombstone and keeps its revision', () => {
   const client = createKvClient()
   const first = watch(client, 'k')
-  client.timeMs += (TRACE_MS / 4) * 3
+  client.timeMs += (TOMBSTONE_MS / 4) * 3
   assert.equal(watch(client, 'k').revision, first.revision)
-  client.timeMs += TRACE_MS / 2
+  client.timeMs += TOMBSTONE_MS / 2
   client.maintain({ kind: 'expireDue', limit: 10 })
   assert.deepEqual(client.transact([['exists', 'k']], [first]), [0])
 })

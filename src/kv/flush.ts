@@ -6,7 +6,7 @@ import type { ByteString } from '../base/bytes.ts'
 import type { KeyValue } from '../base/machine.ts'
 import { DATABASES_VERSION, databasesAt } from './databases.ts'
 import { SYNTAX_ERROR } from './errors.ts'
-import { isTrace, recordExpireMs } from './record.ts'
+import { isTombstoneRecord, recordExpireMs } from './record.ts'
 import {
   expiryIndexKey,
   keyOfKeyRecord,
@@ -73,7 +73,7 @@ function findTombstones(transaction: KvTransaction): readonly (KeyValue & { read
     const range = keyRecordRange(0, SCAN_POSITION_END, TOMBSTONE_SEARCH.records, database)
     const found = transaction.part({ ...range, bytesMax: TOMBSTONE_SEARCH.bytes })?.records ?? []
     return found
-      .filter(({ key, value }) => isTrace(value) && transaction.isHere(partitionOf(key)))
+      .filter(({ key, value }) => isTombstoneRecord(value) && transaction.isHere(partitionOf(key)))
       .map((record) => ({ ...record, database }))
   })
 }

@@ -4,8 +4,8 @@ import {
   countedExpiryOfStored,
   EXPIRY_COUNTED,
   flagsOfStored,
-  isTrace,
-  LEAVES_TRACE,
+  isTombstoneRecord,
+  LEAVES_TOMBSTONE,
   NO_EXPIRY,
   recordDueMs,
   recordExpireMs,
@@ -24,8 +24,8 @@ export type KeyEntry = {
   /** The record, or null if it is absent or expired. */
   live: ByteString | null
   /** The expiry time of an absent key's tombstone; NO_EXPIRY if there is none. */
-  traceExpireMs: number
-  leavesTrace: boolean
+  tombstoneExpireMs: number
+  leavesTombstone: boolean
   /** The expiry that the counters include for the key, or NO_EXPIRY. */
   countedExpireMs: number
   /** The revision of the last change before this command; 0 if nothing is stored. */
@@ -41,7 +41,7 @@ export function makeKeyEntry(
   bytes: ByteString | null,
 ): KeyEntry {
   const record = bytes === null ? null : recordOfStored(bytes)
-  const isTombstone = record !== null && isTrace(record)
+  const isTombstone = record !== null && isTombstoneRecord(record)
   const stored = isTombstone ? null : record
   return {
     key,
@@ -50,18 +50,18 @@ export function makeKeyEntry(
     recordKey,
     stored,
     live: stored,
-    traceExpireMs: isTombstone ? recordExpireMs(record) : NO_EXPIRY,
-    leavesTrace: bytes !== null && (flagsOfStored(bytes) & LEAVES_TRACE) !== 0,
+    tombstoneExpireMs: isTombstone ? recordExpireMs(record) : NO_EXPIRY,
+    leavesTombstone: bytes !== null && (flagsOfStored(bytes) & LEAVES_TOMBSTONE) !== 0,
     countedExpireMs: bytes === null ? NO_EXPIRY : countedExpiryOfStored(bytes),
     revision: bytes === null ? 0 : revisionOfStored(bytes),
   }
 }
 
-export function trailerFlagsOf({ leavesTrace, countedExpireMs }: KeyEntry): number {
-  return (leavesTrace ? LEAVES_TRACE : 0) | (countedExpireMs === NO_EXPIRY ? 0 : EXPIRY_COUNTED)
+export function trailerFlagsOf({ leavesTombstone, countedExpireMs }: KeyEntry): number {
+  return (leavesTombstone ? LEAVES_TOMBSTONE : 0) | (countedExpireMs === NO_EXPIRY ? 0 : EXPIRY_COUNTED)
 }
 
 /** The time under which the expiry index lists the key's record or tombstone. */
 export function expiryOf(entry: KeyEntry): number {
-  return entry.stored === null ? entry.traceExpireMs : recordDueMs(entry.stored)
+  return entry.stored === null ? entry.tombstoneExpireMs : recordDueMs(entry.stored)
 }

@@ -128,7 +128,7 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
       expireMs !== NO_EXPIRY && expireMs <= transaction.timeMs,
       'the expiry index lists a key that has not expired',
     )
-    if (entry.stored === null) transaction.removeTrace(entry)
+    if (entry.stored === null) transaction.removeTombstone(entry)
     else if (entry.live === null) transaction.removeRecord(entry)
   }
   // Equal shares, so that a hash with a large backlog does not delay the others.

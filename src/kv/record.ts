@@ -15,7 +15,7 @@ export type AggregateType = Exclude<ValueType, typeof ValueType.string>
 const { string: STRING, hash: HASH, stream: LAST_TYPE } = ValueType
 
 /** A tombstone: the key does not exist, but a client watches it (docs/internals/design/watch.md). */
-const TRACE = 0
+const TOMBSTONE = 0
 const TYPE_MASK = 0x0f
 const HAS_EXPIRY = 0x10
 const HAS_FIELD_EXPIRY = 0x20
@@ -75,17 +75,17 @@ export function stringLength(record: ByteString): number {
 }
 
 /** A tombstone, which holds the revision of an absent key until `expireMs`. */
-export function makeTraceRecord(expireMs: number): ByteString {
-  return String.fromCharCode(TRACE | ENCODING | HAS_EXPIRY) + u64Bytes(expireMs)
+export function makeTombstoneRecord(expireMs: number): ByteString {
+  return String.fromCharCode(TOMBSTONE | ENCODING | HAS_EXPIRY) + u64Bytes(expireMs)
 }
 
-export function isTrace(record: ByteString): boolean {
-  return (record.charCodeAt(0) & TYPE_MASK) === TRACE
+export function isTombstoneRecord(record: ByteString): boolean {
+  return (record.charCodeAt(0) & TYPE_MASK) === TOMBSTONE
 }
 
 const TRAILER_BYTES = 8
 const TWO_TO_32 = 0x1_0000_0000
-export const LEAVES_TRACE = 0x01
+export const LEAVES_TOMBSTONE = 0x01
 /** The key's expiry is included in the expiry counters (key-counts.ts). Records from before version 3 lack it. */
 export const EXPIRY_COUNTED = 0x02
 
@@ -113,7 +113,7 @@ export function revisionOfStored(stored: ByteString): number {
 
 export function flagsOfStored(stored: ByteString): number {
   const flags = stored.charCodeAt(trailerOffset(stored))
-  assert((flags & ~(LEAVES_TRACE | EXPIRY_COUNTED)) === 0, 'trailer of a newer format')
+  assert((flags & ~(LEAVES_TOMBSTONE | EXPIRY_COUNTED)) === 0, 'trailer of a newer format')
   return flags
 }
 

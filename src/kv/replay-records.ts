@@ -9,7 +9,7 @@ import type { ByteString } from '../base/bytes.ts'
 import { formatDouble } from '../base/format-double.ts'
 import type { KeyValue } from '../base/machine.ts'
 import {
-  isTrace,
+  isTombstoneRecord,
   memberExpireMs,
   memberValue,
   memberVersion,
@@ -87,7 +87,7 @@ export class RecordReplay {
   #replayKey(owner: KeyValue): readonly Command[] {
     const record = recordOfStored(owner.value)
     const slot = partitionOf(owner.key)
-    if (isTrace(record) || this.#scope?.serves[slot] === 0) return NONE
+    if (isTombstoneRecord(record) || this.#scope?.serves[slot] === 0) return NONE
     this.#keys += 1
     if (recordType(record) === ValueType.string) {
       const expireMs = recordExpireMs(record)

@@ -36,8 +36,8 @@ import { addCounts, countExpiry, countKey, type KeyCounts, storeCounts } from '.
 import { expiryOf, type KeyEntry, makeKeyEntry, trailerFlagsOf } from './key-entry.ts'
 import {
   hasFieldExpiry,
-  isTrace,
-  makeTraceRecord,
+  isTombstoneRecord,
+  makeTombstoneRecord,
   memberVersion,
   NO_EXPIRY,
   NO_MEMBERS,
@@ -86,7 +86,7 @@ export type KvLimits = {
 }
 
 /** The lifetime of a tombstone, and so the time for which a WATCH of an absent key can succeed. */
-export const TRACE_MS = 3_600_000
+export const TOMBSTONE_MS = 3_600_000
 
 const NO_WRITES: readonly Write[] = []
 
@@ -246,7 +246,7 @@ export class KvTransaction {
 
   /** Whether a stored value from a range read is visible to clients. */
   isVisible(stored: ByteString): boolean {
-    return !isTrace(stored) && !this.isPast(recordEndMs(stored))
+    return !isTombstoneRecord(stored) && !this.isPast(recordEndMs(stored))
   }
 
   /** Whether logical time has reached an expiry. If only the reader's clock has, the query must wait for logical time. */
@@ -275,7 +275,7 @@ export class KvTransaction {
     this.#writeStamped(entry, record)
     entry.stored = record
     entry.live = record
-    entry.traceExpireMs = NO_EXPIRY
+    entry.tombstoneExpireMs = NO_EXPIRY
   }
 
   /** Removes the stored record, expired or not. */
@@ -291,7 +291,7 @@ export class KvTransaction {
     if (entry.live === null) this.#notifyExpired(entry, entry.stored)
     countKey(this.#counts, entry.database, -1)
     this.#countExpiry(entry, NO_EXPIRY)
-    if (entry.leavesTrace) this.#leaveTrace(entry)
+    if (entry.leavesTombstone) this.#leaveTombstone(entry)
     else {
       this.#moveExpiry(entry, expiryOf(entry), NO_EXPIRY)
       this.write(entry.slot, entry.recordKey, null)
@@ -304,35 +304,35 @@ export class KvTransaction {
    * Returns the revision of an absent key, and stores a tombstone if there is none. A tombstone that is about
    * to expire is extended. Undefined if the revision counter is not in memory.
    */
-  trace(entry: KeyEntry): number | undefined {
+  watchAbsent(entry: KeyEntry): number | undefined {
     assert(entry.live === null, 'only an absent key can get a watch tombstone')
-    const hasTrace = entry.traceExpireMs !== NO_EXPIRY
-    if (hasTrace && !this.isTraceOld(entry)) return entry.revision
-    if (hasTrace) {
-      const expireMs = this.timeMs + TRACE_MS
-      const trace = withTrailer(makeTraceRecord(expireMs), entry.revision, trailerFlagsOf(entry))
-      this.#moveExpiry(entry, entry.traceExpireMs, expireMs)
-      this.write(entry.slot, entry.recordKey, trace)
-      entry.traceExpireMs = expireMs
+    const hasTombstone = entry.tombstoneExpireMs !== NO_EXPIRY
+    if (hasTombstone && !this.isTombstoneOld(entry)) return entry.revision
+    if (hasTombstone) {
+      const expireMs = this.timeMs + TOMBSTONE_MS
+      const record = withTrailer(makeTombstoneRecord(expireMs), entry.revision, trailerFlagsOf(entry))
+      this.#moveExpiry(entry, entry.tombstoneExpireMs, expireMs)
+      this.write(entry.slot, entry.recordKey, record)
+      entry.tombstoneExpireMs = expireMs
       return entry.revision
     }
     const revision = this.revision()
     if (revision === undefined) return undefined
-    entry.leavesTrace = true
-    if (entry.stored === null) this.#leaveTrace(entry)
+    entry.leavesTombstone = true
+    if (entry.stored === null) this.#leaveTombstone(entry)
     else this.removeRecord(entry)
     return revision
   }
 
-  isTraceOld(entry: KeyEntry): boolean {
-    return entry.traceExpireMs < this.timeMs + TRACE_MS / 2
+  isTombstoneOld(entry: KeyEntry): boolean {
+    return entry.tombstoneExpireMs < this.timeMs + TOMBSTONE_MS / 2
   }
 
-  removeTrace(entry: KeyEntry): void {
-    assert(entry.stored === null && entry.traceExpireMs !== NO_EXPIRY)
-    this.#moveExpiry(entry, entry.traceExpireMs, NO_EXPIRY)
+  removeTombstone(entry: KeyEntry): void {
+    assert(entry.stored === null && entry.tombstoneExpireMs !== NO_EXPIRY)
+    this.#moveExpiry(entry, entry.tombstoneExpireMs, NO_EXPIRY)
     this.write(entry.slot, entry.recordKey, null)
-    entry.traceExpireMs = NO_EXPIRY
+    entry.tombstoneExpireMs = NO_EXPIRY
   }
 
   /** The group's keys in a database, including those past their expiry. */
@@ -561,11 +561,11 @@ export class KvTransaction {
     this.write(META_PARTITION, VERSION_COUNTER_KEY, u64Bytes(revision))
   }
 
-  #leaveTrace(entry: KeyEntry): void {
-    const expireMs = this.timeMs + TRACE_MS
+  #leaveTombstone(entry: KeyEntry): void {
+    const expireMs = this.timeMs + TOMBSTONE_MS
     this.#moveExpiry(entry, expiryOf(entry), expireMs)
-    this.#writeStamped(entry, makeTraceRecord(expireMs))
-    entry.traceExpireMs = expireMs
+    this.#writeStamped(entry, makeTombstoneRecord(expireMs))
+    entry.tombstoneExpireMs = expireMs
   }
 
   #notifyExpired(entry: KeyEntry, record: ByteString): void {

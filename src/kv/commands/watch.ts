@@ -27,8 +27,8 @@ export const holdfastRevisionsCommand: KvCommandSpec = {
     const entries = transaction.openAll(args.slice(1))
     return entries?.map((entry) => {
       if (entry.live !== null) return transaction.isDue(entry) ? null : entry.revision
-      const isTraced = entry.traceExpireMs !== NO_EXPIRY && !transaction.isTraceOld(entry)
-      return isTraced ? entry.revision : null
+      const hasTombstone = entry.tombstoneExpireMs !== NO_EXPIRY && !transaction.isTombstoneOld(entry)
+      return hasTombstone ? entry.revision : null
     })
   },
 }
@@ -64,7 +64,7 @@ export const holdfastWatchCommand: KvCommandSpec = {
     if (transaction.lastRevision() === undefined) return undefined
     const revisions = new Map<unknown, number>()
     for (const entry of new Set(entries)) {
-      if (entry.live === null) revisions.set(entry, transaction.trace(entry) as number)
+      if (entry.live === null) revisions.set(entry, transaction.watchAbsent(entry) as number)
       else if (!transaction.isDue(entry)) revisions.set(entry, entry.revision)
       else if (reclaimFields(transaction, entry, RECLAIMED_FIELDS_MAX) === undefined) return undefined
       else revisions.set(entry, transaction.revision() as number)

@@ -9,7 +9,13 @@ import { type KeyRange, META_PARTITION } from '../../base/machine.ts'
 import { databasesAt } from '../databases.ts'
 import { countExpiry, countKey } from '../key-counts.ts'
 import { readBatch } from '../read-batch.ts'
-import { countedExpiryOfStored, isTrace, NO_EXPIRY, recordDueMs, recordOfStored } from '../record.ts'
+import {
+  countedExpiryOfStored,
+  isTombstoneRecord,
+  NO_EXPIRY,
+  recordDueMs,
+  recordOfStored,
+} from '../record.ts'
 import {
   companionRangesOfSlots,
   databaseOfKeyRecord,
@@ -171,7 +177,7 @@ function idleIndexOf(key: ByteString, stored: ByteString | null): ByteString | n
 function count(counts: number[], key: ByteString, stored: ByteString, sign: 1 | -1): void {
   const record = recordOfStored(stored)
   assert(record.length > 0)
-  if (isTrace(record)) return
+  if (isTombstoneRecord(record)) return
   countKey(counts, databaseOfKeyRecord(key), sign)
   countExpiry(counts, databaseOfKeyRecord(key), countedExpiryOfStored(stored), sign)
 }
