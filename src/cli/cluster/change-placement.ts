@@ -1,6 +1,7 @@
 /** Shows or changes the placement of groups and slots, and prints the result. */
 import { setTimeout } from 'node:timers/promises'
 import type { GroupRecord, NodeRecord, SlotMove } from '../../cluster/catalog.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -18,8 +19,11 @@ export type PlacementFlags = NodeFlags & {
 /** The reply of HOLDFAST.PLACEMENT. A past configuration has only groups and their slots. */
 type Placement = {
   readonly configuration: number
-  readonly nodes?: readonly Pick<NodeRecord, 'nodeId' | 'redis'>[]
-  readonly groups: readonly (Pick<GroupRecord, 'group' | 'slots'> & { readonly leader?: string | null })[]
+  readonly nodes?: readonly Pick<NodeRecord, 'nodeId' | 'replicaId' | 'redis'>[]
+  readonly groups: readonly (Pick<GroupRecord, 'group' | 'slots'> & {
+    readonly replicas?: GroupRecord['replicas']
+    readonly leader?: string | null
+  })[]
   readonly changes?: readonly string[]
   readonly moves?: readonly (SlotMove & { readonly sentBytes: number | null })[]
 }
@@ -28,6 +32,7 @@ const POLL_MS = 200
 const LINE_MS = 2_000
 const SILENCE_MS_MAX = 30_000
 const LEADERS_ASKED_MAX = 4
+const REPLICA_TIMEOUT_MS = 2_000
 const CROSSSLOT_WARNING =
   'warning: once the new group has slots, multi-key commands and transactions whose keys are in different groups ' +
   'fail with CROSSSLOT. Before you rebalance, give related keys a common hash tag, as in {user1}:name.\n'
@@ -42,8 +47,8 @@ export async function changePlacement(
     const answer = await askNode(target, ['HOLDFAST.PLACEMENT', ...words])
     if (words[0] === 'ADDGROUP') context.writeError(CROSSSLOT_WARNING)
     const last = flags.wait === true ? await untilSettled(target, answer, pendingOf(words), context) : answer
-    const placement = JSON.parse(last ?? answer) as Placement
-    context.write(flags.json === true ? `${last ?? answer}\n` : render(placement))
+    const placement = await withLeaders(target, last ?? answer)
+    context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
     if (last === null) return silence(context)
     if (flags.wait !== true || isChangeApplied(words, placement)) {
       if (flags.json !== true)
@@ -128,8 +133,8 @@ export async function transferLeader(
   context: CommandContext,
 ): Promise<number> {
   try {
-    const answer = await askLeader(await findNode(flags, context), group, ['TRANSFERLEADER', group, node])
-    context.write(flags.json === true ? `${answer}\n` : render(JSON.parse(answer) as Placement))
+    const placement = await askLeader(await findNode(flags, context), group, ['TRANSFERLEADER', group, node])
+    context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
     return EXIT_OK
   } catch (thrown) {
     reportError(context, 'leadership transfer failed', thrown)
@@ -138,24 +143,56 @@ export async function transferLeader(
 }
 
 /** Sends the command to the group's leader, and retries if leadership changes meanwhile. */
-async function askLeader(target: NodeTarget, group: string, words: readonly string[]): Promise<string> {
+async function askLeader(target: NodeTarget, group: string, words: readonly string[]): Promise<Placement> {
   let asked: string | null | undefined
   let refusal: unknown
   for (let attempt = 0; attempt < LEADERS_ASKED_MAX; attempt++) {
     const shown = await askNode(target, ['HOLDFAST.PLACEMENT', 'SHOW'])
-    const { nodes = [], groups } = JSON.parse(shown) as Placement
+    const { nodes = [], groups } = await withLeaders(target, shown)
     const leader = groups.find((one) => String(one.group) === group)?.leader ?? null
     if (leader === asked) break
     asked = leader
     const address = nodes.find(({ nodeId }) => nodeId === leader)?.redis ?? target.address
     try {
-      return await askNode({ ...target, address }, ['HOLDFAST.PLACEMENT', ...words])
+      const node = { ...target, address }
+      return await withLeaders(node, await askNode(node, ['HOLDFAST.PLACEMENT', ...words]))
     } catch (thrown) {
       refusal = thrown
       await setTimeout(POLL_MS)
     }
   }
   throw refusal
+}
+
+/**
+ * Parses a reply of `target`. A node learns the leader of a group that it does not host only by forwarding requests, so
+ * the leaders of those groups come from their replicas. If no replica names one, the target's own value stands.
+ */
+async function withLeaders(target: NodeTarget, answer: string): Promise<Placement> {
+  const placement = JSON.parse(answer) as Placement
+  const { nodes = [], groups } = placement
+  const self = nodes.find(({ redis }) => showAddress(redis) === showAddress(target.address))
+  const remote = groups.filter(
+    ({ replicas = [] }) => self === undefined || !replicas.includes(self.replicaId),
+  )
+  const leaders = new Map<number, string>()
+  await Promise.all(
+    nodes.map(async ({ replicaId, redis }) => {
+      const hosted = remote.filter(({ replicas = [] }) => replicas.includes(replicaId))
+      if (hosted.length === 0) return
+      const reply = await askAny([{ ...target, address: redis }], REPLICA_TIMEOUT_MS)
+      if (reply === null) return
+      for (const { group, leader = null } of (JSON.parse(reply) as Placement).groups)
+        if (leader !== null && hosted.some((one) => one.group === group)) leaders.set(group, leader)
+    }),
+  )
+  return {
+    ...placement,
+    groups: groups.map((one) => {
+      const leader = leaders.get(one.group)
+      return leader === undefined ? one : { ...one, leader }
+    }),
+  }
 }
 
 /** Describes the work that is still pending. */
@@ -205,10 +242,10 @@ async function untilSettled(
   }
 }
 
-async function askAny(targets: readonly NodeTarget[]): Promise<string | null> {
+async function askAny(targets: readonly NodeTarget[], timeoutMs?: number): Promise<string | null> {
   for (const target of targets) {
     try {
-      return await askNode(target, ['HOLDFAST.PLACEMENT', 'SHOW'])
+      return await askNode(target, ['HOLDFAST.PLACEMENT', 'SHOW'], timeoutMs)
     } catch {
       // Try the next node.
     }

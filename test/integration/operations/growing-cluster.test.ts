@@ -60,6 +60,24 @@ test('clients see no errors while all nodes, one of them dead, are replaced and 
   assert.equal(await connections[0]?.call('DBSIZE'), KEYS * added.length)
 })
 
+test('a node without a replica of a group shows its leader and transfers its leadership', async (t) => {
+  const [first] = await startThree(t, 1)
+  const gateway = await startOne(t, 'gateway', first, 1, ['--gateway-only'])
+  const holdfast = async (data: string, ...words: readonly string[]): Promise<string> => {
+    const { code, out, err } = await runHoldfast(t, ['cluster', ...words, '--data-dir', data])
+    assert.equal(code, 0, err)
+    return out
+  }
+  await holdfast(first.data, 'pause-balancing')
+  for (const node of ['n2', 'n3']) await holdfast(first.data, 'can-stop', node, '--wait')
+  assert.match(await holdfast(gateway.data, 'show'), / 1 +n\d +16384 /)
+  for (const node of ['n2', 'n3']) {
+    const row = new RegExp(` 1 +${node} +16384 `)
+    assert.match(await holdfast(gateway.data, 'transfer-leader', '1', node), row)
+    assert.match(await holdfast(gateway.data, 'show'), row)
+  }
+})
+
 test('removing the last or an unknown node or group is refused and changes nothing', async (t) => {
   const directory = await temporaryDirectory(t)
   await startNodeProcess(t, directory, ['--node-id', 'alone'])
