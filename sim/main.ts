@@ -74,7 +74,7 @@ async function main(): Promise<number> {
   const shrinkMs = numberOption('--shrink-seconds', values['shrink-seconds']) * 1_000
   if (values.seed !== undefined) {
     if (values.twice) return usageError(`--twice needs a range: --seeds ${values.seed}..${values.seed}`)
-    // A run that the flags have already reduced is not shrunk.
+    // Do not shrink a run that command-line flags have already limited.
     const isFullRun = Object.keys(limits).length === Object.keys(forced).length
     return runOne(numberOption('--seed', values.seed), limits, values.trace, isFullRun ? shrinkMs : 0)
   }

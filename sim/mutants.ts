@@ -31,7 +31,10 @@ import { withWorkspace } from './mutants/workspace.ts'
 import { SIMULATION_NAMES, type SimulationName } from './simulations.ts'
 
 const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
-/** Kills have needed up to 1,251 seeds of `raft` and 347 of `cluster`. The budgets allow that on a slow host. */
+/**
+ * The search budget of each simulation. Killing a mutant has taken up to 1,251 seeds of `raft` and 347 of `cluster`; the
+ * budgets allow for that on a slow host.
+ */
 const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   raft: { seedsMax: 3_000, cpuSeconds: 180 },
   log: { seedsMax: 1_000, cpuSeconds: 30 },
@@ -42,7 +45,10 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   commits: { seedsMax: 100, cpuSeconds: 90 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
-/** The budget of the short search that follows if a change to the random draws makes a recorded seed stale. */
+/**
+ * The CPU time budget of the short search that runs when a recorded seed no longer kills its mutant, because the random
+ * draws have changed.
+ */
 const QUICK_CPU_SECONDS = 180
 
 export type Kill = { readonly simulation: SimulationName; readonly seed: number; readonly reason: string }
@@ -143,7 +149,8 @@ function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt
     ...attempt,
     budget: { ...attempt.budget, cpuSeconds: QUICK_CPU_SECONDS },
   }))
-  // A directed test only replaces a stale seed: random simulation must find every mutant once.
+  // Without a recorded kill, skip the directed test. It only stands in for a stale seed: random simulation must kill every mutant
+  // at least once.
   if (kill === undefined) return few
   return [
     { simulation: kill.simulation, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
@@ -176,7 +183,10 @@ function saveKill({ mutant, status, simulation, seed, reason }: Trial): void {
   writeFileSync(KILLS_FILE, `${JSON.stringify(Object.fromEntries(known), null, 2)}\n`)
 }
 
-/** After the simulation's name, shows how many seeds the search needed, even if only the last was replayed. */
+/**
+ * Formats one result line. The number after the simulation's name is how many seeds the search needed, even if this run
+ * replayed only the killing seed.
+ */
 function describe({ mutant, status, simulation, seed, reason, cpuMs }: Trial): string {
   const killer = simulation === 'directed' ? simulation : `${simulation} ${seed - FIRST_SEED + 1}`
   const what = status === 'killed' ? killer : status.toUpperCase()

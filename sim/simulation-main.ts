@@ -9,7 +9,7 @@ import { EXTRAS, runSimulation, SIMULATION_NAMES } from './simulations.ts'
 
 export type SimulationOutcome = {
   readonly seeds: number
-  /** The last seed of `seeds` is the one that failed. */
+  /** The seed that failed, which is the last one run, and its chain of errors. Null if none failed. */
   readonly failed: { readonly seed: number; readonly chain: readonly ErrorFacts[] } | null
   readonly cpuMs: number
 }

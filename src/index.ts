@@ -59,7 +59,8 @@ export type {
 } from './server/vector/collections/snapshots/snapshot-info.ts'
 export { HoldfastError }
 
-// On import rather than in open(), so that a main thread can protect the databases that its worker threads open.
+// Install the exit guard on import rather than in open(), so that the main thread also protects databases that its worker threads
+// open.
 guardExit()
 
 /** Opens a data directory, creating it if necessary, and resolves when the database accepts requests. */

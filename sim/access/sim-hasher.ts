@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import type { PasswordHasher } from '../../src/env/password-hasher.ts'
 import { type Random, randomHex } from '../../src/env/random.ts'
 
-/** `wait` resolves when a call is to finish. */
+/** Each hasher call completes when the promise from `wait` resolves. */
 export function createSimHasher(random: Random, wait: () => Promise<void>): PasswordHasher {
   return {
     newSalt: (bytes) => randomHex(random, bytes),

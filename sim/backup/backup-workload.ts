@@ -91,7 +91,7 @@ export class BackupWorkload {
     return createBackup(this.world(), { ...this.#request(), ...request })
   }
 
-  /** Like `backup`, but the process crashes on the way. False if the backup finished first. */
+  /** Like `backup`, but the process crashes at the given call. Returns false if the backup finished before that call. */
   async backupAndCrash(
     { at, takesEffect, losesPower }: Crash,
     request: Partial<BackupRequest> = {},
@@ -151,7 +151,7 @@ export class BackupWorkload {
     }
   }
 
-  /** Objects of runs that no manifest names. */
+  /** Returns the IDs of the runs (sets of backup chunks) that have objects which no manifest references. */
   async garbage(): Promise<readonly string[]> {
     const backups = await listBackups(this.#connect())
     const named = backups.flatMap(({ manifest }) => (manifest?.groups ?? []).flatMap(({ runs }) => runs))
@@ -162,7 +162,7 @@ export class BackupWorkload {
       const id = name.split('/')[1] as string
       counts.set(id, (counts.get(id) ?? 0) + 1)
     }
-    // Identical chunks share one object, and the chunk list is one more.
+    // A run has at most one object per chunk, since identical chunks share one, plus one object for its chunk list.
     return [...counts].filter(([id, count]) => count > (runs.get(id)?.pieces ?? -1) + 1).map(([id]) => id)
   }
 

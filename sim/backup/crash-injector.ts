@@ -17,7 +17,7 @@ export class CrashInjector {
     return this.calls >= this.#lastCall
   }
 
-  /** Wraps an object for this process, including the files that are opened through it. */
+  /** Wraps an object so that its calls, and those of the files opened through it, count as I/O calls of this process. */
   wrap<World extends object>(world: World): World {
     return new Proxy(world, {
       get: (target, name) => {

@@ -1,6 +1,6 @@
 /**
- * An exact model of the users at every revision. Each change also appends its number to a journal inside the replicated
- * state, so any observed state names the changes that produced it, in order.
+ * An exact model of the users at every revision. Each change also appends its ID to a journal inside the replicated state,
+ * so any observed state lists the changes that produced it, in order.
  */
 import assert from 'node:assert/strict'
 import type { Permissions } from '../../src/auth/access.ts'
@@ -55,7 +55,7 @@ export class AccessOracle {
   readonly #changes: UserChange[] = []
   readonly #refused = new Set<number>()
   readonly #journal: number[] = []
-  /** By revision. */
+  /** The expected users, indexed by revision. */
   readonly #models: Model[] = [new Map()]
   readonly #acknowledged: { readonly atMs: number; readonly revision: number }[] = []
   readonly #observed = new WeakSet<AccessState>()
@@ -77,13 +77,13 @@ export class AccessOracle {
     this.#acknowledged.push({ atMs, revision })
   }
 
-  /** The error promised that nothing was applied. */
+  /** Records that the change failed with an error which guarantees that it was not applied. */
   refuse({ id }: UserChange): void {
     assert(!this.#journal.includes(id), `user change ${id} was applied, but reported as refused`)
     this.#refused.add(id)
   }
 
-  /** The highest revision whose change was acknowledged before that time. */
+  /** The highest revision whose change was acknowledged before `timeMs`. */
   acknowledgedBefore(timeMs: number): number {
     return this.#acknowledged.reduce(
       (most, { atMs, revision }) => (atMs < timeMs ? Math.max(most, revision) : most),
@@ -91,7 +91,7 @@ export class AccessOracle {
     )
   }
 
-  /** Checks that the state lies on the one history, and matches the model. */
+  /** Checks that the state's journal agrees with every journal observed so far, and that its users match the model. */
   observe(state: AccessState): void {
     if (this.#observed.has(state)) return
     this.#observed.add(state)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type ArrayWrite, arrayViolation } from './array-oracle.ts'
 
-test('finds lost, repeated and unrequested changes, and allows either unknown outcome', () => {
+test('detects lost, repeated and unrequested changes, and accepts a write with an unknown outcome, applied or not', () => {
   const writes: readonly ArrayWrite[] = [
     { operation: 'append', item: 3, outcome: 'done' },
     { operation: 'append', item: 4, outcome: 'unknown' },

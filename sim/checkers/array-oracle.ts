@@ -1,4 +1,4 @@
-/** Checks an array after concurrent operations, each of which appends an item of its own or removes an initial one. */
+/** Checks an array after concurrent operations, each of which appends a unique item or removes an initial one. */
 
 export type ArrayWrite = {
   readonly operation: 'append' | 'remove'

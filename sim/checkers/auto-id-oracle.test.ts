@@ -15,7 +15,7 @@ const BOTH = [
   [12, 2],
 ] as const
 
-test('an acknowledged row must be present exactly once, under its key', () => {
+test('an acknowledged row must be present exactly once, with the key that the reply returned', () => {
   withTwoRows().read()(BOTH)
   assert.throws(() => withTwoRows().read()([[11, 1]]), /row 2 was visible and is now missing/)
   assert.throws(() => withTwoRows().read()([...BOTH, [13, 1]]), /row 1 has two keys, 11 and 13/)

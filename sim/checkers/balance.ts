@@ -6,7 +6,10 @@ import type { SimNode } from '../cluster/sim-node.ts'
 
 const REPLICATION_FACTOR = 3
 const POLL_MS = 250
-/** A node repeats what the control leader last told it, so the verdict must hold for a while. */
+/**
+ * How long all nodes must keep reporting balance. A single report may be stale, because a node repeats the last status that
+ * it received from the control leader.
+ */
 const STEADY_MS = 2_000
 const TIMEOUT_MS = 100_000
 
@@ -21,7 +24,7 @@ export async function expectBalance(cluster: SimCluster, nodes: readonly SimNode
   checkBalance(nodes)
 }
 
-/** Every node says that nothing is left to do, and none keeps a replica that has moved away. */
+/** Whether every node reports balance and no pending changes, and none still runs a replica that has moved to another node. */
 function reportsBalanced(nodes: readonly SimNode[]): boolean {
   return nodes.every(({ running, replicas }) => {
     const status = running?.status()
@@ -30,7 +33,10 @@ function reportsBalanced(nodes: readonly SimNode[]): boolean {
   })
 }
 
-/** `nodes`: the live data nodes. With zones, the spread over them takes precedence over even counts. */
+/**
+ * Checks the replica placement on `nodes`, the live data nodes. With several zones, each group must be spread across them,
+ * and the replica counts per node need not be even.
+ */
 export function checkBalance(nodes: readonly SimNode[]): void {
   const zonesOf = (some: readonly SimNode[]): number => new Set(some.map(({ changes }) => changes.zone)).size
   const wanted = Math.min(REPLICATION_FACTOR, nodes.length)

@@ -34,7 +34,10 @@ const SHARD_HEAD_BYTES = shardPrefix('\0'.repeat(SHARD_ID_BYTES)).length
 /** The rows of each shard, as text. */
 export type ShardRows = ReadonlyMap<ByteString, string>
 
-/** Returns a description if the views differ. A difference may be transient while rows are loading. */
+/**
+ * Returns the rows if all nodes' views agree, and otherwise a description of the difference. A difference may be transient
+ * while rows are loading.
+ */
 export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows | string> {
   const found = new Map<ByteString, string>()
   for (const { host, views } of nodes) {
@@ -81,7 +84,7 @@ export function compareRecords(
   }
 }
 
-/** Also checks that every dropped collection has been cleaned up by now. */
+/** Returns the IDs of the existing collections. Throws if a dropped collection has not been cleaned up yet. */
 function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
   const record = groups
     .map(({ records }) => records.get(COLLECTIONS_KEY))
@@ -109,7 +112,10 @@ function batchesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString
   return new Map([...shards].map(([shard, batches]) => [shard, inOrder(batches)]))
 }
 
-/** Serial numbers are unique among all rows ever written, and a merge keeps each row at most once. */
+/**
+ * Replays a shard's batches and returns the resulting rows as text. Throws if a serial number occurs twice: each is unique
+ * among all rows ever written, and a merge keeps each row at most once.
+ */
 function foldBatches(shard: ByteString, batches: readonly PlainBatch[]): string {
   const rows = new Map<bigint, { readonly serial: bigint; readonly partition: number }>()
   const written = new Set<bigint>()

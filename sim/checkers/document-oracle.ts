@@ -1,6 +1,7 @@
 /**
- * Checks the documents that workloads/document-clients.ts replaces. Each commit writes one version of a document, named by a serial
- * number: its key, its rows and one job. The job also names the version that the commit's check saw.
+ * Checks the documents that workloads/document-clients.ts replaces. Each commit writes one version of a document, identified
+ * by a serial number. A version consists of a key, rows and one queued job. The job also records the previous version, on
+ * which the commit was conditional.
  */
 import assert from 'node:assert/strict'
 import type { Row } from '../workloads/row-model.ts'
@@ -52,7 +53,7 @@ export class DocumentOracle {
     this.#discarded.add(serial)
   }
 
-  /** `committed`: the value of that property before the read began. */
+  /** Checks a read of the keys and jobs. `committed` is the number of commits that were acknowledged before the read began. */
   checkKeys({ serials, jobs }: KeyState, committed: number): void {
     const latest = serials.map(() => NO_VERSION)
     const queued = new Set<number>()
@@ -84,7 +85,10 @@ export class DocumentOracle {
     })
   }
 
-  /** A strong read of the rows between two reads of the keys sees a version between theirs. */
+  /**
+   * Checks that a strong read of the rows, made between the key reads `before` and `after`, saw for each document a version
+   * that was current in that interval.
+   */
   checkAgreement(before: KeyState, serials: readonly number[], after: KeyState): void {
     for (const [document, serial] of serials.entries()) {
       const later = after.jobs.slice(before.jobs.length).filter((job) => job.document === document)

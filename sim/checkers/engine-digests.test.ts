@@ -67,7 +67,7 @@ test('a different value, a different key or a missing record changes the digest'
   assert.equal(new Set(states).size, states.length)
 })
 
-test('only records of the current epochs count', async () => {
+test('the digest covers only the records of the current epochs', async () => {
   const [left, right] = [await replica(), await replica()]
   await left.engine.write([put('x', '1'), appliedAt(3)])
   await right.engine.write([put('old', '9'), appliedAt(1)])

@@ -61,7 +61,7 @@ function digesting(
       }
       if (applied === null) return
       const { position, commandsAhead, epochs } = decodeApplied(applied)
-      // The entry is partly applied, and other replicas may have stopped at another point in it.
+      // Skip a partly applied entry, because other replicas may have stopped at a different command within it.
       if (commandsAhead > 0) return
       const keys = makeEngineKeys(epochs)
       onState(position.index, records.digest(['\x00', 'x'].map((key) => keys.of(key).slice(0, -1))))
@@ -79,16 +79,16 @@ async function readAll(engine: Engine, records: RecordSums): Promise<void> {
   }
 }
 
-/** The key space and epoch that precede the state machine's own key. */
+/** The length of the engine key prefix (key space and epoch) that precedes the state machine's own key. */
 const PREFIX_LENGTH = 5
 
-/** Two lanes of 32 bits. */
+/** A pair of independent 32-bit sums. */
 type Sum = { a: number; b: number }
 type Summand = Sum & { readonly keyHash: number; readonly space: Sum }
 
 class RecordSums {
   readonly #spaces = new Map<string, Sum>()
-  /** By engine key. */
+  /** Each record's contribution to the digest, by engine key. */
   readonly #records = new Map<string, Summand>()
 
   apply(operation: EngineOperation): void {

@@ -12,7 +12,7 @@ import {
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
-/** docs/internals/formats/recovery.md, "The files". */
+/** The files that a data directory may contain: see docs/internals/formats/recovery.md, "The files". */
 const EXPECTED_FILES = [
   /^identity$/,
   /^\.reserve$/,

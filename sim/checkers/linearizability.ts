@@ -29,9 +29,9 @@ export type Model<State, Input, Output> = {
   readonly keyOf: (state: State) => string
   /** Operations with equal names have the same effect. Null if unknown. */
   readonly nameOf?: (input: Input) => string | null
-  /** A bit mask of the state that the operation touches. Operations with disjoint masks are independent. */
+  /** A bit mask of the parts of the state that the operation touches. Operations with disjoint masks are independent. */
   readonly touches?: (input: Input) => number
-  /** A bit mask of the state that contradicts the output; 0 if `step` accepts it. */
+  /** A bit mask of the parts of the state that contradict the output; 0 if `step` accepts the output. */
   readonly mismatchMask?: (state: State, input: Input, output: Output) => number
   /**
    * A pruning test built for the calls being checked. It only removes orders, so a bug in it cannot make a
@@ -41,14 +41,14 @@ export type Model<State, Input, Output> = {
 }
 
 /**
- * True if no order that starts with the calls taken so far, ending in `latest`, explains the rest. Calls are
- * given by index.
+ * Returns true if the calls linearized so far, of which `latest` is the last, cannot be extended to a valid order of all
+ * calls. Calls are identified by index.
  */
 export type DeadEndTest = (latest: number, isTaken: (call: number) => boolean) => boolean
 
 export type Verdict = 'linearizable' | 'violated' | 'undecided'
 
-/** The limit on operations taken, including those undone by backtracking. */
+/** The maximum number of operations that one search pass may linearize, including those undone by backtracking. */
 const STEPS_MAX = 200_000
 /** Which unanswered operations a search pass may take. The last pass is unrestricted. */
 type SearchPass = {
@@ -185,8 +185,9 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * The mask of calls that could help the operation whose response is next: those that overlap it, or overlap
-   * an operation that overlaps it and may precede it. The last pass considers all calls.
+   * The parts of the state that an unanswered call must touch to be worth trying before the response `answer`: those that
+   * its operation touches, and those touched by any operation that may precede it and shares a part with it. The last pass
+   * considers all calls.
    */
   #wantedAt(answer: Event): number {
     if (!Number.isFinite(this.#runMax)) return ALL_BITS
@@ -236,7 +237,7 @@ class Search<State, Input, Output> {
     if (next === null) return null
     if (event.call < 0 && this.#onlyFixes && !this.#fixesMismatch(state, next, event.owner)) return null
     const key = this.#model.keyOf(next)
-    // The call would change nothing now, and may be needed later.
+    // Skip an unanswered call that would not change the state now, because it may be needed later.
     if (call.answer === null && key === this.#model.keyOf(state)) return null
     if (run.calls.some((_, at) => this.#isTooEarly(run, at, index, key))) return null
     this.#flip(index)
@@ -263,7 +264,10 @@ class Search<State, Input, Output> {
     return (wrong & ~this.#model.mismatchMask(next, input, answer.output)) !== 0
   }
 
-  /** False if this state was already visited with the same unanswered calls left, or more. */
+  /**
+   * Records a visit to this state. Returns false if it was already visited with the same unanswered calls still available,
+   * or a superset of them.
+   */
   #visit(mark: string): boolean {
     const taken = this.#unansweredTaken
     const before = this.#visited.get(mark) ?? []

@@ -5,7 +5,7 @@
 import { WALL_START_MS } from '../world/clock.ts'
 import type { Held } from './engine-records.ts'
 
-/** More than the sum of all small clock jumps, and less than any large leap. */
+/** The maximum lead of logical time over true time: more than the sum of all small clock jumps, and less than any large one. */
 const AHEAD_MS_MAX = 3_600_000
 
 /** `held` is keyed by engine name. */

@@ -34,7 +34,7 @@ export class QueueOracle {
     this.#unknownPops += 1
   }
 
-  /** The two lists once all clients have stopped. */
+  /** Checks the contents of the two lists after all clients have stopped. */
   check(waiting: readonly number[], done: readonly number[]): void {
     const stored = [...done, ...waiting]
     const found = new Set([...stored, ...this.#popped])

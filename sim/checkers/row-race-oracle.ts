@@ -1,4 +1,4 @@
-/** Decides whether some serial order of a few concurrent writes to one row explains the row that they left. */
+/** Decides whether some serial order of a few concurrent writes to one row produces the row's final value. */
 
 export type Side = 'left' | 'right'
 /** Null: there is no row. A partial upsert that creates a row leaves 0 in the other field. */
@@ -10,7 +10,7 @@ export type RaceWrite =
 
 export type RaceOutcome = {
   readonly write: RaceWrite
-  /** The number of rows that the reply counted. Null: the outcome is unknown, and the write may not have been applied. */
+  /** The number of affected rows in the reply. Null if the outcome is unknown, so the write may not have been applied. */
   readonly count: number | null
 }
 

@@ -1,6 +1,6 @@
 /**
- * Checks that, once the cluster has settled, exactly one group serves each slot, and no other keeps records
- * of it. It uses the groups' own scopes, not the catalog.
+ * Checks that, once the cluster has converged, exactly one group serves each slot, and no other group keeps records of that
+ * slot. It uses the slot ranges that each group stores itself (its scope), not the catalog.
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
 import { shareSlots } from '../../src/cluster/catalog.ts'
@@ -9,8 +9,8 @@ import type { Held } from './engine-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 /**
- * `newest` holds each group's newest replica, by engine name. The first `initial` groups shared the slots at
- * bootstrap.
+ * `newest` holds each group's newest replica, by engine name. `initial` is the number of data groups among which the slots
+ * were divided at bootstrap.
  */
 export function checkServedSlots(
   newest: ReadonlyMap<string, Held>,

@@ -14,7 +14,10 @@ const TIMEOUT_MS = 2_000
 
 export type ServedKeys = { readonly histories: readonly KeyHistory[]; readonly keyName: KeyName }
 
-/** Resolves once any of the nodes serves. While links are cut, some members of a majority may reach no leader. */
+/**
+ * Resolves once any of the nodes serves requests. One suffices, because during a partition some members of a majority may be
+ * unable to reach a leader.
+ */
 export async function expectAnyKeyServed(
   cluster: SimCluster,
   nodes: readonly SimNode[],

@@ -1,7 +1,7 @@
 /**
- * Finds leaked records in a data group: those of slots that it does not own, and session parts that expiry
- * would not find. Sessions last a day and a run lasts a minute, so sessions may remain, but each must be able
- * to expire.
+ * Finds leaked records in a data group: records of slots that the group does not own, and parts of write deduplication
+ * sessions that expiry would never delete. Sessions last a day and a run lasts a minute, so sessions may remain, but each
+ * must be able to expire.
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import { SLOT_COUNT } from '../../src/base/ids.ts'
@@ -17,7 +17,7 @@ import {
 import { parseDedupSession } from '../../src/kv/session-record.ts'
 import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
 
-/** docs/internals/formats/keyspace.md, "Sessions". */
+/** The key prefixes of session records: see docs/internals/formats/keyspace.md, "Sessions". */
 const REPLY_PREFIX = '\0r'
 const IDLE_PREFIX = '\0t'
 
@@ -36,7 +36,7 @@ export function checkNoStrayRecords(
     const slot = slotOfRecord(key)
     const state = slot === null || slot === SLOT_COUNT ? 'serving' : rangeOfSlot(scope, slot)?.state
     if (state === undefined) report(`keeps a record of slot ${slot}, which it does not own`, key)
-    // The records of a moving slot are copied and deleted incrementally.
+    // Skip a slot that is moving, because its records are copied and deleted incrementally.
     if (state === 'leaving' || state === 'receiving') continue
     if (isDedupRecord(key)) for (const part of partsOfSession(key, value)) listed.add(part)
     else if (key.startsWith(REPLY_PREFIX) || key.startsWith(IDLE_PREFIX)) found.push(key)

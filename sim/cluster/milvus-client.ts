@@ -28,7 +28,7 @@ export type MilvusAnswer<Reply> =
   | { readonly kind: 'done'; readonly reply: Reply }
   /** The request was not applied. */
   | { readonly kind: 'refused'; readonly text: string }
-  /** The node does not know the named object, yet or any more. The request was not applied. */
+  /** The node does not know the requested object, because it is new or was dropped. The request was not applied. */
   | { readonly kind: 'notThere'; readonly text: string }
   /** The outcome is unknown. After a timeout, `late` resolves with the node's reply, if one ever arrives. */
   | { readonly kind: 'unknown'; readonly text: string; readonly late?: Promise<MilvusAnswer<Reply>> }
@@ -43,7 +43,7 @@ export class MilvusClient {
   readonly #timeoutMs: number
   readonly #authorization: string | undefined
 
-  /** `token` is `user:password`. Only a client that has one may be denied. */
+  /** `token` is `user:password`. "Permission denied" is an acceptable reply only for a client with a token. */
   constructor(clock: Clock, random: SimRandom, timeoutMs: number, token?: string) {
     this.#authorization = token === undefined ? undefined : Buffer.from(token).toString('base64')
     this.#clock = clock
@@ -76,7 +76,7 @@ export class MilvusClient {
     )
   }
 
-  /** An atomic commit, as root. */
+  /** Sends an atomic commit as the root user. */
   commit(node: SimNode, request: CommitRequest): Promise<MilvusAnswer<CommitResult>> {
     return this.#send<CommitResult>(node, (milvus) =>
       milvus.commit(request).then((reply) => ({ kind: 'done', reply }), readCommitError),
@@ -109,7 +109,10 @@ export class MilvusClient {
     })
   }
 
-  /** Sends a write with a request id to any node, and perhaps once more. Both must get the same reply. */
+  /**
+   * Sends a write with a request ID to a random node, and resends it if the outcome is unknown, or sometimes at random. If
+   * both attempts succeed, their replies must be equal.
+   */
   async callWithId<Reply>(
     nodes: readonly SimNode[],
     requestId: string,

@@ -19,7 +19,7 @@ export class RedisClient {
   readonly #network: Network
   #connection: Connection | null = null
   #buffer: Buffer = Buffer.alloc(0)
-  /** In the order of the requests. */
+  /** The callbacks of the pending requests, in request order. */
   #waiting: ((reply: ClientReply) => void)[] = []
   /** Receives messages that arrive while no request is pending, as in pub/sub. If null, such a message is an error. */
   onMessage: ((message: ClientReply) => void) | null = null

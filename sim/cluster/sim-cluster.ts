@@ -21,9 +21,9 @@ export type SimClusterOptions = {
   readonly clock?: MachineClock
   readonly diskLatencyMs?: (random: SimRandom, operation: DiskOperation, host: string) => number
   readonly engineLatencyMs?: (random: SimRandom) => number
-  /** See network-frames.ts; true when absent. */
+  /** Whether sent frames are recorded for replay faults (network-frames.ts); true when absent. */
   readonly remembersFrames?: boolean
-  /** Collections are searched by indexes (sim-indexes.ts); false when absent. */
+  /** Whether collection searches use vector indexes (sim-indexes.ts); false when absent. */
   readonly hasIndexes?: boolean
   /** The size of each host's disk, which its engines share; unlimited when absent. */
   readonly capacityBytes?: (host: string) => number

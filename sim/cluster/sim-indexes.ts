@@ -24,7 +24,10 @@ const BUILD_THRESHOLDS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () =>
 
 const WRITE_FAILURE_SHARE = 0.2
 const READ_FAULT_SHARE = 0.05
-/** Per process, because each fault makes a shard unavailable on this host while it reloads. */
+/**
+ * The maximum number of vector file read faults per process. It is low because each fault makes a shard unavailable on this
+ * host while the shard reloads.
+ */
 const READ_FAULTS_MAX = 3
 
 type Stored = { readonly shape: IndexShape; readonly batches: readonly VectorBatch[] }
@@ -97,7 +100,7 @@ export class SimIndexes {
   }
 }
 
-/** Vector files whose writes tear and whose reads fail or return flipped bits. They end with their process. */
+/** Creates vector files whose writes tear and whose reads fail or return flipped bits. The files do not survive their process. */
 function faultyVectorFiles(random: SimRandom): () => MemoryVectorFile {
   let readFaults = 0
   return () =>

@@ -15,7 +15,7 @@ import type {
 } from '../../src/env/lua.ts'
 import { INLINE_FUEL, LuaEngine } from '../../src/env-node/lua/lua-engine.ts'
 
-/** A job that needs more is treated as endless. */
+/** The execution budget of a background job. A job that exceeds it is treated as an infinite loop. */
 const BACKGROUND_FUEL = 4 * INLINE_FUEL
 const CALL_MS = 2
 

@@ -69,7 +69,7 @@ export type SimNodeWorld = {
   readonly network: SimNetwork
   readonly random: SimRandom
   readonly log: SimLog
-  /** One per group, shared by all nodes. */
+  /** Returns the Raft checker of a group, which all nodes share. */
   readonly checkerOf: (group: GroupId) => RaftChecker
   readonly options: Partial<NodeOptions>
   readonly clock: MachineClock
@@ -82,7 +82,7 @@ export type SimNodeWorld = {
   readonly capacityBytes: ((host: string) => number) | null
   /** The object store for backups. Null disables them. */
   readonly bucket: SimObjectStore | null
-  /** The object store at `ARCHIVE_URL`. Null: that URL leads to `bucket`, like any other. */
+  /** The object store at `ARCHIVE_URL`. If null, that URL resolves to `bucket`, as all other URLs do. */
   readonly archiveBucket: SimObjectStore | null
 }
 
@@ -169,7 +169,7 @@ export class SimNode {
     return { host: this.host, port: this.#options().peerPort }
   }
 
-  /** Its disk is an old copy that the nemesis put back. */
+  /** Whether the nemesis has rolled this host's disk back to an old copy. */
   get isRolledBack(): boolean {
     return this.#onRestoredReplica !== null
   }
@@ -353,7 +353,10 @@ export class SimNode {
     }
   }
 
-  /** Throws from a separate event. Thrown inline, a finding would be mistaken for a failure of the engine or replica. */
+  /**
+   * Throws `error` from a separate event. Thrown inline, a checker failure would be mistaken for a failure of the engine or
+   * replica.
+   */
   #report(error: unknown): void {
     this.#world.scheduler.after(0, REPORT_FAILURE, () => {
       throw error
@@ -393,7 +396,7 @@ export class SimNode {
     })
   }
 
-  /** The last step in cleaning up a removed group. */
+  /** Stops tracking a removed group when its engine is destroyed, which is the last step of the group's cleanup. */
   #onDestroyed(name: string): void {
     const group = groupOfDroppedEngine(name)
     if (group !== null) this.#corruptEngines.delete(groupEngineName(group))
@@ -403,7 +406,10 @@ export class SimNode {
     this.#watched = this.#watched.filter((one) => one !== watched)
   }
 
-  /** The disk outlives processes, but a process's pending I/O ends with its clock. */
+  /**
+   * A clock that delegates to the current process's clock. The disk outlives processes, and uses this so that pending I/O
+   * ends with the process that issued it.
+   */
   #processClock(): Clock {
     const clock = (): SimClock => {
       assert(this.#clock !== null, 'a crashed process accessed the disk')
@@ -427,7 +433,7 @@ export class SimNode {
     // Ignore whatever a process does during the turn in which it was killed.
     if (!this.#watch.isAlive) return raft
     const checker = this.#world.checkerOf(group)
-    // A replica that is reopened remembers only what a restarted process would.
+    // Report a reopened replica to the checker as a crash, because it keeps only the state that survives a restart.
     if (this.#watched.some((one) => one.group === group)) checker.crashed(options.id)
     this.#watched = [...this.#watched.filter((one) => one.group !== group), { group, id: options.id, raft }]
     try {

@@ -22,10 +22,16 @@ import type {
 } from '../../src/raft/raft.ts'
 import type { RaftChecker } from '../raft/raft-checker.ts'
 
-/** The core's invariant check scans the whole log, so it runs on a sample of calls. The checker sees every call. */
+/**
+ * The number of calls between runs of the core's invariant check, which scans the whole log. The Raft checker still sees
+ * every call.
+ */
 const CALLS_PER_FULL_CHECK = 256
 
-/** The context of immediate reads. ReadIndex contexts count up from 1, so it cannot collide. */
+/**
+ * The context of immediate reads, which are granted without contacting a peer. ReadIndex contexts count up from 1, so it
+ * cannot collide with them.
+ */
 const IMMEDIATE_CONTEXT = -1
 
 /** The liveness of the process that hosts the replica. */

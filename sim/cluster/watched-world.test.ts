@@ -27,7 +27,7 @@ for (const when of ['before', 'after'] as const) {
   })
 }
 
-test('a crash point kills the process at the k-th call of its family', async () => {
+test('a crash point kills the process at the k-th call of the chosen kind', async () => {
   const sim = createSimDisk({ random: createSimRandom(1) })
   const watch = new CallWatch()
   const disk = watchDisk(sim.disk(), watch)

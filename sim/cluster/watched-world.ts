@@ -54,7 +54,10 @@ export class CallWatch {
     this.#crashPoint = point
   }
 
-  /** The fast path for frequent calls: records the call and returns true, unless a crash point is armed in its family. */
+  /**
+   * The fast path for frequent calls: records the call and returns true. Returns false if a crash point is set for calls of
+   * this family.
+   */
   passes(family: CallFamily, name: string): boolean {
     if (this.#crashPoint?.family === family) return false
     this.#remember(name)

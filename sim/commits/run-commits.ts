@@ -17,7 +17,7 @@ import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 const ROUNDS = 12
 const ROUND_MS_MAX = 400
 const CRASH_SHARE = 0.2
-/** Multiplies the pauses of the clients. */
+/** The factor by which the clients' pauses between requests are scaled. */
 const PACE = 0.03
 const RESTART_MS = 30_000
 const GUARDED = 'guarded'

@@ -13,8 +13,8 @@ import type { SimRandom } from '../world/random.ts'
 export const SECTOR_BYTES = 512
 const ZERO_SECTOR = '\0'.repeat(SECTOR_BYTES)
 /**
- * Reads of at least this size share the file's buffer. The file copies it before its next change, which most
- * files never have.
+ * The minimum size of a read that returns a view of the file's buffer instead of a copy. The file then copies its buffer
+ * before the next write, but most files are never written again.
  */
 const SHARED_READ_BYTES_MIN = 4096
 

@@ -1,6 +1,6 @@
 /**
- * The names on the simulated disk. Every creation, rename and removal is one atomic change, which a crash may
- * undo until `syncDirectory` of each directory that it touches. A crash undoes any subset of changes, except
+ * The directory entries of the simulated disk. Every creation, rename and removal is one atomic change, which a crash may
+ * undo until `syncDirectory` has completed for each directory that it touches. A crash undoes any subset of changes, except
  * that changes to one name are undone from the latest backwards, as in any journaling file system.
  */
 import assert from 'node:assert/strict'
@@ -189,7 +189,7 @@ export class SimNamespace {
 
   lose(path: string): void {
     const name = normal(path)
-    // A process may have crashed before syncing the directory, and its changes may have become durable
+    // Sync the directory first: a process may have crashed before syncing it, and the pending changes could have become durable
     // anyway.
     this.syncDirectory(parentOf(name), this.#sequence)
     assert(

@@ -29,7 +29,7 @@ function letters(sim: SimDisk): string {
   return [0, 1, 2].map((at) => String.fromCharCode(bytes[at * SECTOR_BYTES] ?? 0)).join('')
 }
 
-test('a lost write takes effect once a later write of the file is durable', async () => {
+test('a write is permanently lost once a later write to the file is durable', async () => {
   const { sim, file } = await withThreeSectors()
   nextWrite(sim, { kind: 'lose', elsewhere: null })
   await file.writeAndSync([sector('a')], 0)
@@ -75,7 +75,7 @@ test('a file can be truncated and a rename undone at rest', async () => {
   assert.deepEqual(sim.paths(), ['before'])
 })
 
-test('a name can be lost even if its process crashed before syncing the directory', async () => {
+test('a directory entry can be lost even if a crashed process never synced the directory', async () => {
   for (const lose of [
     (sim: SimDisk) => sim.undoRename('new', 'file'),
     (sim: SimDisk) => sim.loseFile('file'),

@@ -1,11 +1,10 @@
 /**
  * Lost and misdirected writes, which the disk reports as successful.
  *
- * A lost write is detected through later ones: the WAL's next frame does not follow. If a host loses its very
- * last write and then crashes, its disk is as it was before that write and the loss is undetectable. That
- * case is outside the store's guarantees (docs/internals/formats/log.md, "Ambiguous cases"). So a loss takes
- * effect only once a later write of the file is durable; if the host crashes first, the write is applied
- * after all.
+ * A lost write is detected through later ones, because the WAL's next frame does not continue the previous one. If a host
+ * loses its very last write and then crashes, its disk is as it was before that write and the loss is undetectable. That
+ * case is outside the store's guarantees (docs/internals/formats/log.md, "Ambiguous cases"). So a write is permanently lost
+ * only once a later write of the file is durable; if the host crashes first, the write is applied after all.
  */
 import type { Buffer } from 'node:buffer'
 import type { SimInode } from './disk-inode.ts'
@@ -20,7 +19,7 @@ type Lost = {
 
 export class SilentLosses {
   #lost: Lost[] = []
-  /** The number of losses that took effect. */
+  /** The number of writes that were permanently lost. */
   count = 0
 
   add(inode: SimInode, bytes: Buffer, offset: number): void {
@@ -41,7 +40,7 @@ export class SilentLosses {
     this.#lost = stillOpen
   }
 
-  /** On a crash, applies the lost writes that have not taken effect. */
+  /** On a crash, applies the dropped writes whose loss is not permanent yet, because no later write is durable. */
   settle(): void {
     for (const { inode, bytes, offset } of this.#lost) {
       inode.write(bytes, offset)

@@ -163,7 +163,7 @@ describe('faults', () => {
     }
   }
 
-  test('a successful datasync does not make up for a failed one', async () => {
+  test('a successful datasync does not make the data of an earlier failed one durable', async () => {
     const seen = await syncOutcomes(async (sim) => {
       const file = await sim.disk().open('a', 'write')
       await file.write([Buffer.alloc(512, 2)], 0)
@@ -175,7 +175,7 @@ describe('faults', () => {
     assert.deepEqual([...seen].sort(), ['1', '2'])
   })
 
-  test('a lying datasync makes nothing durable', async () => {
+  test('a datasync that falsely reports success makes nothing durable', async () => {
     const seen = await syncOutcomes(async (sim) => {
       const file = await sim.disk().open('a', 'write')
       sim.setFaults((call) => (call.operation === 'datasync' ? { kind: 'lie' } : null))
@@ -271,7 +271,7 @@ describe('faults', () => {
   })
 })
 
-test('corruption at rest survives crashes, a lost file is gone, and a fork is independent', async () => {
+test('corruption at rest and file loss survive crashes, and a forked disk is independent of the original', async () => {
   const sim = createSimDisk({ random: createSimRandom(1) })
   await synced(sim.disk(), 'a', Buffer.alloc(1024, 1))
   const copy = sim.fork(createSimRandom(2))

@@ -22,7 +22,7 @@ import { SimNamespace } from './disk-namespace.ts'
 import { SilentLosses } from './disk-silent.ts'
 
 export type SimDiskCall = {
-  /** Starts at 1 and keeps counting across crashes. */
+  /** The call's sequence number. It starts at 1 and is not reset by crashes. */
   readonly number: number
   readonly operation: DiskOperation
   readonly path: string

@@ -9,7 +9,7 @@ import type { SimDisk } from './disk.ts'
 
 type OpenEngine = { readonly engine: Engine; rangeDeletedBytes: number; failure: EngineFault | null }
 
-/** One per process. The sizes are kept by the disk, so they survive a crash. */
+/** Each process has its own instance. The engine sizes are stored in the simulated disk, so they survive a crash. */
 export class SimEngineSpace implements EngineSpace {
   readonly #disk: SimDisk
   readonly #open = new Map<string, OpenEngine>()

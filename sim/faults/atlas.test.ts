@@ -1,4 +1,4 @@
-/** The atlas must never permit more data loss than the store promises to survive. */
+/** Tests that the fault atlas (atlas.ts) never permits more data loss than the store promises to survive. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../cluster/scenario.ts'
@@ -49,7 +49,7 @@ test('a short fault does not end a longer one that is still active', async () =>
   assert(atlas.permits(other), 'it has recovered')
 })
 
-test('a removed host stays the victim while a group still lists it as a voter', async () => {
+test('a removed host blocks data loss on other hosts while a group still lists it as a voter', async () => {
   const { cluster, atlas } = await formed('ghost')
   const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
   assert(atlas.permits(victim))

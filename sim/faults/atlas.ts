@@ -16,23 +16,23 @@ import type { Raft } from '../../src/raft/raft.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
-/** With fewer voters, losing one loses the majority. */
+/** The minimum number of voters for a data loss to be permitted. With fewer, losing one voter loses the majority. */
 const VOTERS_FOR_DATA_LOSS = 3
 type VoterSets = readonly (readonly number[])[]
 type Voters = { readonly commit: number; readonly sets: VoterSets }
 type CachedVoters = { readonly memberships: readonly [Membership, Membership]; readonly sets: VoterSets }
 
-/** The minimum time before a victim can count as recovered. It must have read its WAL first. */
+/** The minimum time before a host that lost data can count as recovered. It must have read its WAL first. */
 const RECOVERY_MS_MIN = 3_000
 
 export class Atlas {
   readonly #cluster: SimCluster
   #victim: SimNode | null = null
-  /** When the victim's last data loss happened, or will have ended. */
+  /** When the latest data loss of the victim (the one host that may currently lose data) ended, or will end. */
   #lossEndsAtMs = 0
   #isOpen = false
   #isUnrecoverable = false
-  /** Hosts with corruption that survives a restart. If they refuse to start, only a wipe helps. */
+  /** Hosts with corruption that survives a restart. If such a host refuses to start, its disk must be wiped. */
   readonly #corrupt = new Set<SimNode>()
   /** Hosts that have ever lost durable data. */
   readonly #lostData = new Set<SimNode>()
@@ -71,14 +71,14 @@ export class Atlas {
 
   /** Whether the host may lose durable data. It then counts as a bad copy until it is seen to have recovered. */
   permits(node: SimNode): boolean {
-    // Leave an unrecoverable cluster alone, because replacing a disk could bootstrap another cluster.
+    // Permit nothing in an unrecoverable cluster, because replacing a disk could bootstrap another cluster.
     if (this.#isUnrecoverable) return false
     if (!this.#isOpen || this.#cluster.nodes.length < VOTERS_FOR_DATA_LOSS) return false
     if (this.isNeeded(node)) return false
     const victim = this.#victim
     if (victim === null || victim === node) return true
     if (!this.#hasRecovered(victim)) return false
-    // The previous victim has recovered, and is no longer excused for missing data.
+    // The previous victim has recovered, so corruption is no longer an accepted reason for it to fail.
     this.#corrupt.delete(victim)
     this.#victim = null
     return true
@@ -101,7 +101,7 @@ export class Atlas {
   }
 
   /**
-   * The host reports that it has rebuilt its replaced disk. Unless it lost data again since, another host may
+   * Records that the host has finished rebuilding its replaced disk. Unless it has lost data again since, another host may
    * now lose data.
    */
   rebuilt(node: SimNode): void {
@@ -110,8 +110,8 @@ export class Atlas {
   }
 
   /**
-   * The host was removed, so no group relies on its data. A replica from one of its earlier disks may still
-   * be a voter.
+   * Records that the host was removed from the cluster. It stops being the victim unless a replica from one of its earlier
+   * disks is still a voter.
    */
   removed(node: SimNode): void {
     this.#corrupt.delete(node)
@@ -145,8 +145,8 @@ export class Atlas {
   }
 
   /**
-   * The node is up, needs no repair, and has every committed entry of the groups that rely on it. It must
-   * have restarted since the fault, because only a start reads the whole WAL and so detects corruption.
+   * Whether the node is up, needs no repair, and has every committed entry of the groups that rely on it. It must have
+   * restarted since the fault, because only startup reads the whole WAL and so detects corruption.
    */
   #hasRecovered(node: SimNode): boolean {
     const { checkers, scheduler } = this.#cluster
@@ -159,7 +159,7 @@ export class Atlas {
       if (voterSets.length !== 1) return false
       const replica = node.replicas.find((one) => one.group === group)
       const ids = voterSets[0] as readonly number[]
-      // A voter from before the host's disk was replaced, which the node no longer knows about.
+      // Look for a voter that ran on this host before its disk was replaced, and that the node no longer knows about.
       const hasStaleVoter = ids.some(
         (id) => id !== replica?.id && (this.#hosts.get(id) ?? node.host) === node.host,
       )

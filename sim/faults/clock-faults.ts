@@ -6,7 +6,10 @@ import type { FaultContext, Injectors } from './fault-context.ts'
 
 const STROBE_MS = 40
 const STALL_MS = 10
-/** Leaps go forward, the direction in which logical time could not recover. */
+/**
+ * The sizes of a clock leap, in days. Leaps go forward only, because logical time never goes back and so could not recover
+ * from one.
+ */
 const LEAP_DAYS = [2, 400, 10_000]
 const DAY_MS = 86_400_000
 
@@ -38,8 +41,8 @@ export const CLOCK_FAULTS: Injectors = {
     repeat(context, node, node.clock, STALL_MS, (clock) => clock.jump(-STALL_MS))
     return true
   },
-  // The store tolerates one wrong clock, so it is always the first node's: an isolated peer remembers a leap
-  // long after it has ended.
+  // The store tolerates only one wrong clock, so only the first node's clock ever leaps. Alternating nodes would not be safe: an
+  // isolated peer remembers a leap long after it has ended.
   clockLeap: (context) => {
     const [node] = context.cluster.nodes
     if (node === undefined || node.clock === null || !isOutvoted(node)) return false
@@ -53,7 +56,7 @@ export const CLOCK_FAULTS: Injectors = {
 }
 
 /**
- * The node has seen another clock, and is no group's only voter
+ * Whether other clocks can outvote this node's: it can reach a peer, and is not the only voter of any group
  * (docs/internals/design/cluster-time.md).
  */
 function isOutvoted({ host, running, replicas }: SimNode): boolean {

@@ -1,4 +1,7 @@
-/** The WAL is corrupted only where the store promises to detect it, whatever a crash left at its tail. */
+/**
+ * Tests that `corruptLog` corrupts the WAL only where the store promises to detect it, whatever a crash left at the WAL's
+ * tail.
+ */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { segmentName } from '../../src/storage/log/log-format.ts'
@@ -65,7 +68,10 @@ async function corruptAndVerify(built: Built, sim: SimDisk, what: string): Promi
   }
 }
 
-/** Runs a start that loses power during its n-th write or sync. False if it has fewer. */
+/**
+ * Opens the WAL and stalls its n-th write or sync, then simulates a power loss. Returns false if startup makes fewer such
+ * calls.
+ */
 async function crashDuringWrite(sim: SimDisk, number: number): Promise<boolean> {
   let seen = 0
   sim.setFaults(({ operation }) => {

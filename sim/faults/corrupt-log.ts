@@ -89,7 +89,7 @@ function corruptibleSegments(
   }
   if (kind === 'lose' || kind === 'unname') {
     const last = segments.at(-1) as string
-    // An unused last segment proves that its predecessor existed, so keep it if that one is already lost.
+    // An unused last segment is the proof that its predecessor existed, so keep it if the predecessor is already lost.
     const isNeeded = isUsed(disk, last) || !segments.map(numberOf).includes(numberOf(last) - 1)
     return isNeeded ? segments.slice(0, -1) : segments
   }
@@ -101,7 +101,10 @@ function numberOf(path: string): number {
   return segmentNumber(path.slice(LOG_DIRECTORY.length + 1)) as number
 }
 
-/** The first frame records the previous segment and its end. A partial frame proves nothing. */
+/**
+ * Whether the segment's first frame, which records the previous segment and its end, is complete. A partial frame does not
+ * prove that the previous segment existed.
+ */
 function beginsWithWholeFrame(bytes: Buffer): boolean {
   const opening = decodeSegmentHeader(bytes.subarray(0, SECTOR_BYTES))
   if (opening === null) return false

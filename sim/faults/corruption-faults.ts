@@ -1,4 +1,4 @@
-/** Faults that lose durable data. Each needs the atlas' permission, and is reported to it. */
+/** Faults that lose durable data. Each needs permission from the fault atlas (atlas.ts), and is recorded there. */
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimDiskCall, SimDiskFault } from '../disk/disk.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -103,7 +103,10 @@ function corrupt(isQuiescent: boolean, applyFault: (node: SimNode) => void): Inj
   }
 }
 
-/** The disk silently misdirects I/O for a while. The WAL is read at startup, so the process may be killed meanwhile. */
+/**
+ * Makes the disk silently misdirect WAL I/O for a while. The process may also be killed during that time, because the WAL is
+ * read at startup.
+ */
 function misdirected(
   what: string,
   faultOf: (random: SimRandom, call: SimDiskCall) => SimDiskFault | null,
@@ -118,7 +121,8 @@ function misdirected(
     const random = context.random.fork(`${what}-${context.cluster.scheduler.nowMs}`)
     disk.setFaults((call) => {
       const fault = call.path.endsWith('.segment') ? faultOf(random, call) : null
-      // Permission was checked only at the start. Since then the host may have become the only voter of a new group.
+      // Skip the fault if a majority now depends on this host. Since the atlas gave permission, the host may have become the only
+      // voter of a new group.
       return fault === null || context.atlas.isNeeded(node) ? null : fault
     })
     context.undoAfter(forMs, () => {

@@ -17,7 +17,7 @@ export const DISK_FAULTS: Injectors = {
     return () => ({ kind: 'delay', delayMs: random.next() * slownessMs })
   }),
   stalledDisk: onDisk('stalledDisk', () => (call) => (isWriting(call) ? { kind: 'stall' } : null)),
-  /** As during compactions: the WAL keeps up, and the applied index falls behind. */
+  /** Slows one node's engines, as compactions do: the WAL keeps up, and the applied index falls behind. */
   slowEngine: (context) => {
     const node = context.random.pick(context.cluster.nodes)
     slowEngine(context, node, context.random.pick([5, 50, 400]), context.durationMs())
@@ -57,7 +57,7 @@ export function slowEngine(context: FaultContext, node: SimNode, delayMsMax: num
   })
 }
 
-/** Until `node.failEngine(null)`. */
+/** Makes the node's engine writes fail with `errno` until `node.failEngine(null)` is called. */
 export function failEngine(context: FaultContext, node: SimNode, errno: (typeof ERRNOS)[number]): void {
   context.stateOf(node).mayFail = true
   context.note(node, 'engine fails')

@@ -16,8 +16,8 @@ export type HostState = {
   /** The current process may fail because of an injected fault. */
   mayFail: boolean
   /**
-   * Until this time, a join request from before the wipe may still be applied and displace the new replica.
-   * Reset to 0 once a leader has accepted the new one.
+   * Until this time, a join request sent before the disk was wiped may still be applied, which would replace the host's new
+   * replica with the old one. Reset to 0 once a leader has accepted the new replica.
    */
   mayBeDisplacedUntilMs: number
   /** The host's removal was requested, and may take effect at any time. */

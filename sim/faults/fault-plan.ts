@@ -1,7 +1,7 @@
 /**
- * The kinds, frequency and severity of a seed's faults. They are drawn per seed, so that most seeds have a
- * few kinds and some have all (swarm testing). Storms of faults alternate with quiet periods, so that each
- * storm has new data to put at risk.
+ * The kinds, frequency and severity of a seed's faults. They are drawn per seed, so that most seeds have a few kinds and
+ * some have all (swarm testing). Bursts of faults (storms) alternate with quiet periods, so that each storm has new data to
+ * put at risk.
  */
 import type { SimRandom } from '../world/random.ts'
 
@@ -77,7 +77,7 @@ export type FaultPlan = {
   readonly losesMajority: boolean
   /** The nemesis stops after this many faults. Used to shrink a failing run. */
   readonly faultsMax: number
-  /** The release from which a rolling upgrade starts, as its newest cluster version. */
+  /** The release from which a rolling upgrade starts, identified by the newest cluster version that it supports. */
   readonly previousRelease: number
 }
 

@@ -1,4 +1,4 @@
-/** Hosts that change under a cluster: new peer addresses, and a disk that is rolled back to an old copy. */
+/** Faults that change a cluster's hosts: new peer addresses, and a disk that is rolled back to an old copy. */
 import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { PEER_PORTS } from '../network/network-frames.ts'
 import type { FaultContext, Injectors } from './fault-context.ts'
@@ -8,7 +8,7 @@ const ROLLBACK_POLL_MS = 500
 export const HOST_FAULTS: Injectors = {
   addressChange: (context) => {
     const { random, cluster } = context
-    // A node that has not joined yet would need a restart to read the new list.
+    // Skip the fault if a node is not serving: one that has not joined yet would need a restart to read the new member list.
     if (cluster.nodes.some((node) => node.running === null)) return false
     const count = random.chance(0.5) ? cluster.nodes.length : random.between(1, cluster.nodes.length)
     for (const node of random.shuffle([...cluster.nodes]).slice(0, count)) {
@@ -42,8 +42,9 @@ export const HOST_FAULTS: Injectors = {
 }
 
 /**
- * No peer that remembers the node answered at its start. Raft does not tolerate a voter that forgets, so the node is
- * wiped before it opens a replica, and the checkers stay strict.
+ * Handles a node that started on an old copy of its disk undetected, because no peer that knew its later state replied. Raft
+ * does not tolerate a voter that loses state, so the node is wiped before it opens a replica, and the checkers need no
+ * exception.
  */
 function replaceUndetected(context: FaultContext, node: SimNode): void {
   context.note(node, 'started on its old copy undetected')

@@ -31,15 +31,18 @@ import { SECOND_LOSS } from './second-loss.ts'
 
 const NEMESIS = eventTag('nemesis')
 const WATCH_MS = 20
-/** A stop may wait for peers, but one that takes this long on a healthy disk is a bug. */
+/** The timeout for a graceful stop. A stop may wait for peers, but one that takes this long on a healthy disk is a bug. */
 const STOP_MS_MAX = 30_000
-/** The chance, at each step, of not shrinking the core any further. */
+/** The probability that `chooseCore` stops after each host that it removes from the set. */
 const CORE_STOP_SHARE = 0.25
 /** The pause before restarting a node that refused to start, as a service manager would. */
 const REFUSED_PAUSE_MS = 1_000
 /** The longest time that a join request can stay in flight. */
 const LATE_JOIN_MS = 20_000
-/** Outlasts every partition: without a member list, a wiped node is protected only if a peer reaches it in time. */
+/**
+ * How long a wiped node waits for a former peer before it bootstraps. This outlasts every partition, because without a
+ * member list only a peer that connects in time prevents a second bootstrap.
+ */
 const FORMER_PEER_WAIT_MS = 3_600_000
 
 const INJECTORS: Injectors = {
@@ -58,7 +61,10 @@ const INJECTORS: Injectors = {
 
 export type NemesisCounts = Partial<Record<FaultKind | 'restart' | 'rejoin', number>>
 
-/** The errors of a node that was displaced by another data directory with its name, before or after it joined. */
+/**
+ * Matches the errors of a node that was replaced in the cluster by another data directory with the same node name, before or
+ * after it joined.
+ */
 const DISPLACED = /does not belong|was replaced by another one/
 
 export class Nemesis implements FaultContext {
@@ -185,7 +191,7 @@ export class Nemesis implements FaultContext {
   expectRemoval(node: SimNode): void {
     this.stateOf(node).mayBeRemoved = true
     if (node.changes.formerPeerWaitMs !== FORMER_PEER_WAIT_MS) return
-    // No peer dials a removed node.
+    // No peer connects to a removed node, so it needs the member list to rejoin.
     this.#giveMemberList(node)
     if (node.isUp && node.running === null) this.crash(node, false, 0)
   }
@@ -230,7 +236,7 @@ export class Nemesis implements FaultContext {
     const state = this.stateOf(node)
     const isFirst = node === this.cluster.nodes[0]
     if (isFirst && !this.#wasFirstWiped && !state.mayBeRemoved && node.changes.members === undefined) {
-      // Its unchanged config names no peer.
+      // The first node keeps its original configuration, which lists no peers.
       node.wipe([])
       node.changes = { ...node.changes, formerPeerWaitMs: FORMER_PEER_WAIT_MS }
     } else if (isFirst || node === this.cluster.nodes[1]) {
@@ -268,7 +274,7 @@ export class Nemesis implements FaultContext {
     return this.cluster.scheduler.nowMs
   }
 
-  /** Injects faults until `untilMs`, and then leaves the cluster alone for a while. */
+  /** Injects faults until `untilMs`, and then injects none for a while. */
   #storm(untilMs: number): void {
     this.after(this.random.next() * this.plan.pauseMsMax, () => {
       if (!this.#isActive) return
@@ -323,7 +329,7 @@ export class Nemesis implements FaultContext {
     if (isStopDue && !state.isFrozen && !state.mayFail) throw new Error(`${node.host} does not stop`)
     const failure = node.startFailure ?? node.failure
     if (failure === null) this.#endLateJoins(node, state)
-    // No other fault excuses this verdict, because the node would quarantine all its data.
+    // Only a disk rollback justifies a `staleDataDirectory` error, because the node responds by quarantining all its data.
     else if (toStorageError(failure).name === 'staleDataDirectory' && !node.isRolledBack)
       throw new Error(`${node.host} mistook its data directory for an old copy`, { cause: failure })
     if (failure === null || stoppingSinceMs !== null) return
@@ -351,8 +357,8 @@ export class Nemesis implements FaultContext {
   }
 
   /**
-   * A known leader proves that the host was not displaced. A displaced host may find out much later, for
-   * example after a disk stall.
+   * Stops expecting that a late join request replaces this host, once the deadline has passed and one of its replicas knows
+   * a leader. The deadline alone is not enough: a replaced host may find out much later, for example after a disk stall.
    */
   #endLateJoins({ replicas }: SimNode, state: HostState): void {
     if (state.mayBeDisplacedUntilMs === 0 || this.#nowMs < state.mayBeDisplacedUntilMs) return
@@ -362,7 +368,7 @@ export class Nemesis implements FaultContext {
   /** Crashes, power losses and reported disk errors must never lose durable data. */
   #checkNothingLost(node: SimNode): void {
     if (this.atlas.hasEverLostData(node)) return
-    // A replica that moved away and back catches up as one under repair.
+    // Ignore groups with a tombstone: a replica that moved away and back catches up in repair mode without any data loss.
     const repairing = node.replicas.find(
       ({ group, raft }) => raft.isRepairing && !node.disk.paths().includes(`replica-${group}.tombstone`),
     )
@@ -370,7 +376,7 @@ export class Nemesis implements FaultContext {
     throw new Error(`${node.host} lacks entries of group ${repairing.group}, but never lost data`)
   }
 
-  /** The host was removed from the cluster, which no longer relies on its data. */
+  /** Ends the process of a host that was removed from the cluster, and records that the cluster no longer relies on its data. */
   #endRemoved(node: SimNode, state: HostState): void {
     this.note(node, 'was removed from the cluster')
     this.crash(node, false, this.isHealing ? 0 : this.downMs())
@@ -391,7 +397,7 @@ export class Nemesis implements FaultContext {
     node.start()
   }
 
-  /** Does what the refusal's message tells the operator to do. */
+  /** Discards the node's corrupt engines, as its error message tells the operator to do. */
   #moveEnginesAway(node: SimNode): void {
     this.note(node, 'has its engines moved away')
     node.loseEngines()
@@ -426,7 +432,7 @@ function hasExited(node: SimNode): boolean {
   return node.running?.status().storage.state === 'needs-operator'
 }
 
-/** Whether `host` is in the core, or is a client. */
+/** Whether `host` is one of the nodes in `core`, or is a client. */
 function isOf(core: ReadonlySet<string>, nodes: readonly SimNode[], host: string): boolean {
   return core.has(host) || nodes.every((node) => node.host !== host)
 }

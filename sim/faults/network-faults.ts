@@ -12,7 +12,7 @@ type Pair = readonly [from: string, to: string]
 const FLAPS_PER_SECOND = [2, 10, 50] as const
 
 export const NETWORK_FAULTS: Injectors = {
-  /** Two sides, of any size. */
+  /** Splits the hosts into two sides of random size. */
   partition: cut((hosts, context) => {
     const size = context.random.between(1, hosts.length - 1)
     return cross(hosts.slice(0, size), hosts.slice(size))

@@ -1,7 +1,7 @@
 /**
- * A host that an upgrade missed, or that was downgraded: its binary does not know the version to which its
- * groups advance. It meets that version in its engine, WAL or a snapshot, and must exit without serving from
- * that state.
+ * Simulates a host that an upgrade missed, or that was downgraded: its binary does not support the version to which its
+ * groups advance. When it finds that version in its engine, its WAL or a snapshot, it must exit without serving from that
+ * state.
  */
 import { encodePayload } from '../../src/replica/entry-payload.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'

@@ -1,7 +1,6 @@
 /**
- * Faults that target the replicas of one group, and last until the group has reacted: leaders that succeed
- * each other before any has replicated its entries, and replicas that return after the others have compacted
- * their logs past them.
+ * Faults that target the replicas of one group, and last until the group has reacted: a rapid succession of leaders, none of
+ * which has replicated its entries, and replicas that return after the others have compacted the log entries that they need.
  */
 import type { GroupId } from '../../src/base/ids.ts'
 import type { Raft } from '../../src/raft/raft.ts'
@@ -11,15 +10,21 @@ import type { FaultContext, Injectors } from './fault-context.ts'
 const NODES_MIN = 3
 const DATA_SHARE = 0.8
 const HANDOVERS_MAX = 3
-/** The longest wait for an election before the relay is abandoned. */
+/** The longest wait for an election before the `leaderRelay` fault is abandoned. */
 const HANDOVER_MS_MAX = 4_000
 const POLL_MS = 2
-/** Less than a millisecond passes between a candidate's vote request and its first append as leader. */
+/**
+ * The poll interval during an election. Less than a millisecond passes between a candidate's vote request and its first
+ * append as leader.
+ */
 const CLOSE_POLL_MS = 0.2
 /** How long a replica stays isolated while waiting for the others to compact their logs. */
 const BEHIND_MS_MAX = 5_000
 const BEHIND_POLL_MS = 20
-/** How often the sender of the resulting snapshot is partitioned, and the longest delay before that. */
+/**
+ * The probability that the leader sending a snapshot to the lagging replica is partitioned, and the longest delay before
+ * that partition.
+ */
 const DEPOSED_SHARE = 0.5
 const TRANSFER_MS_MAX = 300
 /** The longest time that an engine is slow before its host is partitioned. */
@@ -38,9 +43,9 @@ const busy = new WeakSet<FaultContext>()
 
 export const REPLICATION_FAULTS: Injectors = {
   /**
-   * Silences the leader, then silences its successor at the moment of its election, and reconnects the
-   * previous one, which may lead again. Several logs then end in different entries of different terms, with
-   * clients waiting on each, although no node has crashed.
+   * Blocks the leader's outgoing messages, then blocks those of its successor at the moment of its election, and reconnects
+   * the previous leader, which may lead again. Several logs then end in different entries of different terms, with clients
+   * waiting on each, although no node has crashed.
    */
   leaderRelay: (context) => {
     const target = pickGroup(context)
@@ -128,7 +133,10 @@ function deposeDuringTransfer(target: GroupContext): void {
   })
 }
 
-/** Waits until another node is about to replace `alone` as leader or, after the last handover, until one has. */
+/**
+ * Waits until another node is about to replace the isolated leader `alone`, and isolates that node instead. When no
+ * handovers are left, waits until a new leader has committed an entry, and ends the fault.
+ */
 function isolateSuccessor(
   target: GroupContext,
   alone: Silenced,
@@ -167,7 +175,10 @@ function hasCommitted(target: GroupContext, node: SimNode, termBefore: number): 
   return raft.termAt(raft.commit) === raft.term
 }
 
-/** A vote for the node may already be in flight, so it can win without sending anything more. */
+/**
+ * Whether the node leads a term after `termBefore`, or is a candidate whose term a peer has reached. That peer's vote may
+ * already be in flight, so the candidate can win without sending anything more.
+ */
 function isAboutToLead(target: GroupContext, node: SimNode, termBefore: number): boolean {
   const role = raftOf(target, node)?.role
   const term = termOf(target, node)

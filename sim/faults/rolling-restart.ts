@@ -79,7 +79,7 @@ function checkReady(
     const claim = `${node.host} reports that it is ready, but its replica of group ${group}`
     assert(votes && !replica.raft.isRepairing, `${claim} does not vote`)
     assert(votersOutgoing.length === 0 || votersOutgoing.includes(replica.id), `${claim} is still joining`)
-    // The control group may have no leader to catch up with.
+    // Skip the control group, which may have no leader to catch up with.
     if (group === CONTROL_GROUP) continue
     const { appliedIndex } = replica.raft
     assert(appliedIndex >= commit, `${claim} has applied ${appliedIndex} of ${commit} entries`)

@@ -1,8 +1,10 @@
 /**
- * A correct operator's rolling upgrade, alongside the other faults: all nodes start on an earlier release, and are upgraded, held,
- * released and rolled back one at a time. Every restart also draws another `max-value-size`.
+ * Simulates a correctly performed rolling upgrade, alongside the other faults. All nodes start on an earlier release. One
+ * node at a time is upgraded, is rolled back, or has `hold-cluster-version` set or cleared. Every restart also draws another
+ * `max-value-size`.
  *
- * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever meet a version it lacks.
+ * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever encounter a version that it
+ * does not support.
  */
 import { toStorageError } from '../../src/base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
@@ -14,7 +16,10 @@ import type { FaultContext, Injectors } from './fault-context.ts'
 
 const HOLD_SHARE = 0.2
 const ROLLBACK_SHARE = 0.2
-/** The last node that blocks the upgrade is often down for several polls, and returns unchanged. */
+/**
+ * The probability that the last node that blocks the upgrade is only taken down for `OUTAGE_MS`, which spans several version
+ * polls, and returns unchanged.
+ */
 const OUTAGE_SHARE = 0.6
 const OUTAGE_MS = 2_000
 
@@ -67,7 +72,10 @@ export function isUpgraded({ nodes }: SimCluster): boolean {
   return nodes.every(({ running }) => (running?.status().upgrade?.clusterVersion ?? 0) >= CLUSTER_VERSION_MAX)
 }
 
-/** The node serves at the previous version and is certainly a member, so the cluster is at that version too. */
+/**
+ * Whether the node serves at the previous cluster version and is certainly still a member, which proves that the cluster is
+ * at that version too.
+ */
 function isConfirmedMember(context: FaultContext, node: SimNode): boolean {
   const { mayBeRemoved, mayBeDisplacedUntilMs } = context.stateOf(node)
   return (

@@ -61,7 +61,7 @@ function block(context: FaultContext, from: string, to: string, forMs: number): 
 function injectFollowUps(context: FaultContext, node: SimNode): void {
   const { random, cluster } = context
   const spanMs = random.pick([20, 200, 1_000])
-  // A replica that may have forgotten a vote must hear from every other voter, so blocking one prolongs the repair.
+  // Block one peer to prolong the repair: a replica that may have lost a vote must hear from every other voter.
   const peer = random.pick(cluster.nodes.filter((other) => other !== node))
   context.note(node, 'receives nothing from a peer during its repair', { peer: peer.host })
   block(context, peer.host, node.host, 2 * spanMs)

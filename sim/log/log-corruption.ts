@@ -75,7 +75,10 @@ export function append(log: SharedLog, records: readonly LogRecord[]): Promise<v
   return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
 }
 
-/** Asserts equality, except that a lost base record may leave entries that were already compacted. */
+/**
+ * Asserts that a group was recovered as expected. If its log compaction record was lost, entries that were already compacted
+ * may reappear.
+ */
 export function assertSame(
   recovered: RecoveredGroup,
   group: number,
@@ -126,7 +129,7 @@ export function checkRecovery(built: Built, log: SharedLog, found: readonly Reco
   return corruptGroups
 }
 
-/** Corrupts a copy, opens it and checks the result, then checks that a restart finds the same. */
+/** Corrupts a copy of the WAL, opens it and checks the recovered state, then checks that a restart recovers the same state. */
 export async function corruptAndCheck(
   built: Built,
   what: string,
@@ -166,8 +169,8 @@ export async function runLogCorruption(seed: number): Promise<void> {
     const used = usedBytes(built.sim, path)
     const offset = random.below(used)
     const sector = Math.floor(offset / SECTOR_BYTES)
-    // Zeros in the last frame look torn unless a later frame proves it synced: the format's one known blind
-    // spot.
+    // Zero a sector or lose a file only after a clean close. Zeros in the last frame look like a torn write unless a later frame
+    // proves that it was synced; this is the only known corruption that the format cannot detect.
     const kind = random.pick(
       isClosed ? (['flip', 'break', 'zero', 'lose'] as const) : (['flip', 'break'] as const),
     )

@@ -64,7 +64,7 @@ export async function runLogSchedule(seed: number, schedule: LogSchedule): Promi
   }
 }
 
-/** Opening may fail or crash; each attempt is a new process. */
+/** Retries opening the WAL until it succeeds. An attempt may fail or crash, and each runs as a new process. */
 async function openUntilItWorks(run: LogRun, random: SimRandom, heal: () => void): Promise<void> {
   for (let attempt = 0; attempt < OPENING_ATTEMPTS_MAX; attempt++) {
     if (attempt === 5) heal()
@@ -116,7 +116,7 @@ function fault(random: SimRandom, call: SimDiskCall): SimDiskFault | null {
     case 'makeDirectory':
       return { kind: 'error', errno: 'EIO' }
     default:
-      // An unreadable sector is corruption rather than a failure, and is covered by other tests.
+      // Inject no fault here. An unreadable sector is corruption rather than an I/O failure, and is covered by other tests.
       return null
   }
 }

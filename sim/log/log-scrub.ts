@@ -69,8 +69,8 @@ export async function runLogScrub(seed: number, corruptions: number): Promise<Sc
 }
 
 /**
- * `isBeforeStart` means that a restart may precede detection. Startup would mistake zeros in the last frame
- * for a torn write (the known blind spot), so none are injected.
+ * `isBeforeStart` means that the process may restart before the corruption is detected. No sector is zeroed in that case,
+ * because startup cannot distinguish zeros in the last frame from a torn write.
  */
 function corruptRandomly({ sim }: LogRun, random: SimRandom, isBeforeStart: boolean): string {
   const path = random.pick(sim.paths().filter((one) => /^log\/\d+\.segment$/.test(one)))
@@ -102,8 +102,8 @@ async function scrub(run: LogRun): Promise<boolean> {
 }
 
 /**
- * At any crash point, groups not reported as corrupt hold exactly what was acknowledged. Once the repair is
- * durable, all groups do.
+ * Crashes at a random point of a repair, and checks that the groups not reported as corrupt hold exactly what was
+ * acknowledged. Once the repair is durable, all groups must.
  */
 async function crashDuringRepair(run: LogRun, random: SimRandom): Promise<void> {
   run.crashAfterCalls(random.between(1, CRASH_CALLS_MAX))

@@ -169,7 +169,7 @@ function randomRecord(
   return { kind: 'dropGroup', group }
 }
 
-/** A position has one membership, as in Raft. */
+/** Derives the membership from the log position, so that each position has exactly one, as in Raft. */
 function membershipAt(position: LogPosition): Buffer {
   return Buffer.from(`m${position.index}/${position.term}`)
 }

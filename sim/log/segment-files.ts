@@ -5,7 +5,7 @@ import type { SimDisk } from '../disk/disk.ts'
 
 const SEGMENT = new RegExp(`^${LOG_DIRECTORY}/\\d+\\.segment$`)
 
-/** The segment paths, oldest first, excluding those kept as evidence. */
+/** The segment paths, oldest first, excluding quarantined segments. */
 export function segmentsOf(disk: SimDisk): string[] {
   return disk
     .paths()

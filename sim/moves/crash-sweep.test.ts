@@ -8,7 +8,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 const TAG = 'bar'
 const SLOT = String(slotOf(TAG))
 const KEYS = Array.from({ length: 5 }, (_, at) => `{${TAG}}${at}`)
-/** Receive, send, compare, import, freeze, take over, release and end, at least. */
+/** The minimum number of steps in a slot move: receive, send, compare, import, freeze, take over, release and end. */
 const STEPS_MIN = 8
 
 const groupsOf = (node: SimNode) => node.running?.status().groups ?? []
@@ -17,7 +17,7 @@ const leaderOf = ({ cluster }: Scenario, gid: number): SimNode[] =>
     groupsOf(node).some((group) => group.gid === gid && group.local?.role === 'leader'),
   )
 
-/** The total over all three groups. */
+/** The number of committed entries, summed over all three groups. */
 function committedEntries({ cluster }: Scenario): number {
   const groups = cluster.nodes.flatMap(groupsOf)
   return [0, 1, 2].reduce(
@@ -35,7 +35,7 @@ const VICTIMS: Readonly<
 }
 
 for (const [name, choose] of Object.entries(VICTIMS)) {
-  test(`a power cut of ${name} after each step of a move loses and repeats nothing`, async () => {
+  test(`a power loss on ${name} after each step of a slot move loses and duplicates nothing`, async () => {
     const scenario = await startScenario({
       seed: 5,
       nodes: 3,

@@ -45,7 +45,7 @@ export class IdealReplica implements MoveSource {
   readonly #engine: Engine
   readonly #clock: Clock
   readonly #applier: Applier<KvCommand, Reply>
-  /** By index. */
+  /** The entries that this replica proposed, by log index. */
   readonly #proposed = new Map<number, LocalEntry<KvCommand, Reply>>()
   #received = 0
 
@@ -107,7 +107,7 @@ export class IdealReplica implements MoveSource {
     return (await readHeld('', this.#engine))?.records ?? new Map()
   }
 
-  /** Never needed: no call stays open for long enough. */
+  /** Leadership transfer is not simulated: no call here stays pending for long enough to trigger one. */
   handOver(): boolean {
     return false
   }

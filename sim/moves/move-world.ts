@@ -97,7 +97,7 @@ export class MoveWorld {
     }
   }
 
-  /** The scope that the group itself has stored. */
+  /** The group's scope (its slot ranges and their states) as the group itself stores it. */
   scopeOf(group: GroupId): Scope {
     const { newest, initialScope } = this.#groupOf(group)
     return scopeOf(newest.store.scope) ?? initialScope
@@ -110,7 +110,8 @@ export class MoveWorld {
   /** Sends a command as a client. Resolves to undefined if the outcome is unknown. */
   ask(group: GroupId, command: KvCommand): Promise<Reply | undefined> {
     const { newest, initialScope } = this.#groupOf(group)
-    // A group that has never moved a slot does not check its scope, because gateways never send it other groups' keys.
+    // Check the scope here for a group that has never moved a slot. Such a group does not check it itself, because gateways never
+    // send it other groups' keys.
     const refusal = newest.store.scope === '' ? outOfScope(initialScope, command) : null
     if (refusal !== null) return Promise.resolve(refusal)
     return new Promise((reply) =>
@@ -146,7 +147,10 @@ export class MoveWorld {
     })
   }
 
-  /** Delivers one update to the node at a time, and may elect it or stall it. */
+  /**
+   * On each tick, either elects one of the node's replicas, lets one catch up, or refreshes the node's catalog. It may also
+   * freeze the node.
+   */
   #tickNode(node: Node): void {
     const random = this.#random
     const [group, replica] = random.pick([...node.replicas])

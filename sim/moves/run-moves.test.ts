@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runMoves } from './run-moves.ts'
 
-test('lost, repeated and late move steps leave each slot one owner and apply each write once', async () => {
+test('despite lost, repeated and late move steps, each slot has one owner and each write is applied once', async () => {
   const total = { done: 0, givenUp: 0, acknowledged: 0 }
   for (let seed = 1; seed <= 8; seed++) {
     const result = await runMoves(seed).catch((cause: unknown) => {

@@ -32,10 +32,13 @@ export type MovesResult = {
 }
 
 const FAULTS_MS = 10_000
-/** For the last late command to arrive, and the last node to thaw; then for the moves to end. */
+/**
+ * How long the run continues after the faults end: long enough for the last delayed command to arrive, the last frozen node
+ * to resume, and the moves to finish.
+ */
 const HEALING_MS = 2 * DELAY_MS_MAX + 3_000
 const RUN_MS_MAX = 60_000
-/** One client each. */
+/** The hash tags of the keys. Each tag has one client. */
 const TAGS = ['a', 'b', 'c']
 const KEYS_PER_TAG = 6
 const CLIENT_PAUSE_MS_MAX = 200
@@ -54,7 +57,7 @@ class MovesRun {
   readonly #scheduler: Scheduler
   readonly #random: SimRandom
   readonly #world: MoveWorld
-  /** By key. */
+  /** The exactly-once checker of each key. */
   readonly #oracles = new Map<string, SerialOracle>()
   #isEnding = false
 
@@ -169,7 +172,7 @@ class MovesRun {
     const world = this.#world
     const until = (): boolean => {
       const scopes = world.groups.map((group) => world.scopeOf(group))
-      // Where two ranges overlap, one begins within the other.
+      // Checking the first slot of each range suffices: if two ranges overlap, one begins within the other.
       for (const { ranges } of scopes)
         for (const { first } of ranges) {
           const servers = scopes.reduce((count, { serves }) => count + (serves[first] as number), 0)
@@ -180,7 +183,10 @@ class MovesRun {
     await this.#scheduler.run({ until, untilMs: this.#scheduler.nowMs + forMs })
   }
 
-  /** A move is retried after any error, so a bug could otherwise go unnoticed. */
+  /**
+   * Checks the logged errors of failed move attempts. A move is retried after any error, so a bug could otherwise go
+   * unnoticed.
+   */
   #checkAttempts(): void {
     for (const { fields } of this.#world.log.lines) {
       const { error } = fields

@@ -38,7 +38,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'expired-by-the-reader-clock': {
     file: 'src/kv/machine.test.ts',
-    title: 'a query behind the clock of its reader asks for time',
+    title: 'a query waits for logical time to advance',
   },
   'flush-amid-an-entry': {
     file: 'src/replica/state/state-store.test.ts',
@@ -50,7 +50,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'frozen-slots-still-served': {
     file: 'src/kv/slots/moves.test.ts',
-    title: 'is served by one group at any time',
+    title: 'is served by at most one group at a time, and the other group redirects to it',
   },
   'index-outlives-its-segment': {
     file: 'src/server/vector/collections/view/segment-indexes.test.ts',
@@ -110,7 +110,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'sessions-stay-behind': {
     file: 'src/kv/slots/moves.test.ts',
-    title: 'takes its deduplication sessions along',
+    title: 'keeps its deduplication sessions, so the target does not repeat a command',
   },
   'skipped-entry-taken-for-lost': {
     file: 'src/replica/proposer.test.ts',
@@ -126,7 +126,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'snapshot-claims-more-than-it-holds': {
     file: 'src/replica/snapshot/snapshot-transfer.test.ts',
-    title: 'a snapshot carries the index of its engine view',
+    title: 'a snapshot carries the applied index of its engine snapshot, even if the sender applies',
   },
   'source-removes-before-the-target-has-all': {
     file: 'src/kv/slots/moves.test.ts',
@@ -134,7 +134,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'unknown-outcome-called-refused': {
     file: 'src/server/routing/group-router.test.ts',
-    title: 'a write sent earlier fails as unknown, even if the last attempt was not sent',
+    title: 'a write that an earlier attempt sent fails as unknown, even if the last attempt was not',
   },
   'wiped-first-node-bootstraps': {
     file: 'sim/regressions/cluster/bootstrap.test.ts',

@@ -28,26 +28,26 @@ function mutatedFiles(mutant: Mutant): ReadonlyMap<string, string> {
   return texts
 }
 
-test('every edit fits the sources exactly once, and what results can be read', () => {
+test('every edit matches the sources exactly once, and the mutated files still parse', () => {
   for (const mutant of MUTANTS) {
     for (const text of mutatedFiles(mutant).values())
       assert.doesNotThrow(() => stripTypeScriptTypes(text), mutant.name)
   }
 })
 
-test('every mutant has a name of its own and a seed that killed it, and the list names no others', () => {
+test('mutant names are unique, and kills.json has an entry for each mutant and no others', () => {
   const names = MUTANTS.map(({ name }) => name)
   assert.equal(new Set(names).size, names.length)
   assert.deepEqual(Object.keys(KILLS), names)
 })
 
-test('an edit that fits nowhere, or twice, is refused', () => {
+test('an edit that matches nowhere, or twice, is rejected', () => {
   assert.throws(() => edited('a b a', edit('x.ts', 'a', 'c')), /2 occurrences/)
   assert.throws(() => edited('a b a', edit('x.ts', 'd', 'c')), /0 occurrences/)
   assert.equal(edited('a b', edit('x.ts', 'b', '$&')), 'a $&')
 })
 
-test('a checker that speaks has found the bug; a program that stumbles has not', () => {
+test('a checker failure kills a mutant, but an incidental error such as a TypeError does not', () => {
   const of = (error: unknown) => verdictOf(chainOf(error)).kind
   const assertion = new assert.AssertionError({ message: 'both 1 and 2 lead term 3' })
   assert.equal(of(new Error('seed 1 failed', { cause: assertion })), 'killed')
@@ -61,7 +61,7 @@ test('a checker that speaks has found the bug; a program that stumbles has not',
   assert.equal(of('a text'), 'killed')
 })
 
-test('a search that gave up has found nothing', () => {
+test('an undecided linearizability search does not kill a mutant', () => {
   const of = (verdict: string) => verdictOf(chainOf(new Error(`not linearizable: ${verdict}`))).kind
   assert.deepEqual([of('violated'), of('undecided')], ['killed', 'broken'])
   assert.doesNotMatch(JSON.stringify(KILLS), /undecided/)

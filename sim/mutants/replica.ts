@@ -1,4 +1,7 @@
-/** Bugs between consensus and the engine: applying, replying, truncating, sending and installing. */
+/**
+ * Bugs in the layer between Raft and the engine: applying entries, replying to clients, truncating the log, and sending and
+ * installing snapshots.
+ */
 import { edit, type Mutant } from './mutant.ts'
 
 const STORE = 'src/replica/state/state-store.ts'
@@ -55,8 +58,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         STORE,
-        '      await this.#engine.persist()\n    } catch (error) {\n      // The engine',
-        '    } catch (error) {\n      // The engine',
+        '      await this.#engine.persist()\n    } catch (error) {\n      // Any error',
+        '    } catch (error) {\n      // Any error',
       ),
     ],
   },
@@ -183,8 +186,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    // The bug fails them at the loss of leadership, not when an entry overwrites them: overwritten entries are
-    // certainly lost with three voters, but may still commit with five.
+    // This mutant fails in-flight proposals as soon as leadership is lost, not when their entries are overwritten. Overwritten
+    // entries are certainly lost with three voters, but may still commit with five.
     name: 'entries-of-a-lost-leadership-taken-for-lost',
     source: 'Jepsen: a leader that steps down returns a definite error for entries that other replicas hold',
     edits: [

@@ -94,7 +94,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    // Both waits must be removed: the floor record follows the copies in the same WAL, so waiting for it covers both.
+    // The mutant must remove both waits for a sync. The floor record, which marks the old segments as obsolete, follows the
+    // copied records in the same WAL, so waiting for it also waits for the copies.
     name: 'segment-removed-beside-its-copies',
     source: 'LevelDB, RocksDB: the old file is deleted before the new one is synced',
     edits: [

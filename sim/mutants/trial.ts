@@ -24,7 +24,7 @@ export const FIRST_SEED = 10_001
 export type Search = { readonly simulation: SimulationName; readonly from: number; readonly budget: Budget }
 export type Attempt = Search | ({ readonly simulation: 'directed' } & DirectedTest)
 
-/** Runs without a mutant, by command line. Many mutants share one. */
+/** A cache of control runs (runs without a mutant), by command line. Many mutants share the same control run. */
 export type Controls = Map<string, Trial>
 
 export type Trial = {

@@ -1,4 +1,4 @@
-/** Bugs in rolling upgrades, and in a node that meets the state of a later release. */
+/** Bugs in rolling upgrades, and in how a node handles state written by a later release. */
 import { edit, type Mutant } from './mutant.ts'
 
 const BUGS: readonly Mutant[] = [

@@ -39,7 +39,7 @@ export function verdictOf(chain: readonly ErrorFacts[]): Verdict {
     ({ name, message }) => CRASH_PATTERN.test(name) || CRASH_PATTERN.test(message),
   )
   if (hasCrashed) return { kind: 'broken', reason: `${root.name}: ${reason}` }
-  // Node's own errors do not count, except for assertions, which are ours.
+  // A Node.js error (`ERR_*`) does not kill a mutant, except for `ERR_ASSERTION`, which comes from this project's assertions.
   if (/\[ERR_/.test(root.name) && !/ERR_ASSERTION/.test(root.name)) return { kind: 'broken', reason }
   if (GENERIC_MESSAGE.test(root.message) || isUndecided(chain)) return { kind: 'broken', reason }
   return { kind: 'killed', reason }

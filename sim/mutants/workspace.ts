@@ -49,7 +49,7 @@ export async function runNode(
 ): Promise<string | null> {
   const child = spawn(process.execPath, args, {
     cwd: folder,
-    // Nothing is inherited: NODE_TEST_CONTEXT would override the reporter of a directed test.
+    // The child inherits no environment variables, because NODE_TEST_CONTEXT would override the reporter of a directed test.
     env: {
       NODE_COMPILE_CACHE: path.join(folder, 'compile-cache'),
     },

@@ -75,7 +75,7 @@ class End {
     this.connection[how]()
   }
 
-  /** Its process is running, and `onClose` has not been called. */
+  /** Whether this end's process is running and `onClose` has not been called. */
   get isOpen(): boolean {
     return this.closes === 0 && this.#clock.state === 'running'
   }

@@ -23,9 +23,9 @@ import type { Gate } from '../world/clock.ts'
 import { eventTag, type Scheduled, type Scheduler } from '../world/scheduler.ts'
 import type { Link } from './network-link.ts'
 
-/** The combined kernel buffers of both hosts for one direction. */
+/** The TCP window size, which models the combined kernel buffers of both hosts for one direction. */
 export const WINDOW_BYTES = 256 * 1024
-/** How long an ended connection waits for the other side, as in the real adapter. */
+/** How long a connection waits for the other side to close after `end`, as in the real network adapter. */
 const END_TIMEOUT_MS = 10_000
 /** The retransmission interval towards a host that is down. */
 const RETRY_MS = 400
@@ -63,7 +63,7 @@ export type ConnectionWorld = {
 
 export class SimConnection implements Connection {
   readonly remote: Address
-  /** The other end; null until it accepted. */
+  /** The other end; null until it has accepted the connection. */
   peer: SimConnection | null = null
   readonly #world: ConnectionWorld
   #handler: ConnectionHandler | null = null
@@ -407,7 +407,7 @@ export class SimConnection implements Connection {
     this.#handler?.onClose(errno === undefined ? undefined : this.#fault(errno))
   }
 
-  // The receiver's handler has the bytes, so the sender's window opens once the return link is unblocked.
+  // Opens the sender's window for bytes that the receiver's handler has consumed, as soon as the return link is unblocked.
   #acknowledge(byteCount: number): void {
     const sender = this.peer
     assert(sender !== null)

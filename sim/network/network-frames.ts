@@ -50,7 +50,7 @@ const TOUCHED: ReadonlySet<number> = new Set([
   FrameType.request,
   FrameType.response,
 ])
-/** These frames have no response, so they may arrive on any connection at any time. */
+/** The frame types that may be replayed. They have no response, so they may arrive on any connection at any time. */
 const REPLAYED: ReadonlySet<number> = new Set([FrameType.raft, FrameType.notice])
 
 export class FrameFaultInjector {
@@ -81,8 +81,8 @@ export class FrameFaultInjector {
   }
 
   /**
-   * Called when another machine takes over this name. Its connections announce a new identity, so old frames
-   * must not be replayed on them.
+   * Discards the recorded frames. Called when another host takes over this name: its connections announce a new identity, so
+   * old frames must not be replayed on them.
    */
   forgetSent(): void {
     this.#sent.clear()

@@ -155,7 +155,7 @@ describe('partitions', () => {
   })
 })
 
-describe('death', () => {
+describe('crash', () => {
   test('of a process: its sent data arrives, then the peer sees a close', async () => {
     for (const [notice, heard] of [
       ['close', 'orderly'],
@@ -209,7 +209,7 @@ describe('death', () => {
 })
 
 describe('other faults', () => {
-  test('a reset ends both ends at once', async () => {
+  test('a reset closes both ends at once', async () => {
     const lab = new Lab(19)
     const [client, server] = await lab.pair()
     lab.network.reset('a', 'b')
@@ -228,7 +228,7 @@ describe('other faults', () => {
     assert.deepEqual(client.closes, ['ECONNRESET'])
   })
 
-  test('a frozen process accepts late and answers late; its peers see connections that open and hang', async () => {
+  test("a frozen process accepts and replies only after it resumes; its peers' connections open and then hang", async () => {
     const lab = new Lab(21)
     const [client, server] = await lab.pair()
     const clock = lab.clocks.get('b')

@@ -58,7 +58,7 @@ export interface SimNetwork {
   heal(): void
   /** Like `heal`, for the links that `isHealed` selects. */
   healBetween(isHealed: (from: string, to: string) => boolean): void
-  /** Both ends of every connection between the two see a reset. */
+  /** Resets both ends of every connection between the two hosts. */
   reset(left: string, right: string): void
   /** Resets the ends on `forgetful`. The ends on `other` notice only when they send. */
   halfOpen(forgetful: string, other: string): void

@@ -59,7 +59,7 @@ function count(writes: readonly Write[], outcome: Outcome): number {
   return writes.filter((each) => each.outcome === outcome).length
 }
 
-describe('a guarded store on a service that loses replies', () => {
+describe('a guarded object store on a service that loses replies', () => {
   test('at most one racing create wins, and no caller gets a wrong outcome', async () => {
     let won = 0
     let unknown = 0

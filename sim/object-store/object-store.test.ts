@@ -36,7 +36,7 @@ describe('faults of the simulated store', () => {
     assert.equal(bucket.calls, 3)
   })
 
-  test('the probe detects a store that ignores conditions', async () => {
+  test('the capability probe detects a store that ignores write conditions', async () => {
     const bucket = createSimObjectStore({ faults: () => ({ kind: 'ignoreCondition' }) })
     const abilities = await bucket.connect().probe()
     assert.deepEqual(

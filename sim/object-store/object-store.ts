@@ -153,7 +153,7 @@ class Bucket implements SimObjectStore {
     if (condition?.kind === 'ifVersion' && present?.info.version !== condition.version)
       throw storageError('objectChanged', at(name))
     this.#assertNoFolder(name)
-    // As in S3, the version is a hash of the content, so that no caller comes to rely on more.
+    // As in S3, the version is a hash of the content, so that no caller can rely on a version being unique to one write.
     const version = createHash('md5').update(bytes).digest('hex')
     const modifiedMs = this.#clock?.wallMs() ?? ++this.#written
     const info = { name, sizeBytes: bytes.length, version, modifiedMs }
@@ -182,7 +182,10 @@ class Bucket implements SimObjectStore {
     for (const name of names) this.#objects.delete(name)
   }
 
-  /** Only directory stores enforce this rule. Checking it here catches a violation before it breaks a real backup. */
+  /**
+   * Asserts that no object name is also the directory of another. Only file system stores enforce this rule; checking it
+   * here catches a violation before it breaks a real backup.
+   */
   #assertNoFolder(name: string): void {
     for (const other of this.#objects.keys())
       assert(!other.startsWith(`${name}/`) && !name.startsWith(`${other}/`), `${name} and ${other} conflict`)

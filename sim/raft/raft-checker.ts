@@ -16,7 +16,7 @@
  * It keeps its own record of what each disk must hold, from `readyTaken` and `persisted` alone.
  * Invariants are those of any Raft group: one leader per term; term and vote kept across
  * restarts; log matching; leader completeness; committed entries never change; committed means
- * durable on each joint quorum; nothing is promised before it is durable; a leader only appends; one
+ * durable on each joint quorum; no vote or acknowledgement is sent before it is durable; a leader only appends; one
  * membership change at a time, and a snapshot has the membership of its position; equal applied
  * index, equal state; a read sees everything committed before it was requested.
  */
@@ -90,7 +90,10 @@ class TermLog {
     return index === this.baseIndex ? this.baseTerm : this.#terms[index - this.baseIndex - 1]
   }
 
-  /** Also true for an index that a snapshot covers: the log once held that entry, and it was committed. */
+  /**
+   * Whether the log holds this entry. Also true for an index that a snapshot covers: the log once held that entry, and it
+   * was committed.
+   */
   holds(index: number, term: number): boolean {
     return index < this.baseIndex || this.termAt(index) === term
   }
@@ -128,7 +131,7 @@ class Shadow {
   commit = 0
   applied = 0
   term = 0
-  /** The term in which it was leader at its latest Ready, or 0 if it was not. */
+  /** The term in which the replica was leader at its latest Ready, or 0 if it was not leader. */
   ledTerm = 0
 
   constructor(state: RaftState) {
@@ -153,7 +156,7 @@ class Checker implements RaftChecker {
   /** By replica and context, the commit index when the read was requested. */
   readonly #asked = new Map<ReplicaId, Map<number, number>>()
 
-  /** Index 0 counts as committed: `#commits[i - 1]` is entry i. */
+  /** The highest index that any replica has committed; 0 at first. `#commits[i - 1]` is entry i. */
   get commit(): number {
     return this.#commits.length
   }
@@ -224,7 +227,8 @@ class Checker implements RaftChecker {
       shadow.membershipIndexes = [...kept, ...indexesOfMemberships(entries)]
     }
     if (leads) {
-      // A new leader may not know yet that an earlier membership change is committed.
+      // Use the group's commit index, not the leader's: a new leader may not know yet that an earlier membership change is
+      // committed.
       const pending = shadow.membershipIndexes.filter((index) => index > this.commit)
       if (pending.length > 1)
         assert.fail(`leader ${raft.id} has membership changes pending at ${pending.join()}`)
@@ -254,7 +258,8 @@ class Checker implements RaftChecker {
       const { lastIndex } = shadow.durable
       if (message.index > lastIndex)
         assert.fail(`${message.from} acknowledged ${message.index}, durable is ${lastIndex}`)
-      // A leader's log has no entries of later terms, so such an entry cannot be the one being acknowledged.
+      // The durable entry at the acknowledged index must not have a later term than the leader's, because the leader's log cannot
+      // contain such an entry.
       const durableTerm = shadow.durable.termAt(message.index) ?? 0
       if (durableTerm > message.term)
         assert.fail(
@@ -295,8 +300,8 @@ class Checker implements RaftChecker {
 
   /** Checks that all durable state is recovered, except where an in-flight write may have replaced it. */
   #checkRecovery(id: ReplicaId, before: Shadow, state: RaftState): void {
-    // Detected corruption may have destroyed anything. `#votes` still checks that the replica never votes
-    // twice.
+    // Skip the check after detected corruption, which may have destroyed any state. `#votes` still checks that the replica never
+    // votes twice.
     if (state.mayVoteFrom !== null) return
     assert(state.hardState.term >= before.hardState.term, `${id} forgot its term`)
     if (state.hardState.term === before.hardState.term && before.hardState.vote !== null) {
@@ -307,8 +312,8 @@ class Checker implements RaftChecker {
     )
     const sure = Math.min(before.durable.lastIndex, ...rewrites)
     const found = new TermLog(state.base, state.entries)
-    // A snapshot replaced a log that conflicted at its base, and that therefore had no committed entries
-    // after it.
+    // Skip the check if a snapshot replaced a log that conflicted at the snapshot's index. Such a log had no committed entries
+    // after that index.
     const { baseIndex, baseTerm } = found
     const replaced = before.durable.termAt(baseIndex)
     if (replaced !== undefined && replaced !== baseTerm && this.#commits[baseIndex - 1]?.term === baseTerm)

@@ -63,7 +63,8 @@ class RaftRun {
     this.#world = new RaftWorld(random, { lossChance, duplicateChance, reorders, burst })
     const ids = Array.from({ length: REPLICAS_MAX }, (_, at) => makeReplicaId(at + 1))
     const voters = ids.slice(0, random.pick([1, 2, 3, 3, 3, 5]))
-    // With fewer voters, every quorum needs the corrupt one, so the group may correctly block forever.
+    // Inject corruption only with three or more voters. With fewer, every quorum needs the corrupt voter, so the group may
+    // correctly block forever.
     const mayCorrupt = !mayChangeMembership && voters.length >= 3 && random.chance(0.7)
     this.#voters = voters
     const flapping = random.pick(voters)

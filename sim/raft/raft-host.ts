@@ -24,10 +24,10 @@ import type {
 import type { RaftChecker } from './raft-checker.ts'
 
 const READYS_IN_A_ROW_MAX = 10_000
-/** More than a single corruption can lose. */
+/** The number of earlier hard states to keep, which is more than a single corruption can lose. */
 const HARD_STATES_KEPT = 8
 
-/** A context that no ordinary read uses. */
+/** The context of reads that are granted without contacting a peer. No ordinary read uses this value. */
 const IMMEDIATE_CONTEXT = -1
 
 export type HostOptions = Omit<RaftOptions, 'id'>
@@ -157,8 +157,8 @@ export class RaftHost {
   }
 
   /**
-   * While the host is down, makes the durable log unreadable from `index` onwards. Recovery still sees that
-   * it reached `known`.
+   * While the host is down, makes the durable log unreadable from `index` onwards. Recovery can still tell that the log once
+   * reached index `known`.
    */
   corrupt(index: LogIndex, known: LogIndex): void {
     assert(this.#raft === null && this.#mayVoteFrom === null)
@@ -176,7 +176,8 @@ export class RaftHost {
     const older = this.#replacedLog
     this.#replacedLog = null
     if (older === null) return false
-    // Compaction since then sets the base. If the old log conflicts at the base, none of it survives.
+    // Keep the current base, which a later compaction may have advanced. If the old log conflicts at the base, none of it
+    // survives.
     const known = older.find((entry) => entry.index === index)
     const joins = known === undefined ? older[0]?.index === index + 1 : known.term === term
     this.#mayVoteFrom = Math.max(this.durableRange.last, older.at(-1)?.index ?? 0) as LogIndex

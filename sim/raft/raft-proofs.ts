@@ -5,7 +5,7 @@
  * - Once all faults are healed, all replicas converge.
  * - A healthy leader is not deposed.
  * - A leadership transfer reaches its target, even under load.
- * - A leader that receives no messages is replaced.
+ * - A leader that can send but not receive is replaced.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../src/base/ids.ts'
@@ -16,7 +16,10 @@ import type { RaftWorld } from './raft-world.ts'
 
 /** A replica that was removed long ago, does not know it, and does not use pre-vote. */
 const REMOVED_REPLICA = makeReplicaId(99)
-/** Far more than a leadership transfer needs, which is two messages and an election. */
+/**
+ * The number of message rounds per tick. It is far more than a leadership transfer needs, which is two messages and an
+ * election.
+ */
 const ROUNDS_PER_TICK = 40
 
 /** With every replica restarted and connected, all reach the same state. */
@@ -67,8 +70,9 @@ export function proveStability(world: RaftWorld, electionTicks: number): void {
 }
 
 /**
- * Clients keep writing as fast as the network allows, so the target may lack the latest entries. It must lead
- * in the very next term, which shows that no other replica was elected and no election was repeated.
+ * Checks that a leadership transfer succeeds while clients write as fast as the network allows, so that the target may lack
+ * the latest entries. The target must lead in the very next term, which shows that no other replica was elected and no
+ * election was repeated.
  */
 export function proveTransfer(world: RaftWorld, electionTicks: number): void {
   const { leader } = world

@@ -37,7 +37,7 @@ export class RaftWorld {
    * Pairs (a, b) in which b restarted after disk corruption, and a has not yet connected to the new process.
    */
   readonly #unconnected = new Set<string>()
-  /** Sent by a process that has died since. */
+  /** Packets whose sending process has since died. */
   readonly #fromDeadProcess = new WeakSet<Packet>()
   /** Replicas on different sides cannot communicate. Null means no partition. */
   side: ReadonlyMap<ReplicaId, number> | null = null
@@ -86,7 +86,7 @@ export class RaftWorld {
     return latest
   }
 
-  /** Returns a replica that believes it is leader half of the time, if there is one, and otherwise `host`. */
+  /** With probability 0.5, returns a replica that believes it is the leader, if there is one. Otherwise returns `host`. */
   leaderOr(host: RaftHost): RaftHost {
     const leaders = this.awake.filter((each) => each.raft.role === 'leader')
     return leaders.length > 0 && this.random.chance(0.5) ? this.random.pick(leaders) : host
@@ -161,7 +161,7 @@ export class RaftWorld {
     if (this.random.chance(0.3)) for (const other of this.hosts) this.#connect(other, host.id)
   }
 
-  /** `host` may notice that other replicas have restarted. */
+  /** Randomly connects `host` to the restarted replicas, which tells it that they have restarted. */
   connectSome(host: RaftHost): void {
     if (this.#unconnected.size > 0 && this.random.chance(0.3)) this.#connectAll(host)
   }
@@ -246,7 +246,7 @@ export class RaftWorld {
     }
   }
 
-  /** The sender of a lost snapshot is always notified. */
+  /** Drops a packet. If it is a snapshot, the sender is always notified of the failure. */
   #lose(packet: Packet): void {
     if (packet.kind === 'snapshot') this.#report(packet.from, packet.to, null)
   }

@@ -146,7 +146,8 @@ export class RaftWorld {
     const joiners = idsOf(option(args, 'joiners'))
     for (const id of [...voters, ...learners, ...joiners]) {
       const state = bootstrapState(joiners.includes(id) ? EMPTY_MEMBERSHIP : membership)
-      // The election timeout is always `electionTicks`; incarnations differ in their reads only.
+      // This value is so small that the election timeout is always `electionTicks`. It varies by incarnation only to keep the
+      // reads of different incarnations distinct.
       const random = (): number => (this.#incarnations.get(id) ?? 0) * 2 ** -26
       const host = new RaftHost(id, state, { ...options, random }, this.#checker, {
         send: (packet) => this.#send(packet),

@@ -1,4 +1,4 @@
-/** Revocation on whole simulated nodes, under the faults that a random seed seldom holds for longer than a lease. */
+/** Tests user revocation on complete simulated nodes, under faults that outlast a lease, which random seeds seldom produce. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Access, Login } from '../../src/auth/access.ts'
@@ -53,7 +53,7 @@ test('a revocation reaches a learner, suspends a partitioned node within the lea
   assert.equal((await logIn(isolated, 'ann', '')).kind, 'denied')
 })
 
-test('the workload of users holds through a long partition and a long pause', async () => {
+test('the user management workload passes its checks through a long partition and a long pause', async () => {
   const { cluster, settle } = await startScenario({
     seed: 2,
     nodes: 3,
@@ -74,7 +74,7 @@ test('the workload of users holds through a long partition and a long pause', as
   assert(accessOf(cluster.nodes[0] as SimNode).state.revision >= 20)
 })
 
-test('a tenant never sees the next collection of a name, also on a node whose replica lags', async () => {
+test('a tenant never sees another collection that reuses a name, even on a node whose replica lags', async () => {
   const { cluster, settle } = await startScenario({
     seed: 3,
     nodes: 3,

@@ -137,7 +137,7 @@ test('an idle cluster uploads nothing', async () => {
   assert.equal(status()?.lagMs, 0)
 })
 
-test('history lists a FLUSHALL of three groups once, and the moment before it has every key', async () => {
+test('history lists a FLUSHALL of three groups once, and a restore to just before it has every key', async () => {
   const { cluster, archive, call, restored, untilCovered } = await begin({ nodes: 3, dataGroups: 3 })
   await call(...Array.from({ length: 30 }, (_, key) => `SET key${key} flushall`))
   await cluster.run(2)
@@ -152,7 +152,7 @@ test('history lists a FLUSHALL of three groups once, and the moment before it ha
   assert.equal(await restored(LATEST, 'DBSIZE'), 0)
 })
 
-test('followers hold their logs through a store outage and a restart, so a new archiver leaves no gap', async () => {
+test('followers retain their logs through a store outage and a restart, so a new archiver leaves no gap', async () => {
   const { scenario, cluster, bucket, clock, increment, restored, status, periods, untilCovered } =
     await begin({
       nodes: 3,
@@ -183,7 +183,7 @@ test('followers hold their logs through a store outage and a restart, so a new a
   assert(Math.max(...logs) < 8 * KIB, 'archived entries are compacted')
 })
 
-test('beyond the limit of held entries, writes continue, the gap is reported, and a standby crosses it', async () => {
+test('when log retention hits its limit, writes continue, the gap is reported, and a standby gets past it', async () => {
   const world = await begin({ heldBytesMax: 8 * KIB })
   const {
     scenario,
@@ -217,7 +217,7 @@ test('beyond the limit of held entries, writes continue, the gap is reported, an
   assert((standby.reachedMs ?? 0) > gapMs)
 })
 
-test('a nearly full disk releases the held entries, and writes continue', async () => {
+test('a nearly full disk releases the log entries retained for the archive, and writes continue', async () => {
   const { cluster, bucket, call, increment, restored, status, untilCovered } = await begin({
     capacityBytes: 128 * MIB,
   })
@@ -239,7 +239,7 @@ test('a nearly full disk releases the held entries, and writes continue', async 
   assert.equal(await restored(LATEST, 'GET n'), '201')
 })
 
-test('the loss of the newest object is reported as a gap, busy or idle, and a standby crosses it', async () => {
+test('losing the newest archive object is reported as a gap, busy or idle, and a standby gets past it', async () => {
   const { scenario, cluster, bucket, source, clock, archive, call, restored, status, untilCovered } =
     await begin()
   const state = new RestoredState({ engines: createMemoryEngineStore(), clock }, source, () => undefined)
@@ -261,7 +261,7 @@ test('the loss of the newest object is reported as a gap, busy or idle, and a st
   }
 })
 
-test('a gap is reported although the reply to the next upload is lost', async () => {
+test('a gap is reported even if the reply to the next upload is lost', async () => {
   const { cluster, bucket, increment, status, untilCovered } = await begin({ heldBytesMax: 8 * KIB })
   bucket.setFaults(OUTAGE)
   await increment(200)
@@ -273,7 +273,7 @@ test('a gap is reported although the reply to the next upload is lost', async ()
   assert.equal(status()?.gaps, 1)
 })
 
-test('the other nodes report the lag if the control leader does not archive', async () => {
+test('the other nodes report the archive lag if the control leader does not archive', async () => {
   const { scenario, cluster, call } = await begin({ nodes: 3 })
   const restart = async (node: SimNode): Promise<void> => {
     node.crash('reset', false)
@@ -302,7 +302,7 @@ test('an upload whose reply is lost is read back, not repeated', async () => {
   assert.equal(await restored(LATEST, 'GET n'), '30')
 })
 
-test('an old copy of the data directory begins a new chain', async () => {
+test('a cluster started from an old copy of the data directory begins a new archive chain', async () => {
   const { cluster, call, clock, restored, status, untilCovered } = await begin()
   const node = cluster.nodes[0] as SimNode
   const restart = async (prepare: () => void): Promise<void> => {
@@ -320,7 +320,7 @@ test('an old copy of the data directory begins a new chain', async () => {
   const beforeMs = clock.wallMs()
   await restart(() => {
     node.restoreDisk(copy)
-    // The Raft checker would rightly report the rollback.
+    // Reset the Raft checkers, which would correctly report the rollback as a violation.
     ;(cluster.checkers as Map<GroupId, RaftChecker>).clear()
   })
   await call('SET k forked')

@@ -143,7 +143,7 @@ test('a restored cluster has every write acknowledged before the backup, and acc
   assert((await write(next, 5)).length >= 5)
 })
 
-test('a backup holds whole atomic commits', async () => {
+test('a backup never contains a partial atomic commit', async () => {
   const bucket = createSimObjectStore()
   const old = machines(bucket, 'commits', 1)
   await formCluster(old)
@@ -210,7 +210,7 @@ test('a backup during a slot move includes the target group, but no group still 
   for (const manifest of await manifests(cluster, bucket)) await assertHolds(bucket, manifest, numbers)
 })
 
-/** Checks that a single node restored from the backup has all the numbers, and no change in progress. */
+/** Checks that a single node restored from the backup has all the numbered keys, and no placement change in progress. */
 async function assertHolds(
   bucket: SimObjectStore,
   manifest: Manifest,

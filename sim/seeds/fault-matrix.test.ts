@@ -17,7 +17,10 @@ import { driveUntilSettled } from '../world/drive.ts'
 
 const FAULT_MS = 3_000
 const STALL_MS = 5_000
-/** `resume-interval`, plus the time that a replica takes to restart. */
+/**
+ * The time within which writes must resume after a fault ends: `resume-interval`, plus the time that a replica takes to
+ * restart.
+ */
 const HEALS_MS = 5_500
 const KIB = 1024
 const SMALL = {

@@ -6,10 +6,10 @@ for (const [seed, shape] of FULL_DISK_SHAPES.entries()) {
     runFullDiskSeed(seed, { shape }))
 }
 
-test('a follower whose shortage has ended refuses a snapshot that does not fit', () =>
+test('a follower that has recovered from low disk space refuses a snapshot that does not fit', () =>
   runFullDiskSeed(700_020))
 
 test('a restarted follower is not sent a snapshot that does not fit', () => runFullDiskSeed(910_120))
 
-test('atomic commits stay whole while the disks fill and nodes crash', () =>
+test('commits remain atomic while the disks fill and nodes crash', () =>
   runFullDiskSeed(1, { shape: { nodes: 3, smallDisks: 3 }, documents: true }))

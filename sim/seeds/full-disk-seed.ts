@@ -2,8 +2,8 @@
  * A cluster on disks of finite capacity, which its workload fills and frees. The seed draws the cluster size, the number of
  * groups, how many disks are smaller than the rest, the kind of delete, and crashes while the disks are full.
  *
- * What must hold: reads and deletes work while full, every node reports it, writes resume after a delete, no write meets ENOSPC,
- * atomic commits stay whole, and the replicas end up equal.
+ * The checks: reads and deletes work while the disks are full, every node reports the condition, writes resume after a
+ * delete, no write fails with ENOSPC, commits remain atomic, and the replicas end up equal.
  */
 import assert from 'node:assert/strict'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
@@ -20,7 +20,7 @@ const KIB = 1024
 const CAPACITY_BYTES = 8_192 * KIB
 const TIMEOUT_MS = 60_000
 const POLL_MS = 250
-/** Scaled down with the disk. */
+/** Node options, scaled down to match the small disks. */
 const NODE = {
   logSegmentBytes: 64 * KIB,
   groupOptions: {

@@ -79,7 +79,10 @@ export type SeedResult = {
   /** The number of answered requests on collections. */
   readonly rows: number
   readonly elections: number
-  /** A majority had to serve alone. This is skipped if voters were about to change, or no majority was intact. */
+  /**
+   * Whether the run checked that a majority can serve alone. The check is skipped if the voters were about to change, or no
+   * majority was intact.
+   */
   readonly wasMajorityChecked: boolean
   /** The number of faults injected. */
   readonly strikes: number
@@ -100,7 +103,7 @@ export class SeedFailure extends Error {
   readonly virtualMs: number
   readonly reason: string
   readonly timeline: string
-  /** The size of the run, for shrink.ts. */
+  /** The run's numbers of injected faults and of clients, from which shrink.ts starts. */
   readonly strikes: number
   readonly clients: number
   readonly durationMs: number
@@ -125,7 +128,7 @@ export type SeedOptions = PlanLimits & {
   readonly onLine?: (line: string) => void
 }
 
-/** One seed in so many also runs a cluster on disks that its workload fills. */
+/** One seed in this many also runs the full-disk simulation (full-disk-seed.ts). */
 const FULL_DISK_SEEDS = 20
 const FORM_MS = 30_000
 /** The time within which a healed cluster must serve, in addition to the time for elections. */
@@ -140,7 +143,7 @@ const REPEATING_KINDS: readonly FaultKind[] = ['frameFaults', 'replayConnection'
 const CLIENTS_END_MS = 15_000
 /** Node removals stop this long before the faults do, so that a removed node can be replaced in time. */
 const REMOVAL_MS = 20_000
-/** Dropped collections are deleted incrementally, by a task that polls every few seconds. */
+/** How long to wait for dropped collections to be deleted. A task that polls every few seconds deletes them incrementally. */
 const DROPPED_MS = 7_000
 /** The share of seeds with script clients. */
 const SCRIPTS_SHARE = 0.5
@@ -225,7 +228,7 @@ class SeedRun {
   #operator: SlotOperator | null = null
   #types: TypeClients | null = null
   #collections: CollectionUsers | null = null
-  /** Slots that the operator moves most often. */
+  /** The keys whose slots the operator moves most often. */
   readonly #movedKeys: string[] = []
   readonly #timelines: NodeTimelines
   #undecided = ''
@@ -297,7 +300,7 @@ class SeedRun {
 
   /** Heals a random majority. The other hosts stay dead, partitioned, frozen or full. */
   async #serveWithMajority(): Promise<void> {
-    // A pending membership change could make one of the unhealed hosts a voter.
+    // Skip this check while a membership change is pending, because it could make one of the unhealed hosts a voter.
     const isChanging = this.#cluster.nodes.some(({ running }) => (running?.status().changes.length ?? 0) > 0)
     const core = isChanging || this.#plan.balancing !== null ? null : this.#nemesis.chooseCore()
     if (core === null) return
@@ -330,7 +333,8 @@ class SeedRun {
       this.#collections?.snapshots.cleanUp(this.#bucket) ?? null,
     )
     await settle(this.#cluster, this.#plan)
-    // A removal finishes shortly before the removed node's process exits and then rejoins (seed 542805).
+    // Wait again if a node is not running: a removal finishes shortly before the removed node's process exits and rejoins (seed
+    // 542805).
     if (nodes.some(({ running, failure }) => running === null || failure !== null))
       await settle(this.#cluster, this.#plan)
     if ((await this.#rowsInMemory()) !== null) await this.#cluster.run(DROPPED_MS)
@@ -433,7 +437,7 @@ class SeedRun {
       this.#verifiedClients.push(new CachingClient(world, random.fork('cache')))
       this.#movedKeys.push(CACHED_KEY)
     }
-    // Fetches of one record at a time would make each of these commands take minutes.
+    // Skip the large commands if the store fetches one record at a time, because each would then take minutes.
     if (
       this.#plan.groupOptions.store?.ioBatches === undefined &&
       random.fork('large').chance(LARGE_COMMANDS_SHARE)

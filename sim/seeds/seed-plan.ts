@@ -48,7 +48,7 @@ export type SeedPlan = {
   readonly engineLatencyMsMax: number
 }
 
-/** Limits for a smaller run of the same seed. The part that remains happens as before. */
+/** Limits for a smaller run of the same seed. The events that remain are the same as in the full run. */
 export type PlanLimits = {
   readonly strikes?: number
   readonly clients?: number
@@ -73,16 +73,19 @@ export type PlanLimits = {
   readonly documents?: boolean
   /** Overrides whether the log is archived. */
   readonly archive?: boolean
-  /** Wiped disks replace the faults that the seed draws. */
+  /** If true, disk wipes replace the faults that the seed would draw. */
   readonly wipes?: boolean
 }
 
 const KIB = 1024
-/** With more unknown writes to one key group, the linearizability check takes minutes. */
+/** The maximum number of writes with an unknown outcome per key group. With more, the linearizability check takes minutes. */
 const UNKNOWN_WRITES_MAX = 24
-/** A start does about thirty fsyncs, and must finish within the run's timeouts. */
+/** The maximum fsync latency. Startup makes about thirty fsyncs, and must finish within the run's timeouts. */
 const SLOW_SYNC_MS_MAX = 200
-/** The minimum message and segment size with slow fsyncs. With less, catching up after a storm takes minutes. */
+/**
+ * The minimum message and segment size when fsyncs are slow. With smaller sizes, catching up after a burst of faults takes
+ * minutes.
+ */
 const SLOW_SYNC_BYTES_MIN = 64 * KIB
 /** The shares of seeds that have each workload. */
 const COLLECTIONS_SHARE = 0.25
@@ -95,7 +98,10 @@ const RARE_FAULT_SHARE = 0.1
 /** The longest run, including healing, which bounds how far clocks can drift apart. */
 const RUN_SECONDS_MAX = 150
 
-/** The oracle of users expects to be the only writer of their record. */
+/**
+ * Enables at most one of the user and tenant workloads, because the access oracle assumes that no other workload changes
+ * users or roles.
+ */
 function drawUsers(
   random: SimRandom,
   { users, tenants }: PlanLimits,
@@ -108,7 +114,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   const nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
   const faults = drawFaults(random, limits)
   const isSmall = random.chance(0.6)
-  // A replica is left behind only if logs are compacted, and seldom by two snapshots unless fsyncs are slow.
+  // The `leftBehind` fault needs log compaction. A replica seldom falls two snapshots behind unless fsyncs are slow too.
   const mustCompact = faults.weights.has('leftBehind')
   const clock = drawClock(random.fork('clock'))
   const workload = drawWorkload(random.fork('workload'), faults, clock)
@@ -184,7 +190,10 @@ function drawTimeouts(random: SimRandom): Pick<SeedPlan, 'heartbeatMs' | 'electi
   return { heartbeatMs, electionTimeoutMs: heartbeatMs * random.pick([3, 5, 10]) }
 }
 
-/** These latencies last the whole run: elections must succeed even if persisting a vote outlasts the election timeout. */
+/**
+ * Draws each node's fsync latency for the whole run. Elections must succeed even if persisting a vote takes longer than the
+ * election timeout.
+ */
 function drawSyncLatencies(random: SimRandom, nodes: number, electionTimeoutMs: number): readonly number[] {
   const slowestMs = Math.min(random.pick([1, 2, 4]) * electionTimeoutMs, SLOW_SYNC_MS_MAX)
   const areAlike = random.chance(0.5)
@@ -208,7 +217,8 @@ function drawWorkload(random: SimRandom, faults: FaultPlan, clock: MachineClock)
     largeValueShare: random.chance(0.5) ? 0.05 : 0,
     largeValueBytes: random.pick([2, 20, 200]) * KIB,
     expiryShare: random.chance(0.5) ? 0.4 : 0,
-    // Two hosts may be skewed in opposite directions, and either may jump any number of times.
+    // The tolerance covers two hosts that are skewed in opposite directions. With clock jumps it is unbounded, because a clock
+    // may jump any number of times.
     expiryToleranceMs:
       faults.clockJumpMsMax > 0 || faults.weights.has('clockLeap') ? Number.POSITIVE_INFINITY : apartMs + 10,
     requestTimeoutMs: random.pick([300, 2_000, 12_000]),

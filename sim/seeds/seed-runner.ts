@@ -25,7 +25,7 @@ export type SeedOutcome =
 
 export type SeedRequest = { readonly seed: number; readonly limits: PlanLimits }
 
-/** One seed at a time. */
+/** Runs one seed at a time. */
 export interface SeedRunner {
   run(seed: number, limits?: PlanLimits): Promise<SeedOutcome>
   close(): void

@@ -5,9 +5,12 @@ import { isUpgraded } from '../faults/rolling-upgrade.ts'
 import type { SeedPlan } from './seed-plan.ts'
 
 export const SETTLE_MS = 10_000
-/** A slot move may first wait for its target group to delete the keys of an earlier move. */
+/** The timeout for slot moves to finish. A move may first wait for its target group to delete the keys of an earlier move. */
 export const MOVES_MS = 100_000
-/** If frames are lost, which TCP does not allow, a snapshot transfer waits this long for a lost reply. */
+/**
+ * The convergence timeout when frame faults are enabled. Unlike TCP they can drop a reply, and a snapshot transfer then
+ * waits for a long timeout.
+ */
 const SETTLE_MS_OF_LOST_FRAMES = 45_000
 const POLL_MS = 10
 
@@ -43,7 +46,10 @@ export function pollUntil(
   return cluster.runUntil(what, isTrue, limitMs)
 }
 
-/** A restarted replica replays its WAL, with one or two uncached engine reads for each entry. */
+/**
+ * The extra time that replicas may need to apply their committed entries. A restarted replica replays its WAL, with one or
+ * two uncached engine reads for each entry.
+ */
 function backlogMs({ nodes }: SimCluster, plan: SeedPlan): number {
   const states = nodes.flatMap(({ replicas }) => replicas.map(({ raft }) => raft.status()))
   const entries = Math.max(0, ...states.map(({ commit, applied }) => commit - applied))
@@ -57,7 +63,10 @@ function isChanging({ nodes }: SimCluster): boolean {
   })
 }
 
-/** The scrub finds corruption that no read has met, and the node replaces that engine. */
+/**
+ * Whether no node has a corrupt engine left. The scrub finds corruption that no read has hit, and the node then replaces
+ * that engine.
+ */
 function hasHealthyEngines({ nodes }: SimCluster): boolean {
   return nodes.every((node) => {
     const groups = node.running?.status().groups ?? []

@@ -35,7 +35,7 @@ export async function shrink(
   return smallest.failure === failure ? null : smallest
 }
 
-/** Searches between 0, which may reproduce the failure, and `most`, which does. */
+/** Bisects for the smallest value between 0 and `most` that reproduces the failure. `most` is known to reproduce it. */
 async function bisect(
   most: number,
   step: number,

@@ -18,7 +18,10 @@ const SEGMENT_BYTES = 16 * 1024
 /** The number of crash points per phase. `START_CRASHES=1` tests every event. */
 const CRASHES_PER_PHASE = process.env['START_CRASHES'] === undefined ? 24 : Number.POSITIVE_INFINITY
 const SERVING_MS = 20_000
-/** A phase ends when all serve and this many writes were acknowledged: late crash points put them at risk. */
+/**
+ * The number of writes that must be acknowledged, with all nodes serving, before a phase ends. Late crash points put these
+ * writes at risk.
+ */
 const WRITES_AFTERWARDS = 8
 const RUNNING_MS = 300
 
@@ -201,7 +204,7 @@ async function failCall(phase: Phase, call: number, errno: string): Promise<void
   })
 }
 
-describe('a disk error at any call during', () => {
+describe('the cluster recovers from a disk error at any call during', () => {
   for (const [name, phase] of Object.entries(PHASES)) {
     test(name, async () => {
       const calls = await callsOf(phase)
@@ -218,7 +221,7 @@ describe('a disk error at any call during', () => {
   }
 })
 
-describe('a crash at any point of', () => {
+describe('the cluster recovers from a crash at any point of', () => {
   for (const [name, phase] of Object.entries(PHASES)) {
     for (const losesPower of [false, true]) {
       test(`${name}, ${losesPower ? 'with power loss' : 'of the process'}`, async () => {

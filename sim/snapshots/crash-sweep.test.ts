@@ -2,11 +2,14 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { FAULTS, runSnapshotSeed, runSnapshots } from './run-snapshots.ts'
 
-/** `SNAPSHOT_FAULTS=all` takes every step, which needs several minutes. */
+/**
+ * The distance between the steps at which a fault is injected. `SNAPSHOT_FAULTS=all` tests every step, which takes several
+ * minutes.
+ */
 const STRIDE = process.env['SNAPSHOT_FAULTS'] === 'all' ? 1 : 12
 
 for (const [at, kind] of FAULTS.entries()) {
-  test(`${kind} during create, export, restore, drop and GC: the restore is row-exact and nothing remains`, async (context) => {
+  test(`${kind} during create, export, restore, drop and GC: the restored rows match, and nothing leaks`, async (context) => {
     const run = (step: number): Promise<boolean> =>
       runSnapshots(1, { kind, step }).catch((cause: unknown) => {
         throw new Error(`${kind} at step ${step}`, { cause })

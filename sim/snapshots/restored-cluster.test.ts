@@ -21,7 +21,10 @@ async function backUp({ cluster, client, settle, bucket }: SnapshotWorld): Promi
   return backups.at(-1)?.manifest ?? assert.fail('there is no backup')
 }
 
-/** Each simulated cluster has its own clock, so the new one reads a copy of the store that needs none. */
+/**
+ * Restores a new cluster from the backup. It reads a copy of the object store that uses no clock, because the original is
+ * tied to the old cluster's clock.
+ */
 async function restoredFrom(old: SnapshotWorld, manifest: Manifest): Promise<SnapshotWorld> {
   const store = createSimObjectStore().connect()
   for (const name of old.bucket.names())

@@ -1,9 +1,9 @@
 /**
- * The life of a snapshot on three nodes, with one fault at a chosen step: create, export, restore, drop and garbage collection,
- * during writes, compaction, a slot move, concurrent collections and duplicated frames.
+ * Runs the life cycle of a collection snapshot on three nodes, with one fault at a chosen step: create, export, restore,
+ * drop and garbage collection, during writes, compaction, a slot move, concurrent garbage collections and duplicated frames.
  *
- * A step is any call to the object store, and any log entry that is appended or applied in any group. Whatever the step, the
- * restore must be row-exact, and afterwards no object may be orphaned or missing.
+ * A step is any call to the object store, and any log entry that is appended or applied in any group. Whichever step has the
+ * fault, the restore must produce exactly the snapshot's rows, and afterwards no object may be orphaned or missing.
  */
 import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
@@ -25,11 +25,11 @@ import {
 export const FAULTS = ['crash', 'powerLoss', 'freeze'] as const
 export type StepFault = { readonly kind: (typeof FAULTS)[number]; readonly step: number }
 
-/** About as many as a run has. */
+/** The approximate number of steps in a run. */
 const STEPS = 120
 const RESTART_MS = 500
 const FREEZE_MS = 8_000
-/** Longer than the intervals of compaction and of reclaiming dropped collections. */
+/** How long the export is delayed: longer than the intervals of compaction and of reclaiming dropped collections. */
 const SLOW_EXPORT_MS = 1_300
 const LIMIT_MS = 120_000
 
@@ -74,7 +74,7 @@ async function lifeCycle(world: SnapshotWorld, operator: RedisClient): Promise<v
   const { user, shards, clock } = world
   slowDownExport(world)
   const snapshot = await user.snapshot()
-  // The slot moves to whichever group does not have it.
+  // Request a move to each group in turn, so that the slot moves to the one that does not own it.
   const slot = String(slotOf(shards[1] as string))
   for (const group of ['1', '2'])
     await Promise.race([operator.call('HOLDFAST.PLACEMENT', 'MOVE', slot, slot, group), sleep(clock, 100)])
@@ -126,7 +126,7 @@ async function runWithFault(
   return steps >= step
 }
 
-/** Grows with every step. */
+/** The run's progress, as a counter that increases with every step. */
 function positionOf({ cluster, bucket }: SnapshotWorld): number {
   const furthest = new Map<number, number>()
   for (const { group, raft } of cluster.nodes.flatMap(({ replicas }) => replicas)) {
@@ -223,7 +223,7 @@ async function laggingReplica(
   }
 }
 
-/** After one collection, the store holds exactly the bytes of the committed snapshots. */
+/** Runs garbage collection once, and checks that the store then holds exactly the bytes of the committed snapshots. */
 async function checkObjects({ user, bucket, settle }: SnapshotWorld): Promise<void> {
   await settle(
     'garbage collection',

@@ -1,4 +1,4 @@
-/** Failures and deadlines of snapshots and restores. Every scenario ends with the check that nothing is left behind. */
+/** Tests failures and timeouts of snapshots and restores. Every scenario ends with a check that no resource has leaked. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
@@ -307,7 +307,7 @@ scenario('restored rows expire when the originals would have', async (fixture) =
     await user.admin.insist('DropCollection', ofCollection(name))
 })
 
-test('an export that takes longer than any leader lasts still commits', async () => {
+test("an export that outlasts every leader's term still commits", async () => {
   const world = await createSnapshotWorld(1, 3)
   const { user, bucket, clock } = world
   const play = async (): Promise<number> => {
@@ -348,7 +348,7 @@ test('a restore times out while the export that it waits for has no quorum', asy
   await checkNothingRemains(world)
 })
 
-test('a cluster without a shared store names the option', async () => {
+test('without a shared store, creating a snapshot fails with a hint to set --snapshot-store', async () => {
   const { cluster, user, settle } = await createSnapshotWorld(1, 2, {
     store: null,
     localStore: 'sim://objects',

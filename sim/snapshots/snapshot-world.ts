@@ -18,9 +18,9 @@ import { createSimClock, type SimClock } from '../world/clock.ts'
 
 const REQUEST_TIMEOUT_MS = 1_000
 const STORE_LATENCY_MS = 5
-/** Covers the expiry of a snapshot whose creator crashed. */
+/** The cleanup timeout, which is long enough for a snapshot whose creator crashed to expire. */
 const CLEAN_UP_MS = 90_000
-/** Dropped collections are emptied by a task that runs every second. */
+/** How long to wait for dropped collections to be emptied, by a task that runs every second. */
 const RECLAIM_MS = 1_500
 
 export type SnapshotWorld = Scenario & {
@@ -90,7 +90,10 @@ export function leaderMetric(world: SnapshotWorld, name: string): number {
   return metric?.kind === 'gauge' ? metric.samples.reduce((sum, { value }) => sum + value, 0) : Number.NaN
 }
 
-/** Drops every snapshot and stops the cluster. No object, pin, descriptor, timer or row of a hidden target may remain. */
+/**
+ * Drops every snapshot and stops the cluster. No object, pin, descriptor or timer may remain, nor any row of an unpublished
+ * restore target.
+ */
 export async function checkNothingRemains(world: SnapshotWorld): Promise<void> {
   const { cluster, user, bucket, settle } = world
   const endMs = cluster.scheduler.nowMs + CLEAN_UP_MS

@@ -23,10 +23,10 @@ const SESSION_CHECK_MS = 200
 /** The share of logins that repeat the credentials of an open session, which the node has cached. */
 const REPEAT_SHARE = 0.4
 const TIMEOUT_MS = 4_000
-/** Covers the drift of a node's clock. */
+/** The factor by which the checks extend the lease, to allow for the drift of a node's clock. */
 const LEASE_TOLERANCE = 1.002
 
-/** The login happened at one of `revisions`. */
+/** An open session. `revisions` lists the user revisions at which its login may have happened. */
 type Session = {
   readonly node: SimNode
   readonly access: Access
@@ -98,7 +98,10 @@ export class AccessClients {
     })
   }
 
-  /** Logs in with the password of an open session, of the latest revision or of the node's own. */
+  /**
+   * Logs in with the password of an open session, or with a user's password at the latest revision or at the node's own
+   * revision.
+   */
   #guess(random: SimRandom): Promise<unknown> {
     if (this.#sessions.length > 0 && random.chance(REPEAT_SHARE)) {
       const { node, principal, password } = random.pick(this.#sessions)
@@ -118,7 +121,7 @@ export class AccessClients {
     const required = this.#oracle.acknowledgedBefore(this.#nowMs)
     const state = await access.read()
     this.#oracle.observe(state)
-    // A node that has not learned the cluster version yet reads no users.
+    // A node that has not learned the cluster version yet returns an empty user list, so treat it as unavailable.
     if (state.revision === 0 && required > 0) throw storageError('usersUnavailable')
     assert(state.revision >= required, `a read of the users missed the acknowledged revision ${required}`)
     return state.revision
@@ -168,7 +171,10 @@ export class AccessClients {
     )
   }
 
-  /** Null if the node is down, refuses or does not answer. The call passes the node's clock, as a packet would. */
+  /**
+   * Runs `call` on the node. Returns null if the node is down, refuses or does not answer. Like a packet, the call is
+   * delivered through the node's clock, so a frozen node answers late.
+   */
   #onNode<Result>(node: SimNode, call: (access: Access) => Promise<Result>): Promise<Result | null> {
     const { running, clock: process } = node
     if (running === null || process === null) return Promise.resolve(null)
@@ -188,7 +194,7 @@ export class AccessClients {
     })
   }
 
-  /** A new address each time, so that the login limit does not hide answers. */
+  /** Returns a new client address each time, so that the per-address limit on failed logins does not reject the attempt. */
   #newOrigin(): Origin {
     this.#logins += 1
     return { protocol: 'redis', address: `client-${this.#logins}` }

@@ -2,8 +2,8 @@
  * Archives the log during a seed, on a store that fails, loses replies and has outages, and then restores from it.
  *
  * Every restore point that `backup history` advertises is restored. It must have every entry that was committed when its
- * round began, each of its states must equal the replicas' at the same index, and each slot must belong to the group that
- * its catalog names. A few random times between restore points are restored too.
+ * archiving round began, each of its states must equal the replicas' at the same index, and each slot must belong to the
+ * group that its catalog names. A few random times between restore points are restored too.
  */
 
 import assert from 'node:assert/strict'
@@ -43,14 +43,14 @@ import type { SimRandom } from '../world/random.ts'
 import type { Scheduler } from '../world/scheduler.ts'
 
 const KIB = 1024
-/** Longer than the archiver's longest pause between attempts at a backup. */
+/** The timeout for the archive to cover every write. It is longer than the archiver's longest pause between backup attempts. */
 const COVERED_MS = 90_000
 const RANDOM_TIMES = 2
 
 export class ArchiveWorkload {
   readonly options: BackupOptions
   readonly #random: SimRandom
-  /** By object hash: each group's commit index when the object's round began. */
+  /** By archive object hash: each group's commit index at the start of the archiving round that wrote the object. */
   readonly #committed = new Map<string, ReadonlyMap<GroupId, number>>()
   #cluster = null as unknown as SimCluster
   #bucket = null as unknown as SimObjectStore
@@ -96,11 +96,11 @@ export class ArchiveWorkload {
     this.#bucket.setFaults(null)
   }
 
-  /** A healed cluster must become restorable again by itself. */
+  /** Waits until the archive covers every write, which a healed cluster must achieve by itself. */
   untilCovered(): Promise<void> {
     const isCovered = (): boolean => {
       const statuses = this.#cluster.nodes.map(({ running }) => running?.status().backup)
-      // The lease of a node that crashed during a backup outlasts the run, so an operator removes it.
+      // The backup lease of a node that crashed during a backup outlasts the run, so remove it, as an operator would.
       const isLocked = statuses.some((status) => status?.failure?.code === 6012)
       if (isLocked && statuses.every((status) => !status?.running) && this.#bucket.names().includes('job'))
         this.#bucket.lose('job')
@@ -134,7 +134,7 @@ export class ArchiveWorkload {
     })
   }
 
-  /** Advances one restore through all the points of a period, as a warm standby does. */
+  /** Advances one restore through all restore points of a gap-free archive period, as a warm standby does. */
   async #checkPoints(
     source: RunSource,
     archive: Archive,
@@ -185,7 +185,10 @@ export class ArchiveWorkload {
     await state.close()
   }
 
-  /** Its engines report each flushed state to the Raft checker, which compares it with the replicas' states. */
+  /**
+   * Creates a restored state whose engines report each flushed state to the Raft checker, which compares it with the
+   * replicas' states.
+   */
   #newState(source: RunSource): RestoredState {
     const engines = digestingStore(createMemoryEngineStore(), (name, index, digest) =>
       this.#cluster.checkers
@@ -199,7 +202,7 @@ export class ArchiveWorkload {
   }
 }
 
-/** The replica ID under which findings name a restored state. */
+/** The replica ID that identifies a restored state in checker failures. */
 const RESTORED = 0 as ReplicaId
 
 /** Checks the groups' slots against the restored catalog, and returns each group's applied position. */

@@ -23,14 +23,14 @@ import { distanceTo, PARTITIONS, vectorOfSerial } from './row-model.ts'
 
 const READ_SHARE = 0.1
 const SEARCH_SHARE = 0.3
-/** The final searches per node, which test the indexes that remain after all faults. */
+/** The number of searches per node at the end of a run, which test the indexes that remain after all faults. */
 const LAST_SEARCHES = 10
 const HITS_MAX = 8
 const DELETE_SHARE = 0.15
 const REQUEST_ID_SHARE = 0.3
 const ROWS_MAX = 3
 const DELETED_MAX = 100
-/** Every read returns all rows, so more rows would cost more time than they add coverage. */
+/** The maximum number of rows written. Every read returns all rows, so more rows would cost time and add little coverage. */
 const WRITTEN_MAX = 2_000
 const PERSISTENT_PAUSE_MS = 50
 
@@ -89,7 +89,7 @@ export class AutoIdClient extends CollectionWorkload<AutoIdWorld> {
 
   async #write(name: string, node: SimNode): Promise<void> {
     const count = this.random.between(1, ROWS_MAX)
-    // All in the first partition.
+    // Multiples of `PARTITIONS` put all rows in the first partition.
     const serials = Array.from({ length: count }, () => this.world.nextSerial() * PARTITIONS)
     this.#written += count
     this.#oracle.write(serials)
@@ -110,7 +110,7 @@ export class AutoIdClient extends CollectionWorkload<AutoIdWorld> {
     if (answer.kind === 'done') this.#oracle.deleted(keys)
   }
 
-  /** No row nearer than the last hit may be missing, whichever indexes exist. */
+  /** Runs a search, and checks that no row nearer than the last hit is missing, whichever indexes exist. */
   async #search(name: string, node: SimNode): Promise<void> {
     const near = vectorOfSerial(this.random.below(1_000))
     const limit = this.random.between(1, HITS_MAX)

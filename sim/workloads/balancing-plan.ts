@@ -4,11 +4,11 @@ import type { SimRandom } from '../world/random.ts'
 
 export type BalancingPlan = {
   readonly options: BalanceOptions
-  /** By node; empty: no zones. */
+  /** The zone of each node; empty if the cluster has no zones. */
   readonly zones: readonly string[]
 }
 
-/** The share of the seeds with a spare node that enable balancing. */
+/** The probability that a seed with a spare node enables balancing. */
 const BALANCING_SHARE = 0.5
 
 export function drawBalancing(random: SimRandom, nodes: number, isWanted?: boolean): BalancingPlan | null {

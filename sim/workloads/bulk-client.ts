@@ -1,6 +1,6 @@
 /**
- * A client that sends pipelines longer than its flow control window, each of increments, scripts and reads of a new counter.
- * Every reply must show all earlier acknowledged increments, and none twice.
+ * A client that sends pipelines longer than its flow control window. Each pipeline consists of increments, scripts and reads
+ * of a new counter. Every reply must include each earlier acknowledged increment exactly once.
  */
 import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'

@@ -59,7 +59,7 @@ export class CachingClient {
         current = await this.#call(this.#writer, 'MGET', ...KEYS)
     }
     await sleep(this.#clock, STALE_MS_MAX)
-    // A client must drop its cache when a connection breaks, and only a request reveals a half-open one.
+    // Ping both connections: a client must drop its cache when a connection breaks, and only a request reveals a half-open one.
     const areAlive = await Promise.all([this.#ping(this.#reader), this.#ping(this.#subscriber)])
     if (areAlive.includes(false)) this.#cache.clear()
     for (const [at, value] of current.items.entries()) {
@@ -69,7 +69,10 @@ export class CachingClient {
     for (const redis of [this.#reader, this.#subscriber, this.#writer]) redis.close()
   }
 
-  /** A subscriber's invalidations can arrive in place of the reply. */
+  /**
+   * Returns whether the connection is alive. On the subscriber, an invalidation can arrive in place of the reply; it is
+   * applied, and the PING is repeated.
+   */
   async #ping(redis: RedisClient): Promise<boolean> {
     const timer = this.#clock.setTimer(PING_TIMEOUT_MS, () => redis.close())
     let reply = await redis.call('PING')
@@ -99,7 +102,8 @@ export class CachingClient {
     }
     const key = this.#random.pick(KEYS)
     if (this.#cache.has(key)) return
-    // On separate connections an invalidation can overtake the reply. It then removes this placeholder.
+    // Cache a placeholder during the read. An invalidation on the other connection can overtake the reply, and then removes the
+    // placeholder.
     this.#cache.set(key, READING)
     const reply = await this.#call(this.#reader, 'GET', key)
     if (this.#cache.delete(key) && (reply.kind === 'bulk' || reply.kind === 'nil'))

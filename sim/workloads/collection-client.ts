@@ -34,7 +34,7 @@ export type CollectionWorkload = {
   readonly clients: number
   readonly pauseMsMax: number
   readonly requestTimeoutMs: number
-  /** A collection with more writes of unknown outcome is replaced by another one. */
+  /** The maximum number of writes with an unknown outcome. A collection that exceeds it is replaced by a new one. */
   readonly unknownWritesMax: number
 }
 
@@ -71,7 +71,7 @@ export class CollectionClient {
   async readAll(node: SimNode): Promise<void> {
     const { current } = this.#world.manager
     while (current !== null && !(await this.#query(current, node, null))) {
-      // The client that released the collection may have stopped before reloading it.
+      // Load the collection, because the client that released it may have stopped before reloading it.
       await this.#ask(node, 'LoadCollection', ofCollection(current.name))
       await sleep(this.#world.clock, PERSISTENT_PAUSE_MS)
     }
@@ -89,7 +89,8 @@ export class CollectionClient {
     if (this.#random.chance(READ_SHARE)) {
       const isOfPartition = !collection.isKeyed && this.#random.chance(PARTITION_SHARE)
       const partition = isOfPartition ? this.#random.below(PARTITIONS) : null
-      // Each shard is counted at a different moment, so the sum over several shards cannot be checked.
+      // Count only single-shard collections. Each shard is counted at a different moment, so a sum over several shards cannot be
+      // checked.
       const kinds =
         collection.shardCount === 1 ? (['query', 'search', 'count'] as const) : (['query', 'search'] as const)
       const kind = this.#random.pick<'query' | 'search' | 'count'>(kinds)
@@ -200,7 +201,7 @@ function nameOfPartition(partition: number | null): string | null {
   return partition === null ? null : (PARTITION_NAMES[partition] ?? null)
 }
 
-/** The rows of each shard. */
+/** Splits the rows by shard. */
 function partsOf(
   { shardCount }: UsedCollection,
   rows: readonly Row[],
@@ -211,8 +212,8 @@ function partsOf(
 }
 
 /**
- * Replies after the timeout are checked too. On slow disks most are late, and hundreds of unknown writes
- * would defeat the search (seed 549269).
+ * Records the outcome of the invocations. A reply that arrives after the timeout is recorded too: on slow disks most replies
+ * are late, and hundreds of writes with unknown outcomes would make the linearizability search too slow (seed 549269).
  */
 function settle(
   collection: UsedCollection,

@@ -38,7 +38,7 @@ export class CollectionManager extends CollectionWorkload<ManagerWorld> {
     this.done = this.#run()
   }
 
-  /** Null: there is none at the moment. */
+  /** The collection that clients currently use; null if there is none at the moment. */
   get current(): UsedCollection | null {
     const last = this.collections.at(-1)
     return last === undefined || last.isOver ? null : last

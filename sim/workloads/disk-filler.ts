@@ -6,7 +6,10 @@ import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
 
 const VALUE_BYTES_MAX = 24_000
-/** Half of the gateway's request timeout: a refusal must not wait for that. */
+/**
+ * The maximum time for a write to be refused. It is half of the gateway's request timeout, because a refusal must not wait
+ * for that timeout.
+ */
 const REFUSAL_MS_MAX = 5_000
 const RETRY_MS = 100
 const ATTEMPTS_MAX = 10
@@ -19,7 +22,7 @@ export class DiskFiller {
   #client: RedisClient | null = null
   #next = 0
 
-  /** `foreignKeys` belong to another workload, and are left alone. */
+  /** `foreignKeys` belong to another workload, and are never deleted. */
   constructor(scenario: Scenario, random: SimRandom, foreignKeys: readonly string[] = []) {
     this.#foreignKeys = foreignKeys
     this.#scenario = scenario
@@ -36,7 +39,7 @@ export class DiskFiller {
     const value = key.padEnd(this.#random.between(VALUE_BYTES_MAX / 4, VALUE_BYTES_MAX), '.')
     const isStored = !isDiskFull(await this.#call('SET', key, value))
     if (isStored) this.#values.set(key, value)
-    // An earlier attempt with an unknown outcome may have been applied.
+    // Delete the refused key, because an earlier attempt with an unknown outcome may have written it.
     else await this.#mustSucceed('DEL', key)
     return isStored
   }
@@ -52,7 +55,10 @@ export class DiskFiller {
     }
   }
 
-  /** Expired keys take space until the leader has deleted them, and `storedBytes` does not count them. */
+  /**
+   * Whether expired keys are still stored. They take space until the leader has deleted them, and `storedBytes` does not
+   * count them.
+   */
   async hasExpiredKeys(): Promise<boolean> {
     const reply = await this.#mustSucceed('DBSIZE')
     assert(reply.kind === 'integer')

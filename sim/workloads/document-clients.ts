@@ -48,7 +48,7 @@ const REQUEST_ID_SHARE = 0.5
 /** The share of answered commits with a request ID that are sent again, as if the reply had been lost. */
 const RESEND_SHARE = 0.3
 const SENDS_MAX = 5
-/** Above the number of rows, so that a search returns all. */
+/** The search limit. It exceeds the number of rows, so a search returns all of them. */
 const SEARCH_LIMIT = 64
 
 export class DocumentClients {
@@ -64,7 +64,7 @@ export class DocumentClients {
   #serial = NO_VERSION
   #isStopping = false
 
-  /** `onKey` receives the keys and shards whose slots are worth moving. `pace` multiplies all pauses. */
+  /** `onKey` receives the keys and shards whose slots the operator should move. `pace` scales all pauses between requests. */
   constructor({ nodes, scheduler, random }: SimCluster, onKey: (key: string) => void = () => {}, pace = 1) {
     this.#pace = pace
     this.#nodes = nodes
@@ -82,7 +82,7 @@ export class DocumentClients {
     this.#admin.stop()
   }
 
-  /** Audits through every node of a healed cluster. */
+  /** Checks the documents through every node of a healed cluster. */
   async verify(): Promise<void> {
     for (const node of this.#collection === null ? [] : this.#nodes)
       while (!(await this.#audit(() => node))) await sleep(this.#clock, RETRY_MS)
@@ -131,7 +131,10 @@ export class DocumentClients {
     else this.oracle.onDiscarded(job)
   }
 
-  /** With a request ID, all replies must agree, and only a reply of the group settles an unknown outcome. */
+  /**
+   * Sends a commit, sometimes with a request ID and retries. All replies to one request ID must agree. Only a commit result
+   * resolves an unknown outcome; a refused retry does not.
+   */
   async #send(request: CommitRequest): Promise<MilvusAnswer<CommitResult>> {
     if (!this.#random.chance(REQUEST_ID_SHARE)) return this.#milvus.commit(this.#anyNode(), request)
     const id = randomHex(this.#random, 8)
@@ -150,7 +153,7 @@ export class DocumentClients {
     return answer
   }
 
-  /** False if a read got no answer. */
+  /** Reads the keys, rows and jobs, and checks that they agree. Returns false if a read got no answer. */
   async #audit(nodeOf: () => SimNode): Promise<boolean> {
     const before = await this.#readKeys(nodeOf())
     const serials = before === null ? null : await this.#search(nodeOf(), true)

@@ -1,6 +1,7 @@
 /**
- * Clients that give batches of hash fields an expiry. Each batch has a witness: a string key that the same transaction gives the
- * same value and expiry. A batch must be visible exactly while its witness is, whatever the clocks and maintenance do.
+ * Clients that set an expiry on batches of hash fields. Each batch has a witness: a string key that the same transaction
+ * sets to the same value and expiry. A batch must be visible exactly as long as its witness, regardless of clock faults and
+ * background cleanup.
  */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'
@@ -13,7 +14,10 @@ import type { KeyClientWorld } from './key-client.ts'
 /** The share of seeds with these clients. */
 export const FIELD_EXPIRY_SHARE = 0.3
 export const FIELD_EXPIRY_KEY = '{fields}hash'
-/** The last batch moves the fields out of the key record, and gives the field expiry tree pages. */
+/**
+ * The last batch is large enough to move the fields out of the key's own record, and to make the field expiry tree use
+ * separate pages.
+ */
 const BATCHES = [1, 2, 5, 135].map((size, batch) => ({
   witness: `{fields}witness${batch}`,
   fields: Array.from({ length: size }, (_, at) => `${batch}:${at}`),
@@ -21,7 +25,10 @@ const BATCHES = [1, 2, 5, 135].map((size, batch) => ({
 const TTL_MS_MAX = 3_000
 const PAUSE_MS_MAX = 500
 const REQUEST_TIMEOUT_MS = 3_000
-/** A command was refused while it was queued, or the cluster version is too low. */
+/**
+ * Matches the errors of a transaction that did not run: a command was refused while it was queued, or the cluster version is
+ * too low.
+ */
 const NOT_RUN = /^EXECABORT|cluster version/
 
 type Session = { readonly clock: Clock; readonly redis: RedisClient; readonly random: SimRandom }
@@ -35,7 +42,7 @@ export class FieldExpiryClients {
   #writes = 0
   readonly done: Promise<unknown>
 
-  /** `hasSmallFetches`: a fetch brings one record, which would make the last batch take minutes. */
+  /** `hasSmallFetches` means that the store fetches one record at a time, which would make the last batch take minutes. */
   constructor(world: Pick<KeyClientWorld, 'place' | 'servers'>, random: SimRandom, hasSmallFetches: boolean) {
     const open = (name: string): Session => {
       const { clock, network } = world.place(name)
@@ -118,7 +125,7 @@ async function transact(session: Session, changes: Commands): Promise<boolean> {
   return true
 }
 
-/** A standalone read bypasses the log. It must see each batch whole or not at all. */
+/** Reads the hash outside a transaction, which bypasses the log. The read must see each batch completely or not at all. */
 async function readAlone(session: Session): Promise<void> {
   const reply = await send(session, [['HGETALL', FIELD_EXPIRY_KEY]])
   if (reply.kind !== 'array') return

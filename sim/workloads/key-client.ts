@@ -97,7 +97,7 @@ export class KeyClient {
     return (key) => keyName(firstGroup + group, key)
   }
 
-  /** The answer; null when there was none. */
+  /** Sends one operation, records it in the history, and returns the answer, or null if there was none. */
   async #ask(group: number, operation: KeyOperation): Promise<KeyAnswer | null> {
     const history = this.#world.histories[group]
     assert(history !== undefined)
@@ -139,7 +139,10 @@ export class KeyClient {
     return false
   }
 
-  /** Steps have no TTL, because its start time would be unknown until EXEC is answered. */
+  /**
+   * Draws one command of a transaction. It never sets a TTL, because the TTL's start time would be unknown until EXEC is
+   * answered.
+   */
   #drawStep(): KeyOperation {
     const key = this.#random.below(COUNTER_KEY)
     switch (this.#random.below(5)) {
@@ -157,8 +160,8 @@ export class KeyClient {
   }
 
   /**
-   * The value may expire from its earliest expiry time on. It must have expired once its latest has passed
-   * and `mustEnd` was called.
+   * Records the value's expiry in the history, as an operation that begins at the earliest possible expiry time. Once
+   * `mustEnd` is called, that operation must complete by the latest possible expiry time.
    */
   #expireLater(
     history: KeyHistory,
@@ -236,7 +239,7 @@ export class KeyClient {
     return `${this.name}-${this.#newId()}/${bytes};`
   }
 
-  /** Unique among all clients. */
+  /** Returns an expiry ID that is unique among all clients. */
   #newExpiry(durationMs: number): number {
     return (this.#newId() * CLIENTS_MAX + this.#number) * EXPIRY_UNIT + durationMs
   }
@@ -252,7 +255,7 @@ export class KeyClient {
 }
 
 const CLIENTS_MAX = 64
-/** An expiry's id is a unique number whose last three digits are its TTL in milliseconds. */
+/** An expiry's ID is a unique number whose last three decimal digits are its TTL in milliseconds. */
 const EXPIRY_UNIT = 1_000
 
 export type KeyName = (group: number, key: number) => string
@@ -299,7 +302,7 @@ function setWords(
   return ['SET', name(key), expandText(value), ...(ifAbsent ? ['NX'] : []), ...expiry]
 }
 
-/** True when the server refused. */
+/** Records the reply's outcome in the invocation. Returns true if the server refused the command. */
 function settle(invocation: Invocation, reply: ClientReply): boolean {
   if (isUnknown(reply)) {
     invocation.unknown()

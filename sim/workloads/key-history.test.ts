@@ -1,4 +1,4 @@
-/** Hand-written key histories with the replies of a faulty store. */
+/** Tests the checker on fixed key histories that contain the replies of a faulty store. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { KeyHistory } from './key-history.ts'
@@ -33,8 +33,8 @@ const expire = (expires: number): Recorded => ['store', { kind: 'expire', keys: 
 /** An expiry that must have happened by now. */
 const expired = (expires: number): Recorded => ['store', { kind: 'expire', keys: [0, 1], expires }, EXPIRED]
 
-describe('key history verdicts', () => {
-  test('a stale read', () => {
+describe('the key history checker', () => {
+  test('rejects a stale read', () => {
     const calls: Recorded[] = [
       ['a', set('x1/0;'), 'OK'],
       ['a', set('x2/0;'), 'OK'],
@@ -43,7 +43,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(...calls, ['b', get, '"x1/0;"']), 'violated')
   })
 
-  test("a transaction that missed another client's write after WATCH", () => {
+  test("rejects a transaction that commits despite another client's write after WATCH", () => {
     const transaction = (seen: string): KeyOperation => ({
       kind: 'transaction',
       watched: 0,
@@ -74,7 +74,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(...before, ['b', transaction('"x/0;"'), 'OK "x/0;" 1']), 'violated')
   })
 
-  test('a value that was renamed or copied, with its expiry', () => {
+  test('tracks a value and its expiry through RENAME and COPY', () => {
     const rename: KeyOperation = { kind: 'rename', from: 0, to: 1 }
     const copy: KeyOperation = { kind: 'copy', from: 0, to: 1 }
     const made: Recorded = ['a', set('x/0;', 7), 'OK']
@@ -92,12 +92,12 @@ describe('key history verdicts', () => {
     )
   })
 
-  test('a lost write', () => {
+  test('rejects the loss of an acknowledged write', () => {
     assert.equal(verdictOf(['a', set('x/0;'), 'OK'], ['b', get, 'nil']), 'violated')
     assert.equal(verdictOf(['a', set('x/0;'), null], ['b', get, 'nil']), 'linearizable')
   })
 
-  test('a command that is applied twice', () => {
+  test('rejects a command that is applied twice', () => {
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"1"']), 'linearizable')
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"2"']), 'violated')
     assert.equal(verdictOf(['a', increment, null], ['b', getCounter, '"2"']), 'violated')
@@ -108,7 +108,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(...doubled), 'violated')
   })
 
-  test('a write of unknown outcome that is read and then disappears', () => {
+  test('rejects a write of unknown outcome that is read and then disappears', () => {
     const read: Recorded[] = [
       ['a', set('x/0;'), null],
       ['b', get, '"x/0;"'],
@@ -117,7 +117,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(...read, ['c', get, 'nil']), 'violated')
   })
 
-  test('a partly applied multi-key write', () => {
+  test('rejects a partly applied multi-key write', () => {
     const both: KeyOperation = {
       ...set('x/0;'),
       kind: 'set',
@@ -131,7 +131,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(['a', both, null], ['b', read, '"x/0;" nil']), 'violated')
   })
 
-  test('a key that expires early, expires with the wrong value, or returns after expiry', () => {
+  test('rejects a key that expires early, expires with the wrong value, or returns after expiry', () => {
     const due = 1_000_005
     const written: Recorded[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, ['b', get, 'nil']), 'violated', 'not due')
@@ -151,7 +151,7 @@ describe('key history verdicts', () => {
     )
   })
 
-  test('a key that outlives its TTL', () => {
+  test('rejects a key that outlives its TTL', () => {
     const due = 1_000_005
     const written: Recorded[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, expired(due), ['b', get, 'nil']), 'linearizable')

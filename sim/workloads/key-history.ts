@@ -30,7 +30,10 @@ export type Invocation = {
   unknown(): void
 }
 
-/** Step limits. Most histories need a few thousand; a rare one with a hundred unknown outcomes takes a minute. */
+/**
+ * The step limits of the first and later linearizability searches. Most histories need a few thousand steps; a rare one with
+ * a hundred unknown outcomes takes a minute.
+ */
 const STEPS_FIRST = 50_000
 const STEPS_LAST = 1_000_000
 
@@ -87,7 +90,7 @@ export class KeyHistory {
       },
       unknown: () => {
         end()
-        // An unanswered read constrains nothing.
+        // Exclude an unanswered read from the check, because it constrains nothing.
         call.isVoid = input.kind === 'get'
         if (input.kind !== 'get' && input.kind !== 'expire') this.unknownWrites += 1
       },
@@ -110,8 +113,8 @@ export class KeyHistory {
 
 export function checkKeyCalls(calls: readonly KeyCall[], keyCount: number): Verdict {
   const model = makeKeyModel(keyCount)
-  // An unanswered write need not have been applied. A linearization without the writes whose values were
-  // never read is therefore valid, and much faster to find.
+  // First try without the unanswered writes whose values were never read. They need not have been applied, so a linearization
+  // without them is valid, and much faster to find.
   const seen = calls.map((call) => call.answer?.output ?? '').join(' ')
   const lengths = new Set(calls.map(lengthAppendedTo))
   const likely = calls.filter((call) => call.answer !== null || isSeen(call.input, seen, lengths))
@@ -134,7 +137,7 @@ function lengthAppendedTo({ input, answer }: KeyCall): number {
 
 function isSeen(operation: KeyOperation, seen: string, lengths: ReadonlySet<number>): boolean {
   if (operation.kind === 'append') return seen.includes(operation.value)
-  // A write with a TTL can be observed through the key's absence.
+  // Treat a write with a TTL as observed, because the key's later absence can reveal it.
   if (operation.kind !== 'set' || operation.expires !== 0) return true
   return operation.writes.some(([, value]) => seen.includes(value) || lengths.has(lengthOf(value)))
 }

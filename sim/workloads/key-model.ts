@@ -32,9 +32,9 @@ export type KeyOperation =
       readonly steps: readonly KeyOperation[]
     }
   /**
-   * An expiry by the store. If unanswered, it may happen at any time after its invocation, or never. If
-   * answered, it must happen before the answer, when every clock is past the expiry time; usually the key is
-   * already gone.
+   * A key expiry, modelled as an operation of the store. If unanswered, it may happen at any time after its invocation, or
+   * never. It is marked as answered once every clock is past the expiry time, and must have happened by then; usually the
+   * key is already gone.
    */
   | { readonly kind: 'expire'; readonly keys: readonly number[]; readonly expires: number }
 
@@ -68,7 +68,7 @@ export function makeKeyModel(keyCount: number): Model<KeyState, KeyOperation, Ke
   }
 }
 
-/** Two operations of these kinds with equal arguments have the same effect. */
+/** The operation kinds for which two operations with equal arguments have the same effect. */
 const NAMED: ReadonlySet<KeyOperation['kind']> = new Set(['increment', 'delete', 'rename', 'copy'])
 
 function touchedKeys(operation: KeyOperation): readonly number[] {
@@ -167,7 +167,7 @@ function show(cell: Cell): string {
 
 // ---- Texts
 
-/** The bytes a token stands for. */
+/** Expands each token to the bytes that it stands for. */
 export function expandText(tokens: string): string {
   return tokens.replace(/\/(\d+);/g, (token, count: string) => token + '.'.repeat(Number(count)))
 }
@@ -207,7 +207,7 @@ export function answerOf(reply: ClientReply): KeyAnswer {
   }
 }
 
-/** Whether the reply reflects the state of the keys, as one error also does. */
+/** Whether the reply reflects the state of the keys. The only such error reply is `ERR no such key`. */
 export function isAnswer(reply: ClientReply): boolean {
   return reply.kind !== 'lost' && (reply.kind !== 'error' || reply.text === NO_SUCH_KEY)
 }

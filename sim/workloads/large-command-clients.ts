@@ -1,6 +1,6 @@
 /**
- * A writer sets more keys than one part of a command holds (kv/parts.ts) to one value, with MSET or in a transaction. Readers on
- * any node check that they never see two values at once.
+ * One writer sets many keys to the same value, with MSET or in a transaction. There are so many that the command is split
+ * into parts (kv/parts.ts). Readers on any node check that they never see two values at once.
  */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'

@@ -21,7 +21,7 @@ export class QueueUsers {
   readonly #world: World
   readonly #oracle = new QueueOracle()
   readonly #database: string
-  /** Long jobs move the lists out of their single record sooner. */
+  /** Padding for each job. With long jobs, a list outgrows its single-record encoding sooner. */
   readonly #padding: string
   readonly #producer: Session
   #isStopping = false

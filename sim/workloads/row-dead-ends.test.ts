@@ -1,4 +1,4 @@
-/** Pruning dead ends must not change any verdict. */
+/** Tests that pruning dead ends never changes the result of the linearizability check. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type Call, checkLinearizability } from '../checkers/linearizability.ts'
@@ -41,7 +41,7 @@ function check(calls: readonly RowCall[], stepsMax?: number): string {
   return checkLinearizability(calls, { ...MODEL, isDeadEnd: makeDeadEndTest(calls, MODEL) }, stepsMax)
 }
 
-test('pruning gives the same verdict as an exhaustive search', () => {
+test('pruning gives the same result as an exhaustive search', () => {
   const random = createSimRandom(1)
   const counts = { linearizable: 0, violated: 0, undecided: 0 }
   for (let round = 0; round < 2_000; round++) {
@@ -65,7 +65,7 @@ test('pruning gives the same verdict as an exhaustive search', () => {
   assert(counts.linearizable > 300 && counts.violated > 300, JSON.stringify(counts))
 })
 
-test('forty concurrent changes in any order are decided within the limit (seed 541884)', () => {
+test('a history of forty concurrent changes in any order is decided within the step limit (seed 541884)', () => {
   const random = createSimRandom(2)
   for (let round = 0; round < 200; round++) {
     const changes = Array.from({ length: 40 }, (_, at) => drawChange(random, at))

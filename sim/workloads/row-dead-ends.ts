@@ -1,7 +1,7 @@
 /**
  * Prunes the linearizability search as soon as a later read can no longer be explained.
  *
- * For each key, a read sees the result of the last change. Once every change with that result has been taken,
+ * For each key, a read sees the result of the last change. Once every change with that result has been linearized,
  * no other change may follow. Without this, the search would notice only at the read, after trying every
  * order of the changes in between.
  */
@@ -11,7 +11,7 @@ import type { RowAnswer, RowModel, RowOperation, RowState } from './row-model.ts
 
 type RowCall = Call<RowOperation, RowAnswer>
 
-/** A write or a delete. `leaves` is its result on an empty shard. */
+/** A write or a delete. `leaves` is the state that it produces when applied to an empty shard. */
 type Change = {
   readonly call: number
   readonly keyBits: number
@@ -23,7 +23,7 @@ type Change = {
 /** The constraints of one read on one key. The numbers are call indexes. */
 type Need = {
   readonly read: number
-  /** The changes that may be the last before the read, and whose result it saw. */
+  /** The changes that may be the last one before the read, and whose result matches what the read saw. */
   readonly fitting: readonly number[]
   /** The changes that were answered before the read was invoked. */
   readonly due: readonly number[]

@@ -1,4 +1,4 @@
-/** Hand-written collection histories with the replies of a faulty store. */
+/** Tests the checker on fixed collection histories that contain the replies of a faulty store. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
@@ -118,7 +118,7 @@ describe('the row history checker', () => {
   })
 })
 
-test('accepts changes that waited while dozens of others were answered (seed 600623)', () => {
+test('accepts changes that stayed pending while dozens of others were answered (seed 600623)', () => {
   const lines = readFileSync(new URL('late-changes.jsonl', import.meta.url), 'utf8')
     .trim()
     .split('\n')

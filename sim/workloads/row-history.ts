@@ -27,10 +27,10 @@ export type RowInvocation = {
   readonly unknown: () => void
 }
 
-/** Step limits. Most histories need a few thousand. */
+/** The step limits of the first and later linearizability searches. Most histories need a few thousand steps. */
 const STEPS_FIRST = 50_000
 const STEPS_LAST = 1_000_000
-/** The first pass assumes that a change took effect at most this many events before its reply. */
+/** One early search pass assumes that a change took effect at most this many events before its reply. */
 const LATE_EVENTS = 20
 
 export class RowHistory {
@@ -68,7 +68,7 @@ export class RowHistory {
         call.isVoid = true
       },
       unknown: () => {
-        // An unanswered read constrains nothing.
+        // Exclude an unanswered read from the check, because it constrains nothing.
         if (input.kind === 'read' || input.kind === 'count') call.isVoid = true
         else this.unknownWrites += 1
       },
@@ -107,8 +107,8 @@ export function checkRowCalls(calls: readonly Call<RowOperation, RowAnswer>[], k
   const likely = calls.filter(
     ({ input, answer }) => answer !== null || input.kind !== 'write' || wasSeen(input),
   )
-  // A slow change has usually waited for a leader, so shorten its interval. A linearization of that is valid
-  // for the original.
+  // A slow change has usually waited for a leader and taken effect shortly before its reply, so move its invocation later. A
+  // linearization of the shortened intervals is also valid for the original history.
   const late = likely.map((call) =>
     call.answer?.output.kind !== 'done' || wasSeen(call.input)
       ? call

@@ -14,7 +14,7 @@ export const PARTITION_NAMES = ['_default', 'side'] as const
 
 export type CollectionShape = {
   readonly shardCount: number
-  /** The serial is the partition key, so one write is stored in several record batches. */
+  /** The serial is the partition key, so the rows of one write span partitions and are stored in several record batches. */
   readonly isKeyed: boolean
   /** The store generates the primary keys. */
   readonly isAutoId: boolean

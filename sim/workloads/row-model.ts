@@ -39,7 +39,7 @@ export function partitionOfSerial(serial: number): number {
   return serial % PARTITIONS
 }
 
-/** Small integers, so that distances are exact. */
+/** Returns the vector of a row. Its components are small integers, so distances are exact. */
 export function vectorOfSerial(serial: number): Point {
   return [(serial * 7) % SIDE, (serial * 13 + 5) % SIDE]
 }
@@ -76,7 +76,7 @@ function put(state: RowState, rows: readonly Row[]): RowState {
   return next
 }
 
-/** A bit mask of the keys that contradict the reply. For a count, as many bits as the count is off by. */
+/** A bit mask of the keys that contradict the reply. For a count, the number of bits set is the size of the count's error. */
 function wrongKeys(state: RowState, operation: RowOperation, answer: RowAnswer): number {
   if (operation.kind === 'write' || operation.kind === 'delete') return 0
   const { partition } = operation

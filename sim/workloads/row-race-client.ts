@@ -15,7 +15,7 @@ const INITIAL = 1
 const WRITES_MAX = 5
 const STAGGER_MS_MAX = 10
 const PAUSE_MS_MAX = 500
-/** Compaction rewrites the records that conflict detection reads. */
+/** The probability of a compaction in each race. Compaction rewrites the records that conflict detection reads. */
 const COMPACTION_SHARE = 0.2
 
 export class RowRaceClient extends CollectionWorkload {
@@ -64,7 +64,7 @@ export class RowRaceClient extends CollectionWorkload {
     )
   }
 
-  /** Empty if the write was refused. */
+  /** Sends one write and returns its outcome, or an empty array if the write was refused. */
   async #send(name: string, key: number, write: RaceWrite): Promise<readonly RaceOutcome[]> {
     const { clock, milvus, nodes } = this.world
     await sleep(clock, this.random.next() * STAGGER_MS_MAX)

@@ -28,7 +28,7 @@ const INITIAL = [1, 2, 3]
 const WRITES_MAX = 4
 const STAGGER_MS_MAX = 10
 const PAUSE_MS_MAX = 1_000
-/** Microseconds since 1970, far beyond the error of any simulated clock. */
+/** Expiry times in microseconds since 1970, so far in the past or future that no simulated clock error matters. */
 const PAST = 1n
 const FUTURE = 200_000_000_000_000_000n
 const RENEW_SHARE = 0.7
@@ -37,7 +37,7 @@ const RELEASE_SHARE = 0.2
 type Columns = { readonly fields_data: readonly FieldDataMessage[] }
 
 export class RowUpdateClient extends CollectionWorkload {
-  /** Whether each key must be visible. A key whose renewal had an unknown outcome is absent. */
+  /** Whether each key must be visible. A key whose renewal had an unknown outcome has no entry. */
   readonly #isVisible = new Map<number, boolean>()
   #serial = 0
   readonly done: Promise<void>
@@ -66,7 +66,10 @@ export class RowUpdateClient extends CollectionWorkload {
     }
   }
 
-  /** Only a delete that names the row's partition removes it. The next round checks the result. */
+  /**
+   * Deletes a row while the collection is released. The delete names a random partition, and must remove the row only if
+   * that is the row's partition. The next round checks the result.
+   */
   async #deleteWhileReleased(name: string, key: number): Promise<void> {
     const { milvus, nodes } = this.world
     const [, partition] = PARTITION_NAMES
@@ -81,7 +84,10 @@ export class RowUpdateClient extends CollectionWorkload {
     await this.admin.insist('LoadCollection', ofCollection(name))
   }
 
-  /** A further path may be refused only for the cluster version, which the client asserts. */
+  /**
+   * Creates indexes on two JSON paths. The second may be refused only because the cluster version is too low; the Milvus
+   * client fails the run on other errors.
+   */
   async #indexJsonPaths(name: string): Promise<void> {
     const { milvus, nodes } = this.world
     if ((await this.admin.insist('CreateIndex', jsonIndexRequest(name, 'a'))) === null) return
@@ -144,7 +150,7 @@ export class RowUpdateClient extends CollectionWorkload {
       )
   }
 
-  /** Every write has a serial of its own, by which the checker of stored rows finds a write that was applied twice. */
+  /** Returns a row with a unique serial, so that the check of the stored rows can detect a write that was applied twice. */
   #row(key: number): Row {
     return [key, ++this.#serial]
   }

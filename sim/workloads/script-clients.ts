@@ -59,7 +59,7 @@ export class ScriptClients {
     }
   }
 
-  /** Checks the stored ledger. Call it once the cluster has healed. */
+  /** Checks the calls that the script recorded in the store. Call it once the cluster has healed. */
   async checkLedger(): Promise<void> {
     const { clock, redis, random } = this.#place('scripts-reader')
     let reply: ClientReply = { kind: 'lost' }
@@ -106,14 +106,14 @@ export class ScriptClients {
   async #call(redis: RedisClient, random: SimRandom): Promise<void> {
     const call: Call = { id: `call-${this.#calls.length}`, floor: this.#acknowledged, number: null }
     this.#calls.push(call)
-    // Many reads of cold keys send a script to the background.
+    // Occasionally make the script read many uncached keys, which moves it to background execution.
     const args = ['1', SCRIPT_COUNTER, call.id, random.chance(0.05) ? '40' : '0']
     const script = random.chance(0.7) ? ['EVALSHA', SHA, ...args] : ['EVAL', SCRIPT, ...args]
     const commands = random.chance(0.2) ? [['MULTI'], ['GET', SCRIPT_COUNTER], script, ['EXEC']] : [script]
     const last = (await Promise.all(commands.map((command) => redis.call(...command)))).at(-1) as ClientReply
     const [before, reply] = last.kind === 'array' ? last.items : [undefined, last]
     if (reply?.kind !== 'integer') return
-    // The checker rejects this number if the transaction's own read disagrees with its script.
+    // If the transaction's own read disagrees with its script, negate the number so that the checker rejects it.
     const isConsistent =
       before === undefined || reply.value === (before.kind === 'bulk' ? Number(before.text) : 0) + 1
     call.number = isConsistent ? reply.value : -reply.value

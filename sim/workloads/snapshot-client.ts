@@ -32,7 +32,7 @@ export class SnapshotClient {
 
   /** For a healed cluster: ends every job, drops every snapshot, and resolves when garbage collection has emptied the store. */
   async cleanUp(bucket: SimObjectStore): Promise<void> {
-    // A cluster that stayed at version 1 refuses every snapshot operation.
+    // Skip the cleanup if the cluster stayed at version 1, which refuses every snapshot operation.
     if (!this.#hasSnapshots) return
     const user = new SnapshotUser(this.#world, this.#random, TIMEOUT_MS)
     await user.until(async () => {

@@ -1,6 +1,6 @@
 /**
- * One sequential user of a collection and its snapshots, with a model of the rows. Every row has a new key, so a write without a
- * reply leaves only its own rows in doubt. Throws when a restored collection differs from the model.
+ * One sequential user of a collection and its snapshots, with a model of the rows. Every row has a new key, so a write
+ * without a reply makes only its own rows uncertain. Throws when a restored collection differs from the model.
  */
 import assert from 'node:assert/strict'
 import { StorageError } from '../../src/base/errors/errors.ts'
@@ -16,7 +16,7 @@ import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
 import { deleteRequest, ofCollection, queryRequest, readQueryReply, writeRequest } from './row-messages.ts'
 import type { Row } from './row-model.ts'
 
-/** So small that a few writes fill several segments of several chunks. */
+/** Snapshot options with sizes so small that a few writes fill several segments of several chunks. */
 export const SIM_SNAPSHOTS: Partial<SnapshotOptions> = {
   store: 'sim://objects',
   segmentBytes: 400,
@@ -27,7 +27,7 @@ const DATABASE = 'default'
 const PAUSE_MS = 50
 const ROWS_PER_WRITE = 4
 
-/** The keys that may be present. True: the key must be. */
+/** The keys that may be present, each mapped to whether it must be present. */
 type RowModel = ReadonlyMap<number, boolean>
 export type ModelSnapshot = { readonly ref: SnapshotRef; readonly rows: RowModel }
 
@@ -85,7 +85,10 @@ export class SnapshotUser {
     await this.#write('ManualCompaction', { ...ofCollection(this.collection), collectionID: '0' })
   }
 
-  /** Each attempt has its own name: one without a reply may still succeed, with later rows. */
+  /**
+   * Creates a snapshot. Each attempt uses a new name, because an attempt without a reply may still succeed later and include
+   * newer rows.
+   */
   async snapshot(): Promise<ModelSnapshot> {
     const ref = await this.insist(async (api) => {
       const attempt = { database: DATABASE, collection: this.collection, name: `snapshot_${++this.#names}` }
@@ -110,7 +113,7 @@ export class SnapshotUser {
     )
   }
 
-  /** Waits for the job to end. Its target must then be row-exact or absent. */
+  /** Waits for the restore job to end. Its target collection must then have exactly the snapshot's rows, or not exist. */
   async checkRestore(id: number, snapshot: ModelSnapshot): Promise<RestoreInfo> {
     let progress = 0
     const job = await this.until(async () => {
@@ -164,7 +167,10 @@ export class SnapshotUser {
     throw new UserStopped()
   }
 
-  /** Null if the operation was refused or got no reply. The request passes the node's clock, as a packet would. */
+  /**
+   * Makes one attempt, and returns null if the operation was refused or got no reply. Like a packet, the request is
+   * delivered through the node's clock, so a frozen node replies late.
+   */
   attempt<Result>(
     operation: (api: SnapshotApi) => Promise<Result>,
   ): Promise<{ readonly result: Result } | null> {

@@ -1,7 +1,7 @@
 /**
- * An administrator grants a tenant access to a collection, moves or drops it, and gives each released name to another
- * collection. The tenant keeps asking random nodes for those names: no node may show it the other collection, and none may
- * deny it its own.
+ * An administrator grants a tenant access to a collection, renames or drops it, and reuses each freed name for another
+ * collection. The tenant keeps requesting those names from random nodes. No node may show the tenant the other collection,
+ * or deny access to the tenant's own.
  *
  * Each round has its own names and ends at the first unknown outcome, so a change that applies late cannot affect a check.
  */
@@ -30,7 +30,7 @@ type Described = { readonly schema: { readonly description: string } }
 
 export class TenantClients {
   readonly done: Promise<unknown>
-  /** The rounds that ran to their end. */
+  /** The number of completed rounds. */
   completed = 0
   readonly #nodes: readonly SimNode[]
   readonly #clock: Clock
@@ -93,7 +93,7 @@ export class TenantClients {
     return this.#change('RenameCollection', { db_name: from.db_name, newDBName: db_name, ...names })
   }
 
-  /** Gives the name to another owner's collection, which the tenant at once asks every node for. */
+  /** Reuses the name for another owner's collection. The tenant then immediately requests that name from every node. */
   async #reuse(name: Name): Promise<boolean> {
     if (!(await this.#create(name, 'another owner'))) return false
     await Promise.all(this.#nodes.map((node) => this.#describe(node, name)))
@@ -108,7 +108,10 @@ export class TenantClients {
     }
   }
 
-  /** Null if the node has not loaded the users: without a password, it would accept any name as root. */
+  /**
+   * Describes the collection as the tenant. Returns null if the node has not loaded the users yet, because a node without a
+   * password would then treat any user name as root.
+   */
   async #describe(node: SimNode, name: Name): Promise<MilvusAnswer<string> | null> {
     if (this.#isStopping || (node.running?.access.state.users.length ?? 0) === 0) return null
     const request = { ...name, collectionID: '0' }

@@ -73,7 +73,7 @@ export class TextClient extends CollectionWorkload {
       ? ['Delete', deleteWhereRequest(name, `text_match(text, "${word}")`)]
       : ['Upsert', textRows(name, rows, () => ++this.#serial)]
     const { kind } = await milvus.call(node, method, request, () => null)
-    // A refusal by one shard does not undo the write to another.
+    // Treat a refusal as an unknown outcome, because one shard may refuse the write after another has applied it.
     if (kind !== 'done') return kind === 'notThere'
     for (const [key, text] of isDelete ? this.#texts : rows)
       if (!isDelete) this.#texts.set(key, text)

@@ -19,12 +19,18 @@ export const TYPE_STEP_KEY = `${TYPE_TAG}step`
 export const TYPES_SHARE = 0.4
 const CLIENTS = 2
 const PAUSE_MS_MAX = 600
-/** Where a fetch brings one record at a time, a transaction runs once for each of its hundreds of members. */
+/**
+ * The longest pause when the store fetches one record at a time. A transaction then re-executes once for each of its
+ * hundreds of members.
+ */
 const SMALL_FETCH_PAUSE_MS_MAX = 6_000
 const RETRY_MS = 50
 const REQUEST_TIMEOUT_MS = 3_000
 const READ_SHARE = 0.3
-/** A command was refused while it was queued, or the cluster version is too low. */
+/**
+ * Matches the errors of a transaction that did not run: a command was refused while it was queued, or the cluster version is
+ * too low.
+ */
 const NOT_RUN = /^EXECABORT|cluster version/
 
 type Client = { readonly clock: Clock; readonly redis: RedisClient; readonly random: SimRandom }
@@ -128,7 +134,10 @@ export class TypeClients {
     return true
   }
 
-  /** A standalone read bypasses the log. It must see a step between the last acknowledged and the last proposed. */
+  /**
+   * Reads outside a transaction, which bypasses the log. The read must see a step between the last acknowledged and the last
+   * proposed.
+   */
   async #readOne(client: Client): Promise<void> {
     const floor = this.#acknowledged
     const at = client.random.below(TYPE_READS.length)

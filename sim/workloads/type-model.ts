@@ -25,7 +25,7 @@ const SPARE = `${TYPE_TAG}spare`
 const MEMBERS = 400
 const BATCH_MAX = 150
 const STREAM_LENGTH = 300
-/** Enough to split pages. */
+/** Padding that makes the elements large enough for pages to split. */
 const PADDING = '.'.repeat(30)
 
 export const TYPE_READS: readonly Words[] = [

@@ -1,6 +1,6 @@
 /**
- * Sends writes whose size lies between the nodes' `max-value-size` settings. Each leaves a small marker only if it was
- * refused, so a replica or a replay that decides differently fails the comparison of state digests.
+ * Sends writes whose size lies between the nodes' `max-value-size` settings. Each write leaves a small marker only if it was
+ * refused as too large. If a replica or a WAL replay decides differently, its state digest diverges and the run fails.
  */
 import { sleep } from '../../src/env/clock.ts'
 import { RedisClient } from '../cluster/redis-client.ts'
@@ -9,7 +9,7 @@ import { REDIS_PORT } from '../cluster/sim-node.ts'
 import { createSimClock } from '../world/clock.ts'
 
 const MIB = 1024 * 1024
-/** All above the values of the other workloads. */
+/** The `max-value-size` settings that nodes draw from. All are larger than any value that the other workloads write. */
 export const VALUE_LIMITS: readonly number[] = [MIB, MIB + 1, 64 * MIB]
 const PAUSE_MS_MAX = 3_000
 const REQUEST_TIMEOUT_MS = 2_000

@@ -46,7 +46,7 @@ describe('skew, drift, jumps', () => {
 })
 
 describe('freezing and killing', () => {
-  test('a frozen process gets everything at the thaw, late and in order, before anything newer', async () => {
+  test('a frozen process receives all held events in order when it resumes, before any newer one', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     const order: string[] = []
@@ -65,7 +65,7 @@ describe('freezing and killing', () => {
     assert.deepEqual(order, ['before@5', 'held1@50', 'held2@50', 'same time@50', 'after@60'])
   })
 
-  test('a process that is frozen again during a thaw holds back the remaining events', async () => {
+  test('a process that is frozen again while it resumes keeps its remaining events queued', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     const order: number[] = []
@@ -91,7 +91,7 @@ describe('freezing and killing', () => {
     assert.equal(clock.monotonicMs() - start, 1_000)
   })
 
-  test('nothing of a killed incarnation ever runs again', async () => {
+  test('no timer or event of a killed incarnation ever runs', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     let calls = 0

@@ -28,7 +28,7 @@ export type SimClockOptions = {
 
 export interface Gate {
   readonly state: 'running' | 'frozen' | 'killed'
-  /** Calls `run` now, at the thaw, or never. */
+  /** Calls `run` now if the process is running, when it resumes if it is frozen, and never if it was killed. */
   deliver(run: () => void): void
 }
 

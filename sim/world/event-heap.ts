@@ -21,7 +21,7 @@ export class EventHeap {
   #events: SimEvent[] = []
   #cancelled = 0
 
-  /** Events that will run. */
+  /** The number of events that will run, excluding cancelled ones. */
   get size(): number {
     return this.#events.length - this.#cancelled
   }

@@ -18,7 +18,7 @@ export type SimLogLine = {
 export interface SimLog {
   logger(node: string): Logger
   readonly lines: readonly SimLogLine[]
-  /** One text line per entry, oldest first; only the last `count`. */
+  /** Formats the last `count` entries, one per line, oldest first. */
   timeline(count?: number): string
 }
 

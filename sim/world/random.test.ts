@@ -11,7 +11,7 @@ test('the same seed gives the same numbers, and another seed different ones', ()
   assert.notDeepEqual(draw(7), draw(8))
 })
 
-test('forks do not depend on what was drawn before, and differ from each other', () => {
+test('forked generators do not depend on earlier draws, and differ from each other', () => {
   const early = createSimRandom(1).fork('n1')
   const parent = createSimRandom(1)
   parent.u32()
@@ -20,7 +20,7 @@ test('forks do not depend on what was drawn before, and differ from each other',
   assert.notEqual(createSimRandom(1).fork('n1').u32(), createSimRandom(1).fork('n2').u32())
 })
 
-test('next is uniform enough, in [0, 1), with 53 bits', () => {
+test('next() is approximately uniform in [0, 1), with 53 bits of precision', () => {
   const random = createSimRandom('uniform')
   const buckets = new Array<number>(16).fill(0)
   for (let draw = 0; draw < 64_000; draw++) {
@@ -31,7 +31,7 @@ test('next is uniform enough, in [0, 1), with 53 bits', () => {
   for (const count of buckets) assert(Math.abs(count - 4000) < 400, `bucket of ${count}`)
 })
 
-test('below, between, pick and shuffle stay in their bounds and reach all of them', () => {
+test('below, between, pick and shuffle stay within their bounds and produce every possible value', () => {
   const random = createSimRandom(3)
   const seen = new Set<number>()
   for (let draw = 0; draw < 400; draw++) seen.add(random.between(-2, 2))

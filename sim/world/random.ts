@@ -16,7 +16,7 @@ export interface SimRandom extends Random {
   /** True with this probability. */
   chance(probability: number): boolean
   pick<Item>(items: readonly Item[]): Item
-  /** In place. */
+  /** Shuffles the array in place. */
   shuffle<Item>(items: Item[]): Item[]
   /** An independent stream; the same name gives the same stream. */
   fork(name: string): SimRandom

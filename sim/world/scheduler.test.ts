@@ -9,7 +9,7 @@ import { createScheduler, eventTag } from './scheduler.ts'
 const TEST = eventTag('test.scheduler')
 
 describe('event heap', () => {
-  test('gives events by time, then by insertion, without the cancelled ones', () => {
+  test('returns events by time, then by insertion order, and skips cancelled ones', () => {
     for (let seed = 0; seed < 20; seed++) {
       const random = createSimRandom(seed)
       const heap = new EventHeap()
@@ -38,8 +38,8 @@ describe('event heap', () => {
   })
 })
 
-describe('order', () => {
-  test('events run at their times, those of one time in the order they were scheduled', async () => {
+describe('event order', () => {
+  test('events run at their scheduled times, and simultaneous events in scheduling order', async () => {
     const scheduler = createScheduler()
     const order: string[] = []
     for (const [delayMs, name] of [
@@ -70,7 +70,7 @@ describe('order', () => {
     assert.deepEqual(order, ['one', 'one done', 'two', 'two done', 'three', 'three done'])
   })
 
-  test('the end of a turn comes after its microtasks, at the same time; flushes come last', async () => {
+  test('end-of-turn callbacks run after the microtasks, at the same virtual time; flushes run last', async () => {
     const scheduler = createScheduler()
     const order: string[] = []
     const note = (name: string) => () => void order.push(`${name}@${scheduler.nowMs}`)
@@ -118,14 +118,14 @@ describe('runs', () => {
     await assert.rejects(scheduler.run(), /broken invariant/)
   })
 
-  test('endless turns are an error, not a hang', async () => {
+  test('an end-of-turn callback that reschedules itself forever fails the run instead of hanging', async () => {
     const scheduler = createScheduler()
     const again = (): void => scheduler.endOfTurn(again)
     scheduler.after(1, TEST, again)
     await assert.rejects(scheduler.run(), /reschedule themselves endlessly/)
   })
 
-  test('a body that can never settle is reported', async () => {
+  test('driveUntilSettled rejects if no events remain and its promise is still pending', async () => {
     const scheduler = createScheduler()
     await assert.rejects(
       driveUntilSettled(scheduler, () => new Promise(() => undefined)),
@@ -156,7 +156,7 @@ describe('trace', () => {
     assert.notEqual(await hashOf(0, 2), hash)
   })
 
-  test('can be watched event by event', async () => {
+  test('can be observed event by event', async () => {
     const seen: string[] = []
     const scheduler = createScheduler({ observe: (event) => seen.push(`${event.timeMs} ${event.kind}`) })
     scheduler.after(2, TEST, () => undefined)

@@ -21,11 +21,11 @@ export interface Scheduler {
   /** Virtual milliseconds since the start, in whole microseconds. */
   readonly nowMs: number
   readonly eventCount: number
-  /** Runs as an event of its own, `delayMs` from now (0: after everything already due). */
+  /** Runs `run` as a separate event, `delayMs` from now. With a delay of 0, it runs after the events that are already due. */
   after(delayMs: number, tag: EventTag, run: () => void): Scheduled
-  /** Runs when the current event and its microtasks are done, at the same time, before any other event. */
+  /** Runs `run` after the current event and its microtasks, at the same virtual time, before any other event. */
   endOfTurn(run: () => void): void
-  /** Runs after everything that `endOfTurn` queued. Only for what hands bytes to the network. */
+  /** Runs `run` after all `endOfTurn` callbacks. Use it only to flush written bytes to the network. */
   flushAfterTurn(run: () => void): void
   /** Makes `value` part of the trace hash. */
   trace(value: number): void
@@ -193,7 +193,7 @@ class VirtualScheduler implements Scheduler {
     }
   }
 
-  /** True when callbacks ran that may have queued microtasks. */
+  /** Runs the pending end-of-turn callbacks. Returns true if any ran, since they may have queued microtasks. */
   #runTurnEnd(): boolean {
     if (this.#turnRuns.length > 0) {
       assert(++this.#turnRounds <= MAX_TURN_ROUNDS, 'end-of-turn callbacks reschedule themselves endlessly')

@@ -47,11 +47,11 @@ export type {
 
 export type OpenOptions = {
   /**
-   * Created if it does not exist. One process at a time can use it, and its calls to `open()` share one database.
-   * `:memory:` opens a new temporary database, which `close()` deletes.
+   * The data directory, which is created if it does not exist. Only one process at a time can use it; calls to `open()`
+   * within that process share one database. `:memory:` opens a new temporary database, which `close()` deletes.
    */
   readonly dataDir: string
-  /** Ports for existing clients; 0 picks a free one. A port that is not named stays closed. */
+  /** The ports to open for Redis, Milvus and HTTP clients; 0 picks a free port. A port that is omitted stays closed. */
   readonly listen?: {
     /** Default: 127.0.0.1. Any address other than loopback requires `password`. */
     readonly host?: string
@@ -59,16 +59,22 @@ export type OpenOptions = {
     readonly milvus?: number
     readonly http?: number
   }
-  /** Required from Redis and Milvus clients. The library's own calls do not need it. */
+  /** The password that Redis and Milvus clients must present. The library's own calls do not need it. */
   readonly password?: string | undefined
   /** Server options by name, for example `{ 'max-memory': '512MiB' }`. */
   readonly settings?: Readonly<Record<string, string | number | boolean | undefined>>
-  /** Receives log entries from the `log-level` setting (default `warning`) up, and all audit events. Default: standard error. */
+  /**
+   * Receives all audit events, and the log entries at or above the `log-level` setting (default `warning`). By default they
+   * are written to standard error.
+   */
   readonly onLog?: (entry: LogEntry) => void
 }
 
 export type ConnectOptions = {
-  /** These two override the URL. Default user: the one that has the node's password. */
+  /**
+   * `username` and `password` override the credentials in the URL. The default user is the built-in one that authenticates
+   * with the node's password.
+   */
   readonly username?: string | undefined
   readonly password?: string | undefined
   /** For a `holdfasts://` URL. Default: the CAs of Node.js, and no client certificate. */
@@ -77,7 +83,10 @@ export type ConnectOptions = {
   readonly redisDatabase?: number
   /** How long a call is retried. Default: 15,000. */
   readonly deadlineMs?: number
-  /** A node that has not replied after this long is compared with the others. Default: 1,000. */
+  /**
+   * If a node has not replied after this long, the client probes it and the other nodes, and fails over if only another one
+   * responds. Default: 1,000.
+   */
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */
   readonly hedgeAfterMs?: number
@@ -122,7 +131,7 @@ export interface Database extends AsyncDisposable {
 export type BackupOptions = {
   /** A directory on the node's host, or the URL of an object store. Default: the `backup-to` setting. */
   readonly to?: string
-  /** Writes all data again. By default, a backup reuses what earlier ones at the destination hold. */
+  /** Forces a full backup. By default, a backup reuses the data of earlier backups at the destination. */
   readonly full?: boolean
 }
 
@@ -146,7 +155,7 @@ export type CommandOptions = {
 export type SubscribeOptions = {
   /** The channels are glob patterns. */
   readonly pattern?: boolean
-  /** Closes the subscription. */
+  /** Aborting this signal closes the subscription. */
   readonly signal?: AbortSignal | undefined
   /** Called after `connect()` has replaced a failed connection. Messages that were published in between are lost. */
   readonly onResubscribe?: () => void
@@ -167,7 +176,7 @@ export type SetOptions = {
 
 /** Calls take effect in the order in which they are made. A write is durable when its promise resolves. */
 export interface Keys extends KeyReplies<string> {
-  /** The methods that return text, returning its bytes instead. */
+  /** Variants of the methods that return text, which return bytes instead. */
   readonly bytes: KeyReplies<Uint8Array>
   /** The same as `bytes.get`. */
   getBytes(key: Argument): Promise<Uint8Array | null>
@@ -180,7 +189,7 @@ export interface Keys extends KeyReplies<string> {
   /** Resolves with the number of keys that existed. */
   delete(...keys: Argument[]): Promise<number>
   has(key: Argument): Promise<boolean>
-  /** For `atomic().check()`. Read it before the value that the commit depends on. */
+  /** Returns the key's revision, for `atomic().check()`. Call it before reading the value that the commit depends on. */
   revision(key: Argument): Promise<Revision>
   /** Resolves with the new value, as a bigint if it is not a safe integer. */
   increment(key: Argument, by?: number | bigint): Promise<number | bigint>
@@ -233,7 +242,7 @@ export interface Collection<R extends object = Row> {
   readonly name: string
   /** Resolves with the primary keys. A row replaces any row with the same key. */
   insert(rows: readonly R[]): Promise<Id[]>
-  /** Like `insert`, but rows name their key even if the collection assigns keys. */
+  /** Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically. */
   upsert(rows: readonly R[]): Promise<Id[]>
   /** Sets some fields of the selected rows, and resolves with their number. Never inserts a row. */
   update(rows: Selection<Id>, changes: Partial<R>): Promise<number>
@@ -241,7 +250,7 @@ export interface Collection<R extends object = Row> {
   get(ids: readonly Id[], options?: Pick<QueryOptions, 'fields'>): Promise<R[]>
   /** Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit. */
   query(options: QueryOptions & { readonly orderBy?: OrderBy }): Promise<R[]>
-  /** Iterates over any number of rows in key order. It sees concurrent writes beyond its position. */
+  /** Iterates over any number of rows in key order. It sees concurrent writes to keys that it has not reached yet. */
   scan(options?: Filter & Pick<QueryOptions, 'fields'>): AsyncIterable<R>
   count(options?: Filter): Promise<number>
   /** The nearest rows, best first. The default limit is 10. */

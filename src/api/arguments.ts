@@ -1,4 +1,4 @@
-/** Argument checks for JavaScript callers, whom no compiler warns of a misspelled option. */
+/** Run-time argument checks for JavaScript callers, who get no compiler error for a misspelled option. */
 import { HoldfastError } from './holdfast-error.ts'
 
 export function invalidArgument(message: string): HoldfastError {

@@ -19,9 +19,12 @@ export interface AtomicOperation {
   set(key: Argument, value: Argument, options?: { readonly ttlMs?: number }): this
   setJson(key: Argument, value: unknown, options?: { readonly ttlMs?: number }): this
   delete(key: Argument): this
-  /** Any Redis command on named keys, except scripts. If it fails, nothing is written. */
+  /** Adds any Redis command that takes explicit keys, except scripts. If it fails, nothing is written. */
   command(name: string, ...args: Argument[]): this
-  /** Inserts or replaces whole rows, which must have their primary keys. A handle type-checks them. */
+  /**
+   * Inserts or replaces whole rows, which must have their primary keys. Pass a collection handle instead of a name to have
+   * the rows type-checked.
+   */
   upsertRows<R extends object = Row>(
     collection: string | { readonly name: string; readonly upsert: (rows: readonly R[]) => unknown },
     rows: readonly NoInfer<R>[],

@@ -1,16 +1,19 @@
-/** The field types of a collection's `schema` option at run time: their columns, and the values that reads return. */
+/**
+ * The run-time definitions of the field types in a collection's `schema` option: the column type of each, and how stored
+ * values are converted for reads.
+ */
 import { DataType } from '../vector/schema.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 import type { FieldType } from './schema-types.ts'
 
 export type SchemaField = {
   readonly name: string
-  /** As the application wrote it. */
+  /** The type name as the application wrote it in `schema`. */
   readonly declared: string
   readonly type: DataType
   readonly elementType: DataType | null
   readonly isOptional: boolean
-  /** Converts a stored value that is not null. Undefined: the value has another type. */
+  /** Converts a non-null stored value. Returns undefined if the value has a different type. */
   readonly decode: (value: unknown) => unknown
 }
 

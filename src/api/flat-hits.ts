@@ -1,7 +1,7 @@
 /** Search hits as parallel arrays, which cross threads and sockets faster than an object per hit. */
 import type { Hit, Id, Row } from './api.ts'
 
-/** If the search returns only the primary key, its field name replaces the rows. */
+/** If the search returns only the primary key, `rows` is that field's name instead of an array. */
 export type FlatHits = readonly [ids: readonly Id[], scores: readonly number[], rows: readonly Row[] | string]
 
 export function toHits([ids, scores, rows]: FlatHits): Hit[] {

@@ -1,4 +1,4 @@
-/** Serializes an application's value as JSON, and refuses what JSON would lose. */
+/** Serializes an application's value as JSON, and rejects values that JSON cannot represent. */
 import { isTypedArray } from 'node:util/types'
 import { toExactItem } from '../milvus/json/exact-json.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'

@@ -70,12 +70,12 @@ type Content<O extends TypedOptions, Schema = O['schema']> = SearchFields<O, Vec
   [Name in Exclude<keyof Schema, OptionalNames<Schema>>]: InputOf<Schema[Name]>
 } & { [Name in OptionalNames<Schema>]?: InputOf<Schema[Name]> | undefined }
 
-/** A row as `insert` takes it. */
+/** A row as `insert` accepts it. */
 export type NewRowOf<O extends TypedOptions> = Flatten<
   (O extends { readonly id: 'auto' } ? { id?: never } : { id: IdOf<O> }) & Content<O>
 >
 
-/** A row as `upsert` takes it. */
+/** A row as `upsert` accepts it. */
 export type KeyedRowOf<O extends TypedOptions> = Flatten<{ id: IdOf<O> } & Content<O>>
 
 /** Sorts by the first field, then by the next, and finally by primary key. A JSON key is written `meta["year"]`. */

@@ -25,7 +25,10 @@ export type CollectionOptions = {
   readonly id?: 'integer' | 'string' | 'auto'
   /** Keeps the original vectors in files instead of memory. Default: the existing collection's setting, or false. */
   readonly onDisk?: boolean
-  /** Keeps the rows in one group with the keys that contain `{hashTag}`, so that a commit can always change both. */
+  /**
+   * Stores the rows in the same Raft group as the keys that contain `{hashTag}`, so that one atomic commit can always change
+   * both.
+   */
   readonly hashTag?: string
 }
 
@@ -46,16 +49,19 @@ export type QueryOptions = Filter & {
 export type SearchOptions = QueryOptions & {
   /** Required if the query fits several vector fields. */
   readonly vectorField?: string
-  /** Candidates that an index examines: more raise recall and cost. Default: 64. */
+  /** The number of candidates that an index search examines. A higher value raises both recall and cost. Default: 64. */
   readonly ef?: number
 }
 
 export type HybridSearchOptions = QueryOptions & {
   /** The field for each query. Required if a query fits several. */
   readonly vectorFields?: readonly string[]
-  /** From 0 to 1 for each query: ranks by the weighted sum of normalised scores. Default: reciprocal rank fusion. */
+  /**
+   * One weight from 0 to 1 for each query. Hits are then ranked by the weighted sum of their normalised scores. Default:
+   * reciprocal rank fusion.
+   */
   readonly weights?: readonly number[]
-  /** Hits of each query that are fused. Default: 50, or `offset` plus `limit` if that is more. */
+  /** The number of hits from each query that are fused. Default: 50, or `offset` plus `limit` if that is more. */
   readonly candidates?: number
 }
 

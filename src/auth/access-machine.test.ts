@@ -30,7 +30,7 @@ function times<Item>(count: number, make: (name: string) => Item): Item[] {
   return Array.from({ length: count }, (_, at) => make(`n${at}`))
 }
 
-test('a resent change is acknowledged without applying again, and a rival is told of the conflict', () => {
+test('a resent change is acknowledged without being applied again, and a competing change gets a conflict', () => {
   const store = new MemoryAccessStore()
   const outcomeOf = (request: string): string => {
     const reply = store.execute({ kind: 'changeAccess', baseRevision: 0, request, edits: [putUser('ann')] })
@@ -72,7 +72,7 @@ test('deleting a role removes it from its users', () => {
   assert.deepEqual(stateOf(store).users[0]?.roles, ['admin'])
 })
 
-test('an invalid edit refuses the whole change', () => {
+test('one invalid edit causes the whole change to be rejected', () => {
   const { users, roles, privilegeGroups, nameLength, rulesPerUser, ruleLength, grantsPerRole } = ACCESS_LIMITS
   const cases: readonly (readonly [string, readonly StoredEdit[]])[] = [
     ['builtIn', [putUser('default')]],
@@ -102,13 +102,13 @@ test('an invalid edit refuses the whole change', () => {
   }
 })
 
-test('credentials survive their text form, and foreign hashes are rejected', () => {
+test('credentials round-trip through their text form, and hashes in other formats are rejected', () => {
   assert.deepEqual(parseCredentials(formatCredentials(CREDENTIALS)), CREDENTIALS)
   assert.equal(parseCredentials('$2a$04$abcdefghijklmnopqrstuv'), null)
   assert.equal(parseCredentials(`${formatCredentials(CREDENTIALS)}0`), null)
 })
 
-test('a command finishes on a host that fetches only the first key of each need', () => {
+test('a command completes even if only the first key of each fetch request is loaded', () => {
   const store = new MemoryAccessStore()
   change(store, [putUser('ann')])
   const commands = [

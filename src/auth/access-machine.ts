@@ -1,8 +1,8 @@
 /**
  * The part of the control group's state machine that stores users and roles (docs/internals/formats/access.md).
  *
- * A change names the revision that it was planned on and applies only to that revision, so a resent command never
- * applies twice. The request IDs of the latest revisions tell a resent command from one that lost a race.
+ * A change carries the revision that it was based on, and applies only if that revision is current, so a resent command never
+ * applies twice. The request IDs of the latest revisions distinguish a resent command from one that lost a race.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
 import {
@@ -25,7 +25,10 @@ import {
 } from './model.ts'
 
 export const ACCESS_KEY: ByteString = `${META_PREFIX}access`
-/** Separate from the state, so that confirming a revision does not parse all users. */
+/**
+ * The key of the head record, which holds the current revision. It is separate from the state, so that confirming a revision
+ * does not parse all users.
+ */
 export const ACCESS_HEAD_KEY: ByteString = `${META_PREFIX}access head`
 export const REQUESTS_KEPT = 128
 
@@ -56,10 +59,14 @@ export type AccessReply =
 /** Returns the grant itself to keep it, or null to revoke it. */
 export type GrantMapping = (grant: Grant) => Grant | null
 
-/** Stands in the head for a revision that a catalog change produced. Real request IDs are hexadecimal. */
+/**
+ * The placeholder request ID in the head record for a revision that a catalog change produced. Real request IDs are
+ * hexadecimal, so it cannot collide.
+ */
 const CATALOG_REQUEST = 'catalog'
 
-// A host may fetch only the first key of a `Need`, so a `Need` never lists a key that is already known.
+// The caller may fetch only the first key of a `Need` (a request to load records), so a `Need` never lists a key that is already
+// loaded.
 const NEED_STATE: Need = { kind: 'need', keys: [ACCESS_KEY], ranges: [] }
 const NEED_HEAD: Need = { kind: 'need', keys: [ACCESS_HEAD_KEY], ranges: [] }
 const INITIAL_HEAD: Head = { revision: 0, requests: [] }
@@ -68,7 +75,10 @@ export function isAccessCommand(command: { readonly kind: string }): command is 
   return command.kind === 'changeAccess' || command.kind === 'readAccess'
 }
 
-/** `catalogVersion`: the current version of the collection catalog, from `BOUND_GRANTS_VERSION` on. */
+/**
+ * `catalogVersion` is the current version of the collection catalog. It is passed only from cluster version
+ * `BOUND_GRANTS_VERSION` on.
+ */
 export function executeAccessCommand(
   view: MachineView,
   command: AccessCommand,
@@ -99,8 +109,9 @@ export function executeAccessCommand(
 }
 
 /**
- * What the entry that produces `catalogVersion` must also write, and the revision after it. A new revision makes every change
- * that was planned on the old grants conflict. Throws `AccessRefused` if longer names make the record too large.
+ * Applies `mapping` to all grants, as part of the log entry that produces `catalogVersion`. Returns the additional writes
+ * and the resulting revision. If a grant changes, the revision advances, so every pending change that was based on the old
+ * grants conflicts. Throws `AccessRefused` if longer names make the record too large.
  */
 export function mapGrants(
   view: MachineView,

@@ -19,12 +19,16 @@ export type Permissions = {
   readonly privilegeGroups: readonly PrivilegeGroup[]
 }
 
-/** An authenticated user. The object is live: read `status` and `permissions` at each request, both in constant time. */
+/**
+ * An authenticated user. `status` and `permissions` change over time, so read them for each request; both reads take
+ * constant time.
+ */
 export interface Principal {
   readonly name: string
   /**
-   * `revoked`: the user was deleted or disabled; final. `suspended`: the node cannot confirm that its copy of the users
-   * is current; refuse the request with `storageError('usersUnavailable')`. Built-in users are always `active`.
+   * `revoked`: the user was deleted or disabled; this status is permanent. `suspended`: the node cannot confirm that its
+   * copy of the users is current, so the gateway must refuse the request with `storageError('usersUnavailable')`. Built-in
+   * users are always `active`.
    */
   readonly status: 'active' | 'suspended' | 'revoked'
   readonly permissions: Permissions
@@ -34,7 +38,7 @@ export type Login =
   | { readonly kind: 'accepted'; readonly principal: Principal }
   /** A wrong password, or an unknown or disabled user. */
   | { readonly kind: 'denied' }
-  /** Not checked, and worth a retry: `tooManyLogins` or `usersUnavailable`. */
+  /** The credentials were not checked, and the client may retry. The error is `tooManyLogins` or `usersUnavailable`. */
   | { readonly kind: 'unavailable'; readonly error: StorageError }
 
 /** Logged in place of a name that matches no user, which may be a password typed into the wrong field. */
@@ -52,12 +56,12 @@ export type AuditEvent = {
 export type ChangeRequest = {
   readonly principal: Principal
   readonly origin: Origin
-  /** For the audit log, such as `ACL SETUSER`. */
+  /** The action's name in the audit log, such as `ACL SETUSER`. */
   readonly action: string
 }
 
 export interface Access {
-  /** This node's copy. It may lag behind the control group. */
+  /** This node's copy of the users and roles. It may lag behind the control group. */
   readonly state: AccessState
   /** The principal of a client without credentials: `default` if the node has no password, otherwise null. */
   readonly anonymous: Principal | null

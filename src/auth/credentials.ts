@@ -1,7 +1,7 @@
 /** The scrypt parameters of stored password hashes, and the text form in which an RBAC backup carries them. */
 import type { Credentials } from './model.ts'
 
-/** 32 MiB per call. */
+/** With these parameters, each scrypt call uses 32 MiB of memory. */
 export const SCRYPT = { cost: 32_768, blockSize: 8, parallelization: 1, keyBytes: 32 } as const
 export const SALT_BYTES = 16
 

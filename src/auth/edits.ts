@@ -16,7 +16,10 @@ export type PasswordEdit =
   /** Replaces all passwords with hashes from a backup. */
   | { readonly kind: 'import'; readonly credentials: Credentials }
 
-/** Creates or updates a user. Absent fields keep their values; a new user is disabled and has nothing. */
+/**
+ * Creates or updates a user. Absent fields keep their values. By default, a new user is disabled and has no passwords, roles
+ * or rules.
+ */
 export type UserEdit = {
   readonly kind: 'putUser'
   readonly name: string
@@ -39,7 +42,7 @@ export type AccessEdit = UserEdit | CommonEdit
 
 export type AccessRefusal = 'invalid' | 'builtIn' | 'roleNotFound' | 'passwordNotFound' | 'limitExceeded'
 
-/** The change was rejected as a whole. The message is fit for the client. */
+/** The whole change was rejected. The message is suitable for returning to the client. */
 export class AccessRefused extends Error {
   readonly kind: AccessRefusal
 

@@ -1,18 +1,21 @@
 /** Users, roles and privilege groups: the one replicated record behind Redis ACL and Milvus RBAC. */
 import type { ByteString } from '../base/bytes.ts'
 
-/** The cluster version that introduced the record. */
+/** The cluster version that introduced the replicated record of users and roles. */
 export const ACCESS_VERSION = 3
-/** From this cluster version, a grant on a named object follows its rename and ends with it. */
+/**
+ * From this cluster version, a grant on a named object is updated when the object is renamed, and removed when the object is
+ * dropped.
+ */
 export const BOUND_GRANTS_VERSION = 4
 
-/** These two are never stored. They have the admin role, and their password is the node's `password` option. */
+/** The two built-in users are never stored. They have the admin role, and their password is the node's `password` option. */
 export const DEFAULT_USER = 'default'
 export const ROOT_USER = 'root'
 
-/** May do everything, in every protocol. It holds no grants. */
+/** The built-in role that may do everything, in every protocol. It holds no grants. */
 export const ADMIN_ROLE = 'admin'
-/** Every user has its grants. */
+/** The built-in role whose grants apply to every user. */
 export const PUBLIC_ROLE = 'public'
 
 /** The state machine enforces these, so a change of any of them needs a new cluster version. */
@@ -37,7 +40,10 @@ export type Credentials = { readonly salt: string; readonly hashes: readonly str
 
 export type User = {
   readonly name: string
-  /** The revision that created or last disabled the user. Sessions of an earlier epoch are revoked. */
+  /**
+   * The revision that created or last disabled the user. Connections that authenticated under an earlier epoch lose their
+   * access.
+   */
   readonly epoch: number
   readonly isEnabled: boolean
   /** Redis' `nopass`: any password is accepted. */
@@ -66,7 +72,7 @@ export type PrivilegeGroup = { readonly name: string; readonly privileges: reado
 export type AccessState = {
   /** Rises by one with each change; 0 until the first. */
   readonly revision: number
-  /** The names in the grants are those of this version of the collection catalog. Absent before `BOUND_GRANTS_VERSION`. */
+  /** The version of the collection catalog that the object names in the grants refer to. Absent before `BOUND_GRANTS_VERSION`. */
   readonly catalogVersion?: number
   readonly users: readonly User[]
   /** Always includes the two built-in roles. */
@@ -86,7 +92,10 @@ export const INITIAL_ACCESS: AccessState = {
 
 export type GrantScope = Omit<Grant, 'grantor'>
 
-/** Milvus' two grant APIs file a group under different object types, so the type matters only for the privilege `*`. */
+/**
+ * Milvus' two grant APIs record a privilege group under different object types, so the object type is compared only for the
+ * privilege `*`.
+ */
 export function isSameGrant(left: GrantScope, right: GrantScope): boolean {
   return (
     left.privilege === right.privilege &&

@@ -56,7 +56,7 @@ describe('a round trip through ByteWriter and ByteReader', () => {
     )
   })
 
-  it('grows in the middle of each kind of value', () => {
+  it('preserves each kind of value when the buffer grows in the middle of it', () => {
     const bytes = Buffer.from('abc')
     const expected: Record<Item['kind'], Item> = {
       u8: { kind: 'u8', value: 7 },
@@ -98,13 +98,13 @@ describe('malformed input', () => {
     assert.equal(new ByteReader(whole).byteString(), 'hello')
   })
 
-  it('includes trailing bytes', () => {
+  it('is detected if bytes remain after the last value', () => {
     const reader = new ByteReader(Buffer.from([1, 2]))
     reader.u8()
     assert.throws(() => reader.expectEnd(), MalformedBytes)
   })
 
-  it('includes integers beyond 2^53', () => {
+  it('is detected if an integer exceeds 2^53', () => {
     assert.throws(() => new ByteReader(Buffer.alloc(8, 0xff)).u64(), MalformedBytes)
     assert.throws(() => new ByteReader(Buffer.alloc(8, 0xff)).varint(), MalformedBytes)
   })

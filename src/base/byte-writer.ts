@@ -10,7 +10,7 @@ import type { ByteString } from './bytes.ts'
 import { crc32OfRange } from './checksum.ts'
 
 const INITIAL_BYTES = 256
-/** A few bytes often follow a large value, and should not double the buffer. */
+/** Extra capacity added when the buffer grows, so that a few bytes written after a large value do not double the buffer. */
 const SLACK_BYTES = 32
 const NONE = Buffer.alloc(0)
 
@@ -135,7 +135,7 @@ export class ByteWriter {
     return taken
   }
 
-  /** May replace the buffer: call it before `this.#buffer` is read. */
+  /** Reserves `bytes` and returns their offset. It may replace the buffer, so call it before reading `this.#buffer`. */
   #reserve(bytes: number): number {
     const at = this.#length
     const needed = at + bytes

@@ -53,7 +53,7 @@ export function crc32OfU32(value: number): number {
   return ~afterWord(~value) >>> 0
 }
 
-/** `mixed` is the running checksum XOR the next four bytes. */
+/** Returns the running checksum after four more bytes. `mixed` is the previous running checksum XOR those bytes. */
 function afterWord(mixed: number): number {
   return (
     (CRC32_TABLE[0x300 + (mixed & 0xff)] as number) ^

@@ -41,7 +41,7 @@ describe('the record hash', () => {
       ['key', 'value', '4243703838:3114793294'],
       ['user:1', 'x'.repeat(1000), '2008797775:257718723'],
       ['user:1', 'y'.repeat(200_000), '2557468739:2019151522'],
-      // Longest first: bytes left over from a longer value must not count.
+      // The longest values come first, to check that bytes left in the scratch buffer by a longer value do not affect the hash.
       ['key', mixed(256), '3423850356:1893097271'],
       ['key', mixed(51), '3654855471:3231461762'],
       ['key', mixed(50), '3984275150:790463503'],
@@ -63,7 +63,7 @@ describe('the record hash', () => {
     }
   })
 
-  it('changes in both lanes, so that either one detects a bit flip', () => {
+  it('changes in both 32-bit halves, so that either half detects a bit flip', () => {
     const value = 'some value of a record'
     recordHash('key', value)
     const [a, b] = recordLanes
@@ -88,7 +88,7 @@ describe('the record hash', () => {
     }
   })
 
-  it('has no 64-bit collisions and few lane collisions among 200,000 similar records', () => {
+  it('has no 64-bit collisions and few collisions in either 32-bit half among 200,000 similar records', () => {
     const whole = new Set<string>()
     const laneA = new Set<number>()
     const laneB = new Set<number>()
@@ -134,7 +134,7 @@ describe('the state hash', () => {
     )
   })
 
-  it('names the partitions that differ', () => {
+  it('reports the partitions that differ', () => {
     const left = new StateHash()
     const right = new StateHash()
     for (const hash of [left, right]) hash.add(5, 'same', 'value')

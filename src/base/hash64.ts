@@ -23,14 +23,14 @@ import { crc32, sha256Hex } from './checksum.ts'
 import { FORMAT_VERSIONS } from './format-versions.ts'
 import { META_PARTITION, PARTITION_COUNT } from './machine.ts'
 
-/** Where a call into zlib becomes cheaper than the loop (measured). */
+/** Above this value length, a call into zlib is cheaper than the JavaScript loop (measured). */
 const LONG_VALUE_CHARS = 256
 /** From this length on, copying a value and reading whole words is cheaper than reading its chars (measured). */
 const COPIED_VALUE_CHARS = 48
 const CHUNK_BYTES = 65_536
 const FORMAT_VERSION = FORMAT_VERSIONS.stateHash
 
-// Odd, without long runs of equal bits: multiplying by them permutes the 32-bit integers.
+// The multipliers are odd, so multiplying by them permutes the 32-bit integers. They have no long runs of equal bits.
 const MULTIPLIER_A = 0x2c1b3c6d
 const MULTIPLIER_B = 0x5bd1b365
 const START_A = 0x1f83d9ab
@@ -95,7 +95,7 @@ function absorbChars(chars: ByteString): void {
   absorbWord(word)
 }
 
-/** Gives the same lanes as `absorbChars`. */
+/** Computes the same hash state as `absorbChars`, but copies the value to a buffer and reads whole words. */
 function absorbCopied(value: ByteString): void {
   const { length } = value
   chunk.latin1Write(value, 0, length)
@@ -121,7 +121,7 @@ function absorbLong(value: ByteString): void {
   }
 }
 
-/** Spreads the last words over all bits. Each line is a bijection of the pair of lanes. */
+/** The final mixing step, which spreads the last input words over all bits. Each line is a bijection of the two 32-bit halves. */
 function finish(): void {
   let a = laneA
   let b = laneB
@@ -135,7 +135,7 @@ function finish(): void {
   recordLanes[1] = b ^ (b >>> 16)
 }
 
-/** The number of partitions that share one "may be non-zero" mark. */
+/** The number of consecutive partitions that share one "may be non-zero" flag in `StateHash`. */
 const MARKED_PARTITIONS = 64
 
 /** The hash of a replica's state: one 64-bit sum per partition. 131 KB. */
@@ -143,8 +143,8 @@ export class StateHash {
   /** Lane A of partition p is at 2p, and lane B at 2p + 1. Wrapping at 2^32 is intended. */
   readonly #lanes = new Uint32Array(PARTITION_COUNT * 2)
   /**
-   * 0 if all partitions in the block are zero. Most states use few partitions, so this lets a digest skip the
-   * rest.
+   * One flag per block of `MARKED_PARTITIONS` partitions; 0 means that all their hashes are zero. Most states use few
+   * partitions, so a digest can skip most blocks.
    */
   readonly #marks = new Uint8Array(Math.ceil(PARTITION_COUNT / MARKED_PARTITIONS))
 
@@ -179,7 +179,7 @@ export class StateHash {
     this.#marks.fill(0, 0, Math.floor(META_PARTITION / MARKED_PARTITIONS))
   }
 
-  /** Both lanes of the partitions in [from, to) as little-endian words, for external storage. */
+  /** The 64-bit hashes of the partitions in [from, to), each as two little-endian words, for external storage. */
   lanesOf(from: number, to: number): ByteString {
     if (!(from >= 0 && from < to && to <= PARTITION_COUNT)) noSuchPartition(from)
     const words = Buffer.from(this.#lanes.buffer, from * 8, (to - from) * 8)
@@ -207,7 +207,7 @@ export class StateHash {
     return sha256Hex(writer.view())
   }
 
-  /** Partitions in which the two differ, ascending. */
+  /** The partitions whose hashes differ from those of `other`, ascending. */
   differences(other: StateHash): readonly number[] {
     const differing: number[] = []
     for (let at = 0; at < this.#lanes.length; at += 2) {
@@ -218,8 +218,8 @@ export class StateHash {
   }
 
   /**
-   * Version, number of partitions that aren't zero, then for each: the distance from the last one
-   * (varint), lane A, lane B (u32). Equal states give equal bytes.
+   * Writes the format version and the number of non-zero partitions. For each of those it then writes the distance from the
+   * previous one (varint) and the two halves of its hash (u32 each). Equal states give equal bytes.
    */
   serialise(writer: ByteWriter): void {
     const used = this.#usedPartitions()

@@ -55,7 +55,7 @@ export class KeyOrder {
     this.#positions = positions
   }
 
-  /** Searches the first `end` ranks. */
+  /** The number of keys smaller than `key` among the first `end` keys in sorted order. */
   #lowerBound(key: ByteString, end: number): number {
     let low = 0
     let high = end

@@ -35,7 +35,7 @@ export type Entry = {
   readonly index: LogIndex
   readonly term: Term
   readonly kind: EntryKind
-  /** Opaque to raft and storage; never modified after it was handed over. */
+  /** Opaque to the `raft` and `storage` layers. It must not be modified after it is passed to them. */
   readonly payload: Uint8Array
 }
 

@@ -21,7 +21,7 @@ export const PARTITION_COUNT = 16_385
 
 export const RECORD_KEY_BYTES_MAX = 1024 * 1024
 /**
- * The key and value bytes that one command may write. It is applied atomically, which takes several times
+ * The maximum key and value bytes that one command may write. A command is applied atomically, which takes several times
  * that much memory.
  */
 export const COMMAND_WRITE_BYTES_MAX = 128 * 1024 * 1024
@@ -56,8 +56,8 @@ export type RangePart = {
 }
 
 /**
- * Truncates `records` to the limits of the range, so that every replica returns the same part however many
- * records it has in memory.
+ * Truncates `records` to the limits of the range, so that every replica returns the same records regardless of how many it
+ * has in memory.
  */
 export function partOf(records: readonly KeyValue[], { limit, bytesMax }: KeyRange): RangePart {
   let bytes = 0
@@ -114,7 +114,7 @@ export type Done<Reply> = {
   readonly reply: Reply
   /** In order; a later write to a key replaces an earlier one. */
   readonly writes: readonly Write[]
-  /** If the host divides the writes into batches, the first batch has at least this many. */
+  /** If the host divides the writes into batches, the first batch contains at least this many writes. */
   readonly undividedWrites?: number
   /** Deletes all data records before `writes` take effect. */
   readonly clearsData: boolean
@@ -122,7 +122,7 @@ export type Done<Reply> = {
   readonly scope?: ByteString
   /** A lower bound on logical time, effective from the next command. */
   readonly timeMs?: number
-  /** The events that the command publishes to clients. Events are not stored and decide nothing. */
+  /** The events that the command publishes to clients. Events are not stored and do not affect the replicated state. */
   readonly events?: readonly MachineEvent[]
 }
 /**
@@ -147,23 +147,24 @@ export type MachineEvent =
       readonly payload: ByteString
     }
 /**
- * Returned only by `query`: the result depends on whether logical time has reached `timeMs`, and by the
- * reader's clock it should have. The leader advances time through the log and repeats the query.
+ * Returned only by `query`, if the result depends on whether logical time has reached `timeMs` and the reader's clock is
+ * already past that time. The leader advances logical time through the log and repeats the query.
  */
 export type NeedTime = { readonly kind: 'needTime'; readonly timeMs: number }
 /** `value` is null if the record does not exist. */
 export type Found = { readonly key: ByteString; readonly value: ByteString | null }
 /**
- * The input of a walk: all records of a range in ascending order, the given keys in their order, or nothing.
+ * The input of an incremental scan (`Walk`): all records of a range in ascending order, the given keys in their order, or no
+ * records.
  */
 export type WalkSource =
   | { readonly kind: 'range'; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: 'keys'; readonly keys: Iterator<ByteString> }
   | { readonly kind: 'nothing' }
 /**
- * Returned only by `query`, if the result takes too much work for one event loop turn. The host freezes the
- * state, repeats the query on the frozen state, and drives the returned walk incrementally between other
- * work. All pages therefore show one point in time, however long the walk takes.
+ * An incremental scan. Returned only by `query`, if the result takes too much work for one event loop iteration. The host
+ * takes a snapshot of the state, repeats the query on the snapshot, and runs the returned scan page by page between other
+ * work. All pages therefore show one point in time, however long the scan takes.
  */
 export type Walk<Reply> = {
   readonly kind: 'walk'
@@ -186,7 +187,7 @@ export type Context = {
    * this group owns. Opaque to the host, and initially empty.
    */
   readonly scope: ByteString
-  /** Whether the outcome must list all its `events`. Local to a replica, so it must affect nothing else. */
+  /** Whether the outcome must list all its `events`. The flag may differ between replicas, so it must affect nothing else. */
   readonly wantsEvents?: boolean
 }
 export type QueryContext = Context & {
@@ -207,11 +208,14 @@ export interface Machine<Command, Reply> {
   encode(command: Command, writer: ByteWriter): void
   decode(reader: ByteReader): Command
   execute(view: MachineView, command: Command, context: Context): Done<Reply> | Need
-  /** For a command that may take long: the outcome of `execute`, in steps. Null for any other command. */
+  /**
+   * Computes the same outcome as `execute` in resumable steps, for a command that may take long. Returns null for any other
+   * command.
+   */
   executeInSteps?(view: MachineView, command: Command, context: Context): Steps<Done<Reply>> | null
   /**
-   * Whether state watchers may receive the command's writes in several batches. Such a command sets no scope
-   * or time.
+   * Whether observers of state changes may receive the command's writes in several batches. Such a command must not set
+   * `Done.scope` or `Done.timeMs`.
    */
   hasDivisibleWrites?(command: Command): boolean
   query(

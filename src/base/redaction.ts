@@ -46,7 +46,7 @@ function redactRecord(record: Readonly<Record<string, unknown>>, depth: number):
     if (value === undefined) continue
     if (++items > ITEMS_MAX) break
     const plain = SECRET_KEY.test(key) ? REDACTED : redactValue(value, depth + 1)
-    // Not an assignment: that would make a key named __proto__ disappear.
+    // Use `defineProperty`, because an assignment would drop a key named __proto__.
     Object.defineProperty(result, key, { value: plain, enumerable: true })
   }
   return Object.freeze(result)

@@ -17,9 +17,12 @@ export interface ShardRecords {
   get(key: ByteString): ByteString | null | undefined
   /** The first `limit` records in [from, to), ending early with the one that exceeds `bytesMax`. */
   range(from: ByteString, to: ByteString, limit: number, bytesMax?: number): readonly KeyValue[] | undefined
-  /** `before`: as in `Write` (machine.ts). */
+  /**
+   * A null `value` deletes the record. `before` is the value that the write replaces, if known; see `Write.before` in
+   * machine.ts.
+   */
   write(key: ByteString, value: ByteString | null, before?: ByteString | null): void
-  /** Reports that the command did not do what it asked for. An atomic commit that contains it is then discarded. */
+  /** Reports that the command was rejected. An atomic commit that contains the command is then discarded. */
   refuse(): void
 }
 

@@ -3,7 +3,10 @@
  * object whose only key is `int64` is escaped with a list: `{ "int64": [value] }`.
  */
 const KEY = 'int64'
-/** Checked first, because a replacer or reviver makes serializing and parsing several times slower. */
+/**
+ * The prefix that identifies an encoded integer. The text is checked for it first, because a replacer or reviver makes
+ * serializing and parsing several times slower.
+ */
 const MARK = `{"${KEY}":`
 
 export function toWideJson(value: unknown): string {

@@ -9,7 +9,7 @@ import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '..
 import type { Address } from '../env/network.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 
-/** Longer than a node's own wait for a leader, so that its error arrives before this timeout. */
+/** Longer than the time that a node waits for a leader, so that the node's own error arrives before this timeout. */
 const ANSWER_TIMEOUT_MS = 15_000
 const TLS_REQUIRED = 'ERR this port requires TLS'
 
@@ -17,11 +17,11 @@ export const TARGET_HINT = 'Start the node, or name a running one with --address
 
 /** Without `tls`, the connection is plaintext. */
 type NodePort = { readonly address: Address; readonly tls?: TlsSettings | undefined }
-/** Without `user`, the password is that of the node. */
+/** Without `user`, `password` is the value of the node's `password` option. */
 export type Login = { readonly user?: string | undefined; readonly password: string | null }
 export type NodeTarget = NodePort & Login
 
-/** Null without a password. */
+/** The AUTH command for a login, or null if the login has no password. */
 export function authCommandOf({ user, password }: Login): readonly string[] | null {
   if (password === null) return null
   return user === undefined ? ['AUTH', password] : ['AUTH', user, password]
@@ -41,7 +41,8 @@ export async function askNode(
   const auth = authCommandOf(target)
   const requests = auth === null ? [words] : [auth, words]
   const answers = await exchange(target, requests, timeoutMs)
-  // A password from the environment may be meant for another cluster; a node without one serves the command anyway.
+  // Ignore the AUTH error of a node that has no password: it still executes the command, and a password from the environment may
+  // be meant for another cluster.
   const failed = answers.find(
     ({ isError, text }) => isError && !text.includes('without any password configured'),
   )

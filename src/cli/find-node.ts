@@ -34,8 +34,8 @@ export async function findNode(
 }
 
 /**
- * The status of the first candidate that responds, and the TLS settings for the other nodes of its cluster. Needs the
- * password only to get from a Redis address to HTTP.
+ * Returns the status of the first candidate node that responds, and the TLS settings for the other nodes of its cluster. The
+ * password is needed only to discover the HTTP port from a Redis address.
  */
 export async function findStatus(
   flags: NodeFlags,
@@ -79,7 +79,10 @@ async function askInfo(target: NodeTarget): Promise<Info> {
   return new Map([...text.matchAll(/^(\w+):(.*)$/gm)].map(([, name = '', value = '']) => [name, value]))
 }
 
-/** Behind a tunnel or port mapping, a discovered port can belong to an unrelated server. */
+/**
+ * Checks that a discovered port belongs to the same cluster. Behind a tunnel or port mapping, it can belong to an unrelated
+ * server.
+ */
 function checkSameCluster(status: NodeStatus, info: Info, protocol: string, address: Address): void {
   if (info.get('cluster_id') !== status.clusterId)
     throw undiscoverable(protocol, `${showAddress(address)} is not part of the same cluster`)

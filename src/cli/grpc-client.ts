@@ -84,7 +84,8 @@ export function connectGrpc({
 }
 
 function noReply(place: string, cause: Error, tls: TlsSettings | undefined): Error {
-  // The advice names the --tls-* flags, which do not apply to the source of an import.
+  // Give TLS advice only if the --tls-* flags are in use. It refers to those flags, which do not apply to the source of an
+  // import.
   const advice = tls?.secureContext === undefined ? null : findTlsAdvice(cause.message)
   const mayNeedTls = tls === undefined && cause.message.includes('Protocol error')
   const hint = mayNeedTls

@@ -37,7 +37,7 @@ exitOn(findNodeProblem())
 
 // Both settings are read only at process start, so the process re-executes itself, keeping its pid and standard streams.
 const isNode = process.platform === 'linux' && process.argv[2] === 'start' && process.send === undefined
-// The profiler's timer survives execve, and its signal would kill the new process.
+// Do not re-execute under the profiler: its timer survives execve, and its signal would kill the new process.
 const isProfiled = process.execArgv.includes('--cpu-prof')
 if (isNode && !isProfiled && process.env.MALLOC_ARENA_MAX === undefined) {
   const command = [process.execPath, YOUNG_SPACE, ...process.execArgv, ...process.argv.slice(1)]
@@ -48,7 +48,8 @@ if (isNode && !isProfiled && process.env.MALLOC_ARENA_MAX === undefined) {
   }
 }
 
-// Inside the package, where other users cannot plant code. If the directory is read-only, nothing is cached.
+// Keep the compile cache inside the package, where other users cannot plant code. If the directory is read-only, nothing is
+// cached.
 const directory = fileURLToPath(new URL('../../node_modules/.cache/holdfast', import.meta.url))
 nodeModule.enableCompileCache(directory)
 // Worker threads and child processes read the variable when they start.

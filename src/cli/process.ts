@@ -2,7 +2,8 @@
 import { EXIT_FAILED, EXIT_OK } from './command-context.ts'
 import { runProgram } from './program.ts'
 
-// A node keeps serving when its output is unwritable. Other commands exit, and `holdfast status | head` is no error.
+// A node keeps serving when its output is unwritable. Other commands exit, but a closed pipe, as in `holdfast status | head`, is
+// not an error.
 const isServer = process.argv[2] === 'start'
 for (const stream of [process.stdout, process.stderr]) {
   stream.on('error', (error: NodeJS.ErrnoException) => {

@@ -43,7 +43,7 @@ test('--version and --help print to standard output and succeed', async () => {
     assert.match(help.out, new RegExp(`\\n {2}${command} `))
 })
 
-test('help, -h and --help are the same at every level', async () => {
+test('help, -h and --help print the same text for every command and subcommand', async () => {
   for (const path of [[], ['status'], ['backup'], ['backup', 'restore']]) {
     const expected = await run(...path, '--help')
     assert.ok(expected.code === 0 && expected.out.startsWith(['Usage: holdfast', ...path].join(' ')))
@@ -98,7 +98,7 @@ test('every error can be explained by code and by name', async () => {
   assert.match(full.out, /^2002 diskFull \(resourceExhausted\)\n[^]*recovery +automatic/)
 })
 
-test('a request that a node refuses is not explained as the fault of an external service', async () => {
+test('the explanation of a request that a node rejects does not blame an external service', async () => {
   const target = { address: { host: '127.0.0.1', port: 6379 }, password: null }
   const { name } = refusal(target, 'ERR collection books already exists in database default')
   assert.match(

@@ -11,7 +11,7 @@ import { FailoverError, type FailoverErrorCode } from './failover-error.ts'
 import type { Endpoint, HostPool, HostPoolOptions } from './host-pool.ts'
 
 /**
- * What an attempt's result says:
+ * The classification of an attempt's result:
  * - `answered`: the result of the request, whichever attempt executed it.
  * - `rejected`: this attempt was not executed, and a retry would fail too.
  * - `unavailable`: this attempt was not executed, and a retry may succeed.
@@ -155,7 +155,7 @@ export class Call<Host extends Endpoint, Result> {
     const error: unknown = result.status === 'rejected' ? result.reason : result.value
     this.#lastFailure = error
     if (verdict === 'rejected') {
-      // An attempt that is still in progress may yet bring the result.
+      // Abort only if no other attempt is in progress, because one may still return the result.
       if (this.#running.size === 0) this.abort('outcomeUnknown', 'its retry was rejected')
       return
     }
@@ -168,7 +168,10 @@ export class Call<Host extends Endpoint, Result> {
     pool.failed(host, 'failing')
   }
 
-  /** Slowness is relative, so an election, which delays every host alike, ejects none. */
+  /**
+   * Reports hosts that were much slower than the one that answered. The comparison is relative, so an election, which delays
+   * all hosts equally, ejects none.
+   */
   #reportSlowHosts(winnerStartedMs: number): void {
     const { clock, pool } = this.#context
     const nowMs = clock.monotonicMs()

@@ -125,7 +125,7 @@ test('hosts that are equally slow are not ejected, and hedging stays within its 
   assert.deepEqual(rig.named('eject'), [])
 })
 
-test('a slow host is ejected, stays out while probes fail, returns, and is ejected for longer the next time', async () => {
+test('a slow host is ejected until a probe succeeds, and its next ejection lasts longer', async () => {
   const rig = makeRig()
   const ejectSlowHost = async (): Promise<number> => {
     rig.set('a', { latencyMs: 1_500 })
@@ -167,7 +167,7 @@ test('calls beyond the limit are rejected, and closing ends pending calls and ti
   assert.equal(rig.clock.pendingTimers, 0)
 })
 
-test('invalid options are rejected by name', () => {
+test('invalid options are rejected with an error that identifies the option', () => {
   assert.throws(() => resolvePolicy({ hosts: [], deadlineMs: Number.NaN }, []), /deadlineMs must be/)
   assert.throws(() => resolvePolicy({ hosts: [], ...{ deadline: 1 } }, []), /unknown option deadline/)
   for (const hosts of [[], ['redis://:secret@a'], ['a:0'], ['a:65536']])

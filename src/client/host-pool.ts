@@ -37,7 +37,7 @@ export type HostPoolOptions<Host> = {
 
 type Health = {
   failures: number
-  /** Recent ejections; each doubles the next one's duration. */
+  /** The number of recent ejections. Each one doubles the duration of the next. */
   ejections: number
   readmittedMs: number
   /** Set while the host is ejected. */
@@ -96,7 +96,7 @@ export class HostPool<Host extends Endpoint> {
     for (const { timer } of this.#health.values()) timer?.cancel()
   }
 
-  /** One probe at a time: every endpoint bounds its own requests, so a probe always settles. */
+  /** Runs one probe at a time. Every endpoint applies its own request timeout, so a probe always completes. */
   #probe(host: Host): void {
     const { policy, clock, emit } = this.#options
     const health = this.#healthOf(host)

@@ -14,7 +14,10 @@ type Queue = {
 
 export type Turn = { readonly after: Promise<unknown> | undefined; readonly leave: () => void }
 
-/** Every command with keys holds this queue shared, and a barrier holds it exclusively. */
+/**
+ * A pseudo-key that acts as a read-write lock: every command with keys holds it in shared mode, and a barrier holds it
+ * exclusively.
+ */
 const ALL_KEYS = Symbol('all keys')
 type Claim = readonly [key: string | typeof ALL_KEYS, isExclusive: boolean]
 

@@ -155,9 +155,9 @@ function sdkConfig(
     channelOptions: {
       'grpc.initial_reconnect_backoff_ms': 50,
       'grpc.max_reconnect_backoff_ms': 500,
-      // A name is resolved again when its connection fails, but by default at most every 30 s.
+      // Resolve names again quickly after a connection fails. By default, gRPC does so at most every 30 s.
       'grpc.dns_min_time_between_resolutions_ms': 500,
-      // Each resolution would also query a TXT record.
+      // Disable service config lookup, or each name resolution would also query a TXT record.
       'grpc.service_config_disable_resolution': 1,
       'grpc.keepalive_time_ms': 2_000,
       'grpc.keepalive_timeout_ms': 3_000,

@@ -25,7 +25,7 @@ export class MilvusHost implements Endpoint {
     this.#probeTimeoutMs = PROBE_TIMEOUT_FACTOR * attemptTimeoutMs
   }
 
-  /** The SDK keeps a failed handshake and fails later calls with it, so the handshake is repeated here. */
+  /** The SDK caches a failed handshake and fails all later calls with its error, so this method repeats the handshake. */
   connect(): Promise<unknown> {
     this.#connected ??= this.#replaceStuckChannels(() => {
       this.sdk.connect(this.#version)
@@ -49,7 +49,7 @@ export class MilvusHost implements Endpoint {
     return reply
   }
 
-  /** Each SDK client caches schemas, and invalidates them only for the changes that it made itself. */
+  /** Clears the SDK client's schema cache, which the SDK invalidates only for changes made through that client. */
   forgetSchemas(): void {
     ;(this.sdk as unknown as { collectionInfoCache: { clear(): void } }).collectionInfoCache.clear()
   }

@@ -5,28 +5,31 @@ export type FailoverPolicy = {
   readonly deadlineMs: number
   /** A call without a reply after this long is also sent to another host. Default 1,000. */
   readonly attemptTimeoutMs: number
-  /** The same for reads, within a budget of 10% extra reads. `Infinity` disables hedging. Default 50. */
+  /**
+   * The delay after which a read is also sent to another host, within a budget of 10% extra reads. `Infinity` disables
+   * hedging. Default 50.
+   */
   readonly hedgeAfterMs: number
   /** Upper bound of the random pause after every host has failed. It doubles each round. Default 20. */
   readonly backoffMs: number
-  /** Default 1,000. */
+  /** The cap on `backoffMs` as it doubles. Default 1,000. */
   readonly backoffMaxMs: number
   /** Consecutive failed or slow attempts that eject a host. Default 3. */
   readonly ejectAfter: number
   /** Time until an ejected host is probed. It doubles for a host that is ejected repeatedly. Default 1,000. */
   readonly ejectMs: number
-  /** Default 30,000. */
+  /** The cap on `ejectMs` as it doubles. Default 30,000. */
   readonly ejectMaxMs: number
   /** Largest share of the hosts that may be ejected at once. Default 50. */
   readonly ejectPercentMax: number
-  /** Calls in progress; further calls are rejected. Default 10,000. */
+  /** The maximum number of calls in progress; further calls are rejected. Default 10,000. */
   readonly pendingMax: number
 }
 
 export type FailoverOptions = Partial<FailoverPolicy> & {
   /** `host` or `host:port` of each node or load balancer. All must belong to one cluster. */
   readonly hosts: readonly string[]
-  /** Default: the user that has the node's password. */
+  /** Default: the built-in user, whose password is the node's `password` option. */
   readonly username?: string | undefined
   readonly password?: string | undefined
   /** `true` verifies the hosts against the default CAs of Node.js. */
@@ -92,7 +95,7 @@ export function parseHosts(hosts: readonly string[], defaultPort: number): reado
   return hosts.map((text: unknown, index) => {
     const match = typeof text === 'string' ? /^(?:\[([\da-f:.]+)\]|([\w.-]+))(?::(\d+))?$/i.exec(text) : null
     const port = Number(match?.[3] ?? defaultPort)
-    // The text is not quoted: a URL may contain a password.
+    // Do not include the value in the error, because it may be a URL with a password.
     if (match === null || port < 1 || port > 65_535)
       throw new TypeError(`hosts[${index}] must have the form host, host:port or [IPv6]:port`)
     const host = match[1] ?? (match[2] as string)

@@ -154,7 +154,8 @@ class Dispatcher {
       const lower = String(name).toLowerCase()
       if (lower === 'multi' || lower === 'quit' || isConnectionBound(lower, args)) throw unsupported(lower)
     }
-    // The request id covers the keys only: a retry would publish the message again.
+    // A request id deduplicates only key writes, so a transaction that publishes is unsafe to retry: it would publish the message
+    // again.
     const publishes = commands.some(({ name }) => /^s?publish$/i.test(name))
     return this.#run('exec', publishes ? 'unsafe' : 'once', [['multi'], ...queued], ['exec'], commands)
   }

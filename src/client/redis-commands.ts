@@ -19,11 +19,14 @@ type Description = [
 ]
 
 const HARMLESS = new Set(['ping', 'echo', 'time', 'info', 'command'])
-/** Reads without the `readonly` flag. */
+/** Read-only commands that lack the `readonly` flag. */
 const READS = new Set(['script|exists', 'function|list', 'function|dump'])
-/** They may write, although they have no `write` flag. */
+/** Script commands, which may write although they lack the `write` flag. */
 const SCRIPTS = new Set(['eval', 'evalsha', 'fcall'])
-/** They change the state of one connection or occupy it, and a call has no connection of its own. */
+/**
+ * Commands that change the state of a connection or block it. They are unsupported, because a call has no connection of its
+ * own.
+ */
 const CONNECTION_BOUND =
   /^(watch|unwatch|select|auth|hello|reset|client|monitor|readonly|readwrite|wait|waitaof|holdfast\.once|[ps]?(un)?subscribe|b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpop(min|max))$/
 

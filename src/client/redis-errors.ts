@@ -13,14 +13,17 @@ export function classifyRedis(result: PromiseSettledResult<unknown>): Verdict {
   return error.name === 'ReplyError' ? classifyErrorReply(error.message) : 'unknown'
 }
 
-/** The prefix alone is not enough: a script may return its own TRYAGAIN error after it has written. */
+/**
+ * Errors which guarantee that the command was not executed. The prefix alone is not enough: a script may return its own
+ * TRYAGAIN error after it has written.
+ */
 const UNAVAILABLE =
   /^((CLUSTERDOWN|TRYAGAIN|LOADING) (\d{4} |Holdfast is waiting|this node does not know|slots of this command)|READONLY 8001 |ERR max number of clients)/
 
 export function classifyErrorReply(text: string): Verdict {
   if (/^[A-Z]+ (8004|8014) /.test(text)) return 'unknown'
   if (UNAVAILABLE.test(text)) return 'unavailable'
-  // A gateway sends these without consulting the session, so an earlier attempt may have succeeded.
+  // A node returns these errors without checking the deduplication session, so an earlier attempt may have succeeded.
   if (
     /^([A-Z]+ \d{4} |NOAUTH|NOPERM|WRONGPASS|NOSCRIPT|CROSSSLOT|SESSION|EXECABORT|ERR unknown command)/.test(
       text,

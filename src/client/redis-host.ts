@@ -22,7 +22,7 @@ export class RedisHost implements Endpoint {
       ...options,
       host,
       port,
-      // The caller's Command objects have applied the prefix, and decode replies as RESP2.
+      // The caller's Command objects have already applied the key prefix, and they decode replies as RESP2.
       keyPrefix: '',
       protocol: 2,
       lazyConnect: true,
@@ -43,7 +43,8 @@ export class RedisHost implements Endpoint {
       throw new NotSentError(`the connection to ${this.name} is closed`)
     const results = await Promise.allSettled(
       commands.map(([name, ...args]) => {
-        // ioredis transforms arguments and replies by lower-case name. The caller's Command does that once.
+        // Use an upper-case name to bypass the argument and reply transformers of ioredis, because the caller's Command already
+        // applies them.
         const command = new this.#ioredis.Command(String(name).toUpperCase(), args)
         return connection.sendCommand(command)
       }),
@@ -66,7 +67,7 @@ export class RedisHost implements Endpoint {
 
   #connect(): Promise<Ioredis.Redis> {
     if (this.#ready !== null && this.#connection?.status !== 'end') return this.#ready
-    // If its own SELECT fails, ioredis continues in database 0.
+    // Connect to database 0 and send SELECT separately, because ioredis silently continues in database 0 if its own SELECT fails.
     const { db = 0 } = this.#options
     const connection = new this.#ioredis.Redis({ ...this.#options, db: 0 })
     let cause: Error | undefined

@@ -1,11 +1,14 @@
 /**
- * Numbers Redis writes for HOLDFAST.ONCE. The client keeps the rules of a replicated session
+ * Assigns request ids to Redis writes for HOLDFAST.ONCE, following the rules of a replicated deduplication session
  * (docs/internals/formats/keyspace.md, "Sessions").
  */
 import { randomBytes } from 'node:crypto'
 
 const SESSION_AGE_MS_MAX = 6 * 3_600_000
-/** Half of the replies that the server keeps for a session. Behind a stuck write, a new session starts. */
+/**
+ * The maximum number of request ids issued since the oldest unfinished write; at this limit a new session starts. It is half
+ * the number of replies that the server keeps per session.
+ */
 const WINDOW_MAX = 2_048
 
 type Session = {
@@ -17,7 +20,10 @@ type Session = {
 }
 
 export type RequestId = {
-  /** The words that precede the command, with the current acknowledgement. */
+  /**
+   * The HOLDFAST.ONCE prefix for the command. It includes the lowest unfinished sequence number, which acknowledges all
+   * earlier replies.
+   */
   words(): string[]
   /** The call has ended and will not be sent again. */
   release(): void
@@ -35,7 +41,7 @@ export class RequestIds {
   next(): RequestId {
     const nowMs = this.#wallMs()
     const { startedMs, next, lowest } = this.#session
-    // A clock that was set back also starts a new session: the server refuses one from the future.
+    // Also start a new session if the clock was set back, because the server rejects a session whose start time is in the future.
     if (nowMs < startedMs || nowMs - startedMs >= SESSION_AGE_MS_MAX || next - lowest >= WINDOW_MAX)
       this.#session = openSession(nowMs)
     const session = this.#session

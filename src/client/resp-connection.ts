@@ -1,7 +1,7 @@
 /**
- * A pipelining RESP2 connection. Commands of one event loop iteration share a write.
+ * A pipelining RESP2 connection. Commands issued in one event loop iteration are sent in one socket write.
  *
- * Failure model: the connection fails once and for good, and never resends or reconnects: its owner decides.
+ * Failure model: a failure is permanent. The connection never resends or reconnects; that is left to its owner.
  */
 import type { Socket } from 'node:net'
 import type { ByteString } from '../base/bytes.ts'

@@ -56,7 +56,7 @@ test('a request id acknowledges only finished calls, and keeps its session when 
   assert.deepEqual(ids.next().words().slice(2), [String(nowMs), '1', '1'])
 })
 
-test('reads of a key run together, and a write waits for everything before it, also behind an aborted call', async () => {
+test('reads of a key run concurrently, and a write waits for all earlier commands even if one was aborted', async () => {
   const order = new KeyOrder()
   const started: string[] = []
   const enter = (name: string, keys: string, isWrite: boolean): (() => void) => {

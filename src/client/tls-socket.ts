@@ -10,10 +10,13 @@ export type TlsSettings = {
   readonly checkServerIdentity?: typeof checkServerIdentity
 }
 
-/** grpc-js always sends a server name, and Node.js refuses an IP address as one. The host is still what is verified. */
+/**
+ * A placeholder TLS server name for a host given as an IP address: grpc-js always sends a server name, and Node.js rejects
+ * an IP address as one. The certificate is still verified against the host.
+ */
 export const NO_SERVER_NAME = 'holdfast.invalid'
 
-/** Matched against error messages, because grpc-js does not keep error codes. */
+/** Advice for TLS errors. The patterns match error messages, because grpc-js does not keep error codes. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/requires TLS/, 'Connect with --tls, and with --tls-ca-file if the CA is private.'],
   [

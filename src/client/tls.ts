@@ -27,7 +27,7 @@ export function resolveTls(option: boolean | TlsOptions | undefined): ((host: st
   return (host) => ({ ...tlsOptions(host, { serverName: serverName ?? host }), secureContext })
 }
 
-/** Node.js ignores a CA that it cannot parse, such as a file name. */
+/** Checks that a value is PEM text, because Node.js silently ignores a CA that it cannot parse, such as a file name. */
 function pemText(name: string, value: string | Uint8Array | undefined): string | undefined {
   if (value === undefined) return undefined
   const text = typeof value === 'string' ? value : new TextDecoder().decode(value)

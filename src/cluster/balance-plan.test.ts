@@ -70,7 +70,7 @@ function allGroups({ groups }: Catalog): readonly GroupId[] {
   return [CONTROL_GROUP, ...groups.map(({ group }) => group)]
 }
 
-/** Raft has caught up with `settled`. */
+/** Builds the view of a cluster in which each group's Raft membership matches the catalog `settled`. */
 function viewOf(settled: Catalog, special: Readonly<Record<number, NodeView>> = {}): ClusterView {
   const nodes = new Map(settled.nodes.map(({ replicaId }) => [replicaId, special[replicaId] ?? UP]))
   const groups = allGroups(settled).flatMap((group): readonly [GroupId, GroupView][] => {
@@ -124,7 +124,7 @@ function checkEnd(catalog: Catalog, live: readonly ReplicaId[], what: string): v
     assert.equal(new Set(replicas.filter((node) => live.includes(node))).size, 3, what)
     assert.equal(zonesOf(catalog, replicas), Math.min(3, zonesOf(catalog, live)), what)
   }
-  // Nodes of one zone are interchangeable, so nothing excuses a difference between them.
+  // Nodes in one zone are interchangeable, so their replica counts must differ by at most one.
   for (const peers of Map.groupBy(dataNodes(catalog), ({ zone }) => zone).values()) {
     const loads = peers
       .filter(({ replicaId }) => live.includes(replicaId))
@@ -149,7 +149,7 @@ test('balancing ends with even load, zone spread and full replication, also afte
   }
 })
 
-test('growth takes the fewest moves', () => {
+test('balancing onto added nodes takes the minimum number of moves', () => {
   assert.equal(nextReplicaMove(converge(grow(4, Array(5).fill({})), {}, 'growth')) - 1, 4)
 })
 
@@ -173,7 +173,7 @@ test('no replica moves while a move would be unsafe or is disabled', () => {
   )
 })
 
-test('rebuilds respect their limit, and a balancing move runs alone', () => {
+test('concurrent rebuilds stay within their limit, and only one balancing move runs at a time', () => {
   const settled = grow(6, Array(5).fill({}))
   for (const [special, expected] of [
     [{ 3: DEAD }, 2],
@@ -189,7 +189,7 @@ test('rebuilds respect their limit, and a balancing move runs alone', () => {
   }
 })
 
-test('a move to a node that goes down returns to its source, and late reports change nothing', () => {
+test('a move is reverted if its target node goes down, and late reports change nothing', () => {
   const settled = grow(1, Array(5).fill({}))
   const [group, from, to] = [makeGroupId(1), makeReplicaId(1), makeReplicaId(4)]
   const moving = start(settled, { group, from, to })
@@ -204,7 +204,7 @@ test('a move to a node that goes down returns to its source, and late reports ch
   assert.deepEqual(replicaDeleted(reverted, group, 1), reverted)
 })
 
-test('leader transfers end with counts that differ by at most one, and never raise the maximum', () => {
+test('leader transfers converge to leader counts that differ by at most one, and never raise the highest count', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const catalog = converge(draw(createSimRandom(seed), []), {}, `seed ${seed}`)
     const groups = new Map(viewOf(catalog).groups)

@@ -1,9 +1,9 @@
 /**
  * Decides which replica moves next, from the catalog and what the control leader has observed. Pure.
  *
- * In order of priority it replaces a target that cannot catch up, rebuilds a replica of a dead node, spreads a group over more
- * zones, and evens out the replica counts. The last two never narrow a group's zones, and each lowers a bounded measure, so
- * balancing ends.
+ * In order of priority it replaces a move's target node that cannot catch up, rebuilds a replica of a dead node, spreads a
+ * group over more zones, and evens out the replica counts. The last two kinds of move never reduce the number of zones that
+ * a group spans, and each decreases a bounded quantity, so balancing terminates.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import type { Catalog, NodeRecord } from './catalog.ts'
@@ -16,14 +16,17 @@ export const BALANCING_MODES = ['full', 'repair', 'off'] as const
 export type BalancingMode = (typeof BALANCING_MODES)[number]
 
 export type NodeView = {
-  /** `unreachable` for a moment, `down` for longer than a restart takes, `dead` past the dead-node timeout. */
+  /**
+   * `unreachable`: briefly out of contact. `down`: unreachable for longer than a restart takes. `dead`: unreachable beyond
+   * the dead-node timeout.
+   */
   readonly liveness: 'up' | 'unreachable' | 'down' | 'dead'
   /** Null: the node has not reported, or its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
 }
 
-/** As the group's leader reports it. */
+/** The state of a group, as reported by its leader. */
 export type GroupView = {
   readonly leader: ReplicaId
   /** During a membership change, the voters before and after it. */
@@ -35,7 +38,7 @@ export type GroupView = {
 
 export type ClusterView = {
   readonly nodes: ReadonlyMap<ReplicaId, NodeView>
-  /** Without the groups whose leader is unknown. */
+  /** The state of each group whose leader is known. */
   readonly groups: ReadonlyMap<GroupId, GroupView>
   /** No node has joined or left, and no move has run, for the balance interval. */
   readonly isQuiet: boolean
@@ -53,7 +56,10 @@ export type BalancePlan =
 /** `zoneGain`: how many zones the group gains; negative if it loses one. */
 type RatedMove = { readonly move: ReplicaMove; readonly zoneGain: number }
 
-/** A snapshot is staged first, and compaction may copy it once more. */
+/**
+ * The free space that a target node needs, as a multiple of the group's data size: the snapshot is staged first, and
+ * compaction may copy it once more.
+ */
 const SPACE_FACTOR = 2
 const UNKNOWN_NODE: NodeView = { liveness: 'unreachable', availableBytes: null, isDiskFull: false }
 
@@ -77,12 +83,12 @@ export function planReplicaMove(catalog: Catalog, view: ClusterView, policy: Bal
   return balance(placement)
 }
 
-/** The catalog and the observations, indexed for the planner's questions. */
+/** The catalog and the observed cluster state, indexed for the planner's lookups. */
 class Placement {
   readonly catalog: Catalog
   readonly view: ClusterView
   readonly nodes: readonly ReplicaId[]
-  /** The control group first. A group that only its bootstrap node may hold yet is left out. */
+  /** The groups to plan for, starting with the control group. Omits groups that their bootstrap node has not yet created. */
   readonly groups: readonly GroupId[]
   readonly #records: ReadonlyMap<ReplicaId, NodeRecord>
   readonly #loads: ReadonlyMap<ReplicaId, number>
@@ -102,7 +108,7 @@ class Placement {
       .sort((left, right) => this.load(left) - this.load(right))
   }
 
-  /** The groups that are copying data to a live node. */
+  /** The number of groups that are copying data to a live node. */
   get incomingCount(): number {
     return this.groups.filter((group) => this.incoming(group).some((node) => this.isUp(node))).length
   }
@@ -131,13 +137,16 @@ class Placement {
     return assignedReplicas(this.catalog, group)
   }
 
-  /** Assigned, but not yet voting. */
+  /** The nodes that are assigned to the group but are not yet voters. */
   incoming(group: GroupId): readonly ReplicaId[] {
     const voters = this.view.groups.get(group)?.voters
     return voters === undefined ? [] : this.replicas(group).filter((node) => !voters.includes(node))
   }
 
-  /** The best move of one replica: the most zones, then the emptiest node. */
+  /**
+   * The best move for one replica: the target that spreads the group over the most zones, with ties going to the node with
+   * the fewest replicas.
+   */
   bestMove(group: GroupId, from: ReplicaId): RatedMove | undefined {
     const zoneOf = (node: ReplicaId): string | undefined => this.#records.get(node)?.zone
     const replicas = this.replicas(group)
@@ -158,14 +167,17 @@ class Placement {
   }
 }
 
-/** A learner that is down or full would block its move, or a node's removal, for ever. */
+/**
+ * Replaces a learner that is down or has a full disk, which would otherwise block its move, or a node's removal,
+ * indefinitely.
+ */
 function replaceStalledTarget(placement: Placement): BalancePlan | null {
   const { catalog, view } = placement
   for (const group of placement.groups) {
     for (const from of placement.incoming(group)) {
       const { liveness, isDiskFull } = placement.node(from)
       if (liveness !== 'down' && liveness !== 'dead' && !isDiskFull) continue
-      // A source that still votes has all the data, so returning to it costs nothing.
+      // Prefer reverting the move: a source node that is still a voter has all the data, so nothing needs to be copied.
       const source = view.groups
         .get(group)
         ?.voters.find(
@@ -203,7 +215,7 @@ function rebuildDeadReplica(placement: Placement, rebuildsMax: number): BalanceP
   return obstacle
 }
 
-/** Runs only while every holder is up and nothing else changes. */
+/** Plans a balancing move, but only while every node that holds a replica is up and no other change is in progress. */
 function balance(placement: Placement): BalancePlan {
   const { catalog, view } = placement
   if (catalog.moves.length > 0) return waiting('slots are migrating')
@@ -226,13 +238,13 @@ function balance(placement: Placement): BalancePlan {
   if (best === undefined) return unusableTarget(placement) ?? { kind: 'balanced' }
   const { move, zoneGain } = best
   const { voters, successors } = view.groups.get(move.group) as GroupView
-  // With a lagging voter, the quorum during the change would depend on the newest replica.
+  // Wait for lagging voters, or the quorum during the membership change would depend on the newly added replica.
   if (successors.length < voters.length - 1) return waiting(`a replica of group ${move.group} is lagging`)
   if (!view.isQuiet) return waiting('the balance interval has not passed since the last change')
   return { kind: 'move', move, cause: zoneGain > 0 ? 'zones' : 'replica count' }
 }
 
-/** A live node that would get replicas if it could store them. */
+/** Reports a live node that should receive replicas but cannot store them. Null if there is none. */
 function unusableTarget(placement: Placement): BalancePlan | null {
   const most = Math.max(...placement.nodes.map((node) => placement.load(node)))
   const smallest = Math.min(

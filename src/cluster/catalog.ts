@@ -59,7 +59,7 @@ export type GroupRecord = {
   readonly isLeaving: boolean
   /** The ID of the request that added it, which makes a retry idempotent; 0 for the initial groups. */
   readonly request: number
-  /** Nodes whose replica is moving away (replica-moves.ts); absent if there are none. */
+  /** Nodes whose replica of this group is being moved to another node (replica-moves.ts); absent if there are none. */
   readonly retiring?: readonly Retiring[]
 }
 
@@ -72,8 +72,8 @@ export type Retiring = {
 }
 
 /**
- * Only the node `by` may create the group. Once it has (`isMade`), other replicas may join, and when all
- * have, the group can take slots.
+ * The bootstrap state of a new group. Only the node `by` may create the group. Once it has (`isMade`), other replicas may
+ * join, and when all have joined, the group can receive slots.
  */
 export type GroupBootstrap = { readonly by: ReplicaId; readonly isMade: boolean }
 
@@ -85,7 +85,7 @@ export type SlotMove = {
   readonly last: number
   readonly from: GroupId
   readonly to: GroupId
-  /** The slots stay with their old group, unless they have already been handed over. */
+  /** Whether the move was cancelled. The slots then stay with their old group, unless they have already been handed over. */
   readonly isCancelled: boolean
 }
 
@@ -110,7 +110,7 @@ export type Catalog = {
   readonly displacedTokens: readonly string[]
   /** The number of the next replica move; absent before the first. */
   readonly nextReplicaMove?: number
-  /** Ascending; absent until a voter of the control group has moved. */
+  /** The voters of the control group, ascending. Absent until one of them has moved. */
   readonly controlVoters?: readonly ReplicaId[]
   readonly isBalancingPaused?: true
 }
@@ -119,7 +119,10 @@ export type Catalog = {
 export type Decision = { readonly catalog: Catalog } | { readonly refusal: string }
 
 const FORMAT_VERSION = FORMAT_VERSIONS.clusterCatalog
-/** Every command decodes a catalog, and watchers decode the same one again a few changes later. */
+/**
+ * The number of decoded catalogs to cache. Every command decodes the catalog, and state observers decode the same one again
+ * a few changes later.
+ */
 const CATALOGS_REMEMBERED = 8
 /** Defaults for catalogs written before nodes and groups could be removed. */
 const STAYING_NODE = { leaving: null }
@@ -167,7 +170,7 @@ export function groupOfSlot(catalog: Catalog, slot: number): GroupId | null {
   return (slotOwners(catalog)[slot] || null) as GroupId | null
 }
 
-/** No slot is in two moves at once. */
+/** The move that contains the slot, if any. No slot is in two moves at once. */
 export function moveOfSlot({ moves }: Catalog, slot: number): SlotMove | undefined {
   return moves.find(({ first, last }) => first <= slot && slot <= last)
 }
@@ -230,7 +233,10 @@ export function rebootstrapCatalog(catalog: Catalog, clusterId: string, bootstra
   }
 }
 
-/** For a new cluster that is formed from this catalog: the moves name nodes that it does not have. */
+/**
+ * Removes the records of replica moves, for a new cluster formed from this catalog. They refer to nodes that the new cluster
+ * does not have.
+ */
 export function withoutReplicaMoves({ controlVoters: _voters, ...catalog }: Catalog): Catalog {
   return { ...catalog, groups: catalog.groups.map(({ retiring: _retiring, ...group }) => group) }
 }

@@ -153,7 +153,10 @@ export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
   }
 }
 
-/** Replicas of older releases ignore a node's zone and role, so all replicas do until the cluster version has risen. */
+/**
+ * Removes a node's zone and role from the command below `BALANCING_VERSION`. Replicas of older releases ignore these fields,
+ * and all replicas must behave alike.
+ */
 function atVersion(command: ClusterCommand, machineVersion: number): ClusterCommand {
   if (machineVersion >= BALANCING_VERSION || !('node' in command)) return command
   const { zone: _zone, isGatewayOnly: _role, ...node } = command.node

@@ -13,7 +13,7 @@ import { dropGroups } from './members.ts'
 import { acceptsSlots, emptyLeavingGroups } from './placement.ts'
 import { chooseReplicas } from './replicas.ts'
 
-/** Each group costs its nodes memory and heartbeats. */
+/** The maximum number of data groups. Each group costs its nodes memory and heartbeats. */
 export const DATA_GROUPS_MAX = 256
 
 /**

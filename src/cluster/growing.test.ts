@@ -74,7 +74,7 @@ function finishMoves(catalog: Catalog): Catalog {
   return next
 }
 
-test('a node is removed once every group has released it, and its data directory cannot rejoin', () => {
+test('a node is removed once it has left every group, and its data directory cannot rejoin', () => {
   let catalog = done(removeNode(clusterOf(4, 2), 'n2', false, []))
   assert.deepEqual(catalog.nodes[1]?.leaving, [CONTROL_GROUP, 1, 2])
   assert.equal(done(removeNode(catalog, 'n2', false, [])), catalog, 'a repeat changes nothing')
@@ -118,14 +118,14 @@ test('a new group gets slots only after its bootstrap, and is dropped if its boo
   assert.equal(done(addGroup(replaced, ids(9), 78)).groups.at(-1)?.group, 3, 'no number is used twice')
 })
 
-test('a removed group hands over its slots, including late arrivals, and ends when it has none', () => {
+test('a removed group hands over all slots, even those still moving to it, and is deleted when it has none', () => {
   const two = makeGroupId(2)
   const [one] = done(moveSlots(clusterOf(3, 3), 0, 0, two)).moves
   const moving = done(removeGroup(done(moveSlots(clusterOf(3, 3), 0, 0, two)), two))
   assert.match(refusal(moveSlots(moving, 1, 1, two)), /being removed/)
   assert.equal(endGroup(moving, two), moving, 'it has slots')
   assert.ok(one !== undefined)
-  // Slot 0 arrives late, and is moved on.
+  // Slot 0 reaches the group after its removal began, and is moved to another group.
   const emptied = finishMoves(endMove(moving, one.number, true))
   assert.ok(isEmptied(emptied, two))
   const ended = endGroup(emptied, two)
@@ -155,7 +155,7 @@ test('a new group is placed on the least loaded nodes, and a removed node is rep
     [1, 2, 3],
     [1, 4, 6],
   ])
-  // A dead replacement would never catch up.
+  // An unreachable node is not chosen as the replacement, because it would never catch up.
   const others = done(removeNode(founded, 'n5', false, ids(6, 4, 3, 2)))
   assert.deepEqual(replicasOf(others).at(-1), [2, 4, 6])
   // The same host with an empty disk is a new replica, and has the lowest load.
@@ -222,7 +222,7 @@ function assertSound(catalog: Catalog): void {
   for (const { from, to } of catalog.moves) assert.ok(groups.has(from) && groups.has(to))
   for (const { founding, slots, replicas } of catalog.groups)
     assert.ok(founding === null || (slots.length === 0 && replicas.includes(founding.by)))
-  // Otherwise the node's removal would never complete.
+  // A node that is being removed must wait only for groups that exist, or its removal would never complete.
   for (const { leaving } of catalog.nodes)
     if (leaving !== null)
       assert.ok(leaving.length > 0 && leaving.every((group) => group === 0 || groups.has(group)))
@@ -230,8 +230,8 @@ function assertSound(catalog: Catalog): void {
 }
 
 /**
- * A staying node never loses a replica: if it rejoined, it would be mistaken for the replica that had voted
- * there.
+ * Asserts that a node that is not being removed never loses a replica. If it rejoined the group, it would be mistaken for
+ * its earlier replica, which had voted there.
  */
 function assertStaying(before: Catalog, after: Catalog): void {
   const staying = stayingNodes(after).map(({ replicaId }) => replicaId)

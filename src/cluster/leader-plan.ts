@@ -1,15 +1,19 @@
 /**
  * Decides which leadership transfer evens out the leader counts of the whole cluster. Pure.
  *
- * A busy node may share no group with an idle one, so the search follows chains of transfers. It returns the last transfer of
- * a chain, which raises no node above the present maximum.
+ * A node that leads many groups may share no group with a node that leads few, so the search follows chains of transfers
+ * through other nodes. It returns the last transfer of a chain, which raises no node's leader count above the current
+ * maximum.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import type { GroupView } from './balance-plan.ts'
 
 export type LeaderTransfer = { readonly group: GroupId; readonly from: ReplicaId; readonly to: ReplicaId }
 
-/** `mayLead`: whether a successor should be offered the group. Null: no chain helps. */
+/**
+ * `mayLead` says whether a node may be offered leadership of a group. Returns null if no chain of transfers improves the
+ * balance.
+ */
 export function planLeaderTransfer(
   groups: ReadonlyMap<GroupId, Pick<GroupView, 'leader' | 'successors'>>,
   mayLead: (node: ReplicaId, group: GroupId) => boolean,

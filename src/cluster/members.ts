@@ -16,14 +16,20 @@ import { retirementsOf } from './replica-moves.ts'
 import { dataNodes, fillGroups, groupsOf } from './replicas.ts'
 
 const REPLICATION_FACTOR = 3
-/** Enough, because a join request is delayed only by seconds and disks are rarely replaced. */
+/**
+ * The maximum number of remembered join tokens of replaced data directories. This suffices, because a join request is
+ * delayed only by seconds and disks are rarely replaced.
+ */
 const DISPLACED_TOKENS_MAX = 64
 /**
- * Every node is a member of the control group. This is below Raft's limit, to allow for joins during
- * removals.
+ * The maximum number of nodes. Every node is a member of the control group, so this is below Raft's membership limit, to
+ * allow for joins during removals.
  */
 const NODES_MAX = 60
-/** More IDs than the old cluster can have assigned since this node last heard from it. */
+/**
+ * The amount by which ID counters advance when a new cluster is forced. It exceeds the number of IDs that the old cluster
+ * can have assigned since this node last heard from it.
+ */
 const ID_GAP = 2 ** 20
 
 export function found(clusterId: string, node: NodeFacts, groups: readonly GroupId[]): Catalog {
@@ -49,7 +55,8 @@ export type JoinRefusal = { readonly refusal: string; readonly mayPass: boolean 
 /** Why the node cannot join a cluster at this version; null: it can. */
 export function versionRefusal(node: NodeFacts, clusterVersion: number): string | null {
   const { min, max } = node.versions ?? FIRST_RELEASE_VERSIONS
-  // Replicas of the first release check nothing, and all replicas must make the same decision.
+  // Skip the check at cluster version 1: replicas of the first release do not perform it, and all replicas must make the same
+  // decision.
   if (clusterVersion === 1 || (min <= clusterVersion && clusterVersion <= max)) return null
   const supported = max < clusterVersion ? `up to ${max}` : `from ${min}`
   return `the cluster is at version ${clusterVersion}, but node ${node.nodeId} supports only cluster versions ${supported}; install the release that the other nodes run`
@@ -70,7 +77,7 @@ export function join(
     }
   const replicaId = makeReplicaId(catalog.nextReplicaId)
   const old = catalog.nodes.find((candidate) => candidate.nodeId === node.nodeId)
-  // Replacing a live node would lose its data. One that has just died may still look alive, so a retry can
+  // Refuse to replace a live node, which would lose its data. A node that has just died may still look alive, so a retry can
   // succeed.
   if (old !== undefined && reachable.includes(old.replicaId))
     return {
@@ -187,7 +194,7 @@ function without(catalog: Catalog, gone: NodeRecord): Catalog {
     nodes: catalog.nodes.filter((one) => one !== gone),
     displacedTokens: [...catalog.displacedTokens, gone.joinToken].slice(-DISPLACED_TOKENS_MAX),
   }
-  // A group that it was bootstrapping may exist on no other node, and holds no data.
+  // Also drop any group that the node was bootstrapping: it may exist on no other node, and holds no data.
   return dropGroups(rest, ({ founding }) => founding?.by === gone.replicaId)
 }
 

@@ -113,7 +113,7 @@ test('rebalancing is even, minimal and deterministic', () => {
       const counts = countsOf(after)
       const isFixed = (slot: number): boolean =>
         catalog.moves.some(({ first, last }) => slot >= first && slot <= last)
-      // Moves in progress are left alone, so they may prevent an even result.
+      // Rebalancing does not change moves in progress, so they may prevent an even result.
       if (catalog.moves.length === 0) assert.ok(Math.max(...counts) - Math.min(...counts) <= 1, counts.join())
       const share = Math.floor(SLOT_COUNT / groups)
       const surplus = countsOf(before).reduce((sum, count) => sum + Math.max(0, count - share), 0)

@@ -132,7 +132,10 @@ export function rebalance(catalog: Catalog): Decision {
   return { catalog: level(catalog, () => true) }
 }
 
-/** Moves on any slots that returned to, or arrived late at, a group that is being removed. */
+/**
+ * Starts moves for any slots that a group being removed still owns, because their move was aborted or they arrived after the
+ * removal began.
+ */
 export function emptyLeavingGroups(catalog: Catalog): Catalog {
   const isDone = catalog.groups.every((one) => !one.isLeaving || countOfStaying(catalog, one) === 0)
   return isDone ? catalog : level(catalog, ({ isLeaving }) => isLeaving)

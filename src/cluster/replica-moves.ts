@@ -1,9 +1,9 @@
 /**
  * The catalog's record of replicas that move between nodes (docs/internals/design/replica-placement.md).
  *
- * A move assigns the target at once and lists the source as retiring. The group's leader reports when Raft has replaced the
- * source, and the source reports when it has deleted its data. Every command names its move, so a repeat or a late report
- * changes nothing.
+ * A move immediately assigns the group to the target node, and lists the source node in `retiring` until the source has
+ * deleted its replica. The group's leader reports when Raft has replaced the source, and the source reports when it has
+ * deleted its data. Every command carries the move's number, so a repeat or a late report changes nothing.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import type { Catalog, Decision, GroupRecord, Retiring } from './catalog.ts'
@@ -24,13 +24,16 @@ export function assignedReplicas(catalog: Catalog, group: GroupId): readonly Rep
   return catalog.groups.find((one) => one.group === group)?.replicas ?? []
 }
 
-/** Whether a move has taken a data group from the node. Cheap where no replica has ever moved: gateways ask for each request. */
+/**
+ * Whether a replica move has removed a data group from the node. Gateways call this for each request, so it returns early if
+ * no replica has ever moved.
+ */
 export function isUnassigned(catalog: Catalog, group: GroupId, node: ReplicaId): boolean {
   if (catalog.nextReplicaMove === undefined) return false
   return catalog.groups.find((one) => one.group === group)?.replicas.includes(node) === false
 }
 
-/** `number` must be the next one, which rejects a plan that was made before another move started. */
+/** Starts a replica move. `number` must be the next move number, so a plan made before another move started is rejected. */
 export function moveReplica(catalog: Catalog, number: number, { group, from, to }: ReplicaMove): Decision {
   if (number !== nextReplicaMove(catalog)) return { refusal: `replica move ${number} is out of date` }
   const before = assignedReplicas(catalog, group)
@@ -47,7 +50,10 @@ export function moveReplica(catalog: Catalog, number: number, { group, from, to 
   }
 }
 
-/** The leader reports that `voters` is the committed membership. It counts only if the assignment is still the same. */
+/**
+ * Records the leader's report that `voters` is the committed membership, so the source replica is removed. The report is
+ * ignored unless `voters` equals the current assignment.
+ */
 export function replicaRemoved(
   catalog: Catalog,
   group: GroupId,
@@ -64,7 +70,7 @@ export function replicaDeleted(catalog: Catalog, group: GroupId, move: number): 
   return withRetiring(catalog, group, ({ retiring = [] }) => retiring.filter((one) => one.move !== move))
 }
 
-/** The groups that a node retires from. */
+/** The replica moves that have the node as their source, each with its group. */
 export function retirementsOf(
   { groups }: Catalog,
   replica: ReplicaId,
@@ -74,7 +80,7 @@ export function retirementsOf(
   )
 }
 
-/** The sources that may still vote in the group. */
+/** The group's replica moves whose source node may still be a voter. */
 export function movesInProgress({ retiring = [] }: GroupRecord): readonly Retiring[] {
   return retiring.filter(({ isRemoved }) => !isRemoved)
 }

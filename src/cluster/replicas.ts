@@ -10,7 +10,7 @@ export function stayingNodes({ nodes }: Catalog): readonly NodeRecord[] {
   return nodes.filter(({ leaving }) => leaving === null)
 }
 
-/** The staying nodes that may hold replicas. */
+/** The nodes that may hold replicas: those that are neither gateway-only nor being removed. */
 export function dataNodes(catalog: Catalog): readonly NodeRecord[] {
   return stayingNodes(catalog).filter(({ isGatewayOnly }) => isGatewayOnly !== true)
 }
@@ -44,7 +44,10 @@ export function fillGroups(catalog: Catalog, reachable: readonly ReplicaId[]): C
   return voters === undefined ? next : { ...next, controlVoters: complete(next, voters, reachable) }
 }
 
-/** A node that is assigned again, or is being removed from the cluster, no longer retires from the group. */
+/**
+ * Sets a group's replicas. Drops a node from `retiring` if it is assigned to the group again, or is being removed from the
+ * cluster.
+ */
 export function withReplicas(
   catalog: Catalog,
   record: GroupRecord,
@@ -56,7 +59,10 @@ export function withReplicas(
   return retiring.length === 0 ? { ...rest, replicas } : { ...rest, replicas, retiring }
 }
 
-/** Keeps the staying nodes of `present` and adds the best: reachable, in another zone, with the fewest groups, oldest. */
+/**
+ * Keeps the nodes of `present` that are not being removed, and adds nodes up to the replication factor. In order of
+ * priority, it prefers nodes that are reachable, are in another zone, hold the fewest groups, and are oldest.
+ */
 function complete(
   catalog: Catalog,
   present: readonly ReplicaId[],

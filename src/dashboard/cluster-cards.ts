@@ -105,7 +105,7 @@ function replicaBadges(
       isLearner && 'learner',
       (isDown || isLearner) && lag && `${formatCount(lag)} behind`,
     ]
-    // Every node without a vote in the control group is a permanent learner of it.
+    // A learner of the control group (0) is not joining: every node that does not vote in that group is a permanent learner.
     const isJoining = isLearner && group !== 0
     const tone = isDown ? 'critical' : isJoining ? 'warning' : node === leader ? 'active' : 'neutral'
     return badge(tone, [node, ...notes].filter(Boolean).join(' · '))
@@ -113,7 +113,7 @@ function replicaBadges(
   return h('span', { class: 'badges' }, badges)
 }
 
-/** The table below it has the same information as text. */
+/** A graphical map of the slot assignment. The table below it gives the same information as text. */
 function slotMap({ groups, moves }: DashboardState): ComponentChildren {
   const segment = (first: number, last: number, kind: string, title: string, text = '') => {
     const share = (last - first + 1) / SLOT_COUNT

@@ -1,7 +1,7 @@
 /** The replies of `/data/api/`. Stored data arrives as text for display, so that no integer or byte is lost in JSON. */
 
 export type KeySummary = {
-  /** Also names the key in requests. */
+  /** The key as displayed. Requests identify the key by the same text. */
   readonly key: string
   readonly type: string
   readonly size: number
@@ -33,7 +33,7 @@ export type DataReplies = {
   readonly keys: {
     readonly keys: readonly KeySummary[]
     readonly cursor: string | null
-    /** The keys that the page still has space for. The next request passes it as `limit`. */
+    /** The number of keys still needed to fill the page. The next request passes it as `limit`. */
     readonly missing: number
     /** How much of the keyspace precedes the cursor. */
     readonly percent: number

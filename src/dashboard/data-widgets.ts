@@ -56,7 +56,7 @@ export function textBox(
   placeholder: string,
   isInvalid = false,
 ): ComponentChildren {
-  // The user's typing survives a render; only a new value in the URL replaces it.
+  // Keep the user's input across renders; replace it only when the value in the URL changes.
   const follow = (input: HTMLInputElement | null): void => {
     if (input === null || input.dataset['applied'] === (value ?? '')) return
     input.dataset['applied'] = value ?? ''

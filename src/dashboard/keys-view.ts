@@ -8,7 +8,7 @@ import { type Paged, usePages } from './use-data.ts'
 import { linkTo, navigate, type Route } from './use-route.ts'
 import { table } from './widgets.ts'
 
-/** The position selects the colour. */
+/** A type's index in this list selects its colour. */
 const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream']
 const DATABASES = Array.from({ length: 16 }, (_, at) => String(at))
 const ALL_TYPES = 'all'

@@ -53,7 +53,7 @@ export type NodeView = {
   readonly zone: string | null
   readonly redis: string | null
   readonly http: string | null
-  /** From the node that serves the page. */
+  /** The round-trip time from the node that serves the page. */
   readonly roundTripMs: number | null
   /** Null if the node did not report. */
   readonly details: NodeDetails | null
@@ -67,7 +67,7 @@ export type NodeDetails = {
   readonly availableBytes: number
   readonly totalBytes: number
   readonly syncMs: number | null
-  /** The most committed entries that one of its replicas has not applied. */
+  /** The largest number of committed but unapplied entries among the node's replicas. */
   readonly applyLag: number
   readonly traffic: Traffic
 }

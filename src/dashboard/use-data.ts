@@ -70,7 +70,10 @@ export function usePages<Name extends PagedName>(
   }
 }
 
-/** The node bounds the work of one request, so a rare pattern takes several. */
+/**
+ * Repeats the request until the page is full. The node limits the work per request, so a pattern with few matches needs
+ * several.
+ */
 async function fetchKeys(
   query: Query,
   signal: AbortSignal,

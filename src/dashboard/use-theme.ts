@@ -8,7 +8,8 @@ const PREFERS_DARK = matchMedia('(prefers-color-scheme: dark)')
 
 export function useTheme(): readonly [Theme, (theme: Theme) => void] {
   const [chosen, setChosen] = useState(() => storage()?.getItem(STORAGE_KEY))
-  // Not on every render: Chromium drops the change event if `matches` is read before it is dispatched.
+  // Read `matches` once rather than on every render: Chromium drops the change event if `matches` is read before it is
+  // dispatched.
   const [prefersDark, setPrefersDark] = useState(() => PREFERS_DARK.matches)
   useEffect(() => {
     const follow = ({ matches }: MediaQueryListEvent): void => setPrefersDark(matches)

@@ -17,7 +17,7 @@ export type TableOptions<Row> = {
   readonly empty: string
   /** The number of rows that exist, if `rows` has only the newest. */
   readonly total?: number
-  /** A new page starts scrolled to the top. */
+  /** The page number. When it changes, the table scrolls to the top. */
   readonly page?: number
 }
 

@@ -15,7 +15,7 @@ function measure(membership: string, files: Record<string, string>, platform = '
   return [limitBytes, availableBytes]
 }
 
-test('the limit of a parent cgroup applies, and its page cache is free', () => {
+test('the limit of a parent cgroup applies, and its page cache counts as available', () => {
   const files = {
     'slice/unit/memory.max': 'max\n',
     'slice/memory.max': '1000\n',
@@ -40,7 +40,7 @@ test('a container on cgroup v1 is bound by its hard limit, not its soft limit', 
   )
 })
 
-test('without a limit the host decides; on macOS its count of free pages does not', () => {
+test("without a cgroup limit the host's available memory is used, except on macOS, where it is total minus RSS", () => {
   assert.deepEqual(measure('', {}), [9_000, 5_000])
   assert.deepEqual(measure('', {}, 'darwin'), [9_000, 8_900])
 })

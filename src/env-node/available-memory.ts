@@ -10,7 +10,7 @@ import { freemem, totalmem } from 'node:os'
 import { join } from 'node:path'
 
 const FREE_BYTES_MIN = 64 * 1024 * 1024
-/** On a small host, the reserve is this share of the memory instead. */
+/** The maximum share of the memory limit that is reserved for requests in progress. It lowers the reserve on a small host. */
 const FREE_SHARE_MAX = 1 / 16
 const CGROUP_V1 = {
   root: '/sys/fs/cgroup/memory',
@@ -52,7 +52,7 @@ export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, 
   const files = v1Path === undefined ? CGROUP_V2 : CGROUP_V1
   const names = (v1Path ?? /^0::(.*)$/m.exec(membership)?.[1] ?? '').split('/').filter((name) => name !== '')
   let [limitBytes, availableBytes] = [totalBytes, freeBytes]
-  // Inside a container only the root of the path may exist.
+  // Check every level of the cgroup path, because inside a container only the root may exist.
   for (let depth = 0; depth <= names.length; depth++) {
     const file = (name: string): string => read(join(files.root, ...names.slice(0, depth), name))
     const statistics = new Map(
@@ -60,7 +60,7 @@ export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, 
         .split('\n')
         .map((line) => line.split(' ') as [string, string]),
     )
-    // Version 1 also reports the limits of ancestors that are not mounted.
+    // cgroup v1 also reports the limits of ancestors that are not mounted.
     const limit = Number.parseInt(statistics.get('hierarchical_memory_limit') ?? file(files.limit), 10)
     if (Number.isNaN(limit) || limit >= totalBytes) continue
     const cached = (list: string): number => Number(statistics.get(`${files.prefix}${list}_file`) ?? 0)

@@ -15,7 +15,7 @@ import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
-/** Dot files, so that a directory with nothing else counts as empty. */
+/** The lock files are dot files, so that a directory that contains only them counts as empty. */
 export const LOCK_FILE = '.lock'
 export const LOCK_HOLDER_FILE = '.lock-holder'
 

@@ -2,9 +2,9 @@
  * Measures event loop delay and utilization, for a metric, an alert and the extension of election timeouts.
  *
  * The samples are the lateness of the process's existing timers (a node ticks every few tens of
- * milliseconds), so a callback that takes 50 ms shows as a delay of up to 50 ms. A dedicated timer would wake
- * an idle process as often again. Node's own monitor uses one, loses a delay that spans its reset, and
- * includes the interval in its samples.
+ * milliseconds), so a callback that takes 50 ms shows as a delay of up to 50 ms. A dedicated timer would double the wakeups
+ * of an idle process. Node's own monitor uses such a timer, loses a delay that spans its reset, and includes the interval in
+ * its samples.
  *
  * A reading covers the last 30 to 60 seconds and resets nothing, so several readers can poll independently.
  */
@@ -40,7 +40,7 @@ export function createEventLoopMonitor(nowMs: () => number = () => performance.n
   let turnAtMs = nowMs() + SPAN_MS
   const turn = (): void => {
     if (nowMs() < turnAtMs) return
-    // After a long gap, the current span is outdated too.
+    // After a long gap between rotations, the current measurement window is outdated too, so discard it.
     previous = nowMs() < turnAtMs + SPAN_MS ? current : begin()
     current = begin()
     turnAtMs = nowMs() + SPAN_MS

@@ -37,7 +37,7 @@ test('process.exit() waits for a native call in a nested worker', () => {
   assert.deepEqual(run(owner(relay, `worker.on('message', () => process.exit(7))`)), [7, ''])
 })
 
-test('an uncaught exception in a worker waits for a native call below it', () => {
+test('an uncaught exception in a worker waits for a native call in a child worker', () => {
   const failing = owner(SEARCHER, `worker.on('message', () => { throw new Error('planted') })`)
   assert.deepEqual(run(owner(failing, `worker.on('error', ({ message }) => console.log(message))`)), [
     0,

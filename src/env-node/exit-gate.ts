@@ -1,21 +1,28 @@
 /**
- * Keeps Node.js from terminating a worker thread inside a native addon. A thread that exits terminates every thread below it,
- * and the Node-API calls of a terminated thread fail: usearch then aborts the process, and RocksDB's binding dereferences null.
+ * Keeps Node.js from terminating a worker thread inside a native addon. A thread that exits terminates all its descendant
+ * threads, and the Node-API calls of a terminated thread fail: usearch then aborts the process, and RocksDB's binding
+ * dereferences null.
  *
  * A thread that starts such workers owns a gate in shared memory, which all its descendants inherit. Its `exit` listener closes
  * the gate and waits until no descendant is inside. A descendant is inside either for one synchronous call (`nativeCall`), or,
  * if it uses an asynchronous addon, until it has ended itself between two callbacks (`exitWithAncestors`).
  *
  * Failure model: a thread that is terminated from outside, or runs out of heap, runs no `exit` listener. It does not protect its
- * descendants, and it may never leave the gates above it, so every wait has a timeout.
+ * descendants, and it may never leave its ancestors' gates, so every wait has a timeout.
  */
 import assert from 'node:assert/strict'
 import { getEnvironmentData, isMainThread, setEnvironmentData, threadId } from 'node:worker_threads'
 
-/** Several copies of the package may share a process. Change the key with the layout. */
+/**
+ * The key under which worker threads inherit the gates. Several copies of the package may share a process, so change the key
+ * whenever the gate's memory layout changes.
+ */
 const GATES_KEY = 'holdfast:exit-gates:1'
 const [CLOSED, CALLS, THREADS] = [0, 1, 2]
-/** Generous, because Node.js would wait for the call anyway before it could end the thread. */
+/**
+ * How long an exiting thread waits for native calls. The timeout is long, because Node.js would wait for the call anyway
+ * before it could end the thread.
+ */
 const CALLS_TIMEOUT_MS = 60_000
 /** A thread that does not return to its event loop in this time is running JavaScript, where termination is safe. */
 const THREADS_TIMEOUT_MS = 3_000
@@ -40,7 +47,8 @@ export function guardExit(): void {
 
 /** Runs a synchronous call into an addon. If an ancestor is exiting, this blocks until the thread is terminated. Do not nest. */
 export function nativeCall<Result>(call: () => Result): Result {
-  // Entering before the check, while the owner closes before it counts, means that one of them sees the other.
+  // This thread increments the counter before it checks the gate, and the owner closes the gate before it reads the counter, so
+  // at least one sees the other's write.
   enter(CALLS)
   const closed = ancestors.find(isClosed)
   if (closed !== undefined) {
@@ -64,7 +72,10 @@ export function exitWithAncestors(): void {
   exitIfAncestorExits()
 }
 
-/** For a worker with a backlog of messages, which would otherwise handle them all first. */
+/**
+ * Exits immediately if an ancestor is exiting. Call it in a worker with a backlog of messages, which would otherwise handle
+ * them all before it exits.
+ */
 export function exitIfAncestorExits(): void {
   if (ancestors.some(isClosed)) process.exit()
 }

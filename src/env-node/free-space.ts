@@ -43,7 +43,7 @@ export function freeSpaceOf({
   }
 }
 
-/** Zero when stat(1) is unavailable; `bsize` is then the only figure there is. */
+/** Reads `frsize` with stat(1). Returns zero if stat(1) is unavailable, in which case `bsize` is used. */
 function readFragmentSize(directory: string): Promise<number> {
   return promisify(execFile)('stat', ['-f', '-c', '%S', '--', directory], { timeout: STAT_TIMEOUT_MS }).then(
     ({ stdout }) => Number(stdout),

@@ -1,8 +1,10 @@
 /**
- * One unary gRPC call on an HTTP/2 stream: it is authenticated from its headers, waits for its turn, reads its request, executes and
- * replies. The request of a refused call is neither buffered nor decompressed. Replies are never compressed.
+ * One unary gRPC call on an HTTP/2 stream: it is authenticated from its headers, waits in its connection's call queue, reads
+ * its request, executes and replies. The request of a refused call is neither buffered nor decompressed. Replies are never
+ * compressed.
  *
- * Failure model: a thrown temporary error becomes UNAVAILABLE, which clients retry. Any other exception is logged and becomes INTERNAL.
+ * Failure model: a thrown temporary error becomes UNAVAILABLE, which clients retry. Any other exception is logged and
+ * becomes INTERNAL.
  */
 import { setMaxListeners } from 'node:events'
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
@@ -29,9 +31,12 @@ export type GrpcConnection = {
   readonly executing: Set<GrpcCall>
 }
 
-/** A client that half-closes does so right after its request; this allows for a TCP retransmission. */
+/**
+ * How long to wait for a half-close. A client that half-closes does so right after its request; this allows for a TCP
+ * retransmission.
+ */
 const HALF_CLOSE_TIMEOUT_MS = 500
-/** Node.js fires a longer timer at once. */
+/** The maximum timer delay. Node.js fires a timer with a longer delay immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1
 const TIMEOUT_FORMAT = /^(\d+)\s*([HMSmun])$/
 const TIMEOUT_UNITS_MS = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
@@ -76,7 +81,10 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     this.#charge = new RequestCharge(connection.limits.slot)
   }
 
-  /** A stream can be closed or destroyed before it emits `close`. A response to it would throw. */
+  /**
+   * Whether the call can no longer be answered. A stream can be closed or destroyed before it emits `close`, and responding
+   * on it would throw.
+   */
   get isOver(): boolean {
     return this.#isAnswered || this.#stream.closed || this.#stream.destroyed
   }
@@ -139,7 +147,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     this.#charge.pin()
     this.#controller = new AbortController()
     const { signal } = this.#controller
-    // A hybrid search adds a listener for each shard of each of its searches.
+    // Disable the listener limit, because a hybrid search adds a listener for each shard of each of its searches.
     setMaxListeners(0, signal)
     executing.add(this)
     const stream = { connection: id, isHalfClosed: () => this.#awaitHalfClose() }
@@ -162,13 +170,17 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
       this.#wake = resolve
       await promise
       clearTimeout(timer)
-      // After a stall of the event loop the timer fires before pending input is read. A broken stream also ends before it closes.
+      // Wait for one more event loop iteration. After a stall, the timer fires before pending input is read; and a broken stream
+      // emits `end` before `close`.
       await new Promise((next) => setImmediate(next))
     }
     return this.#isHalfClosed
   }
 
-  /** The server is closing while the handler runs. */
+  /**
+   * Sends the service's reply for an interrupted call, if it has one. Called if the server closes while the handler is
+   * running.
+   */
   interrupt(): void {
     const reply = this.#method.service.interrupt?.(this.#method.name) ?? null
     if (reply !== null) this.#reply(reply)
@@ -220,7 +232,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     const stream = this.#stream
     if (stream.readableEnded) return
     stream.resume()
-    // Node.js submits the trailers in an immediate of its own.
+    // Defer the close, because Node.js submits the trailers in its own `setImmediate` callback.
     setImmediate(() => stream.close())
   }
 

@@ -12,7 +12,7 @@ import protobuf from 'protobufjs'
 export type MethodCodec = {
   /** Throws if the message is malformed. */
   readonly decodeRequest: (message: Buffer) => unknown
-  /** The result includes the prefix. */
+  /** The result includes the gRPC message prefix (`PREFIX_BYTES`). */
   readonly encodeReply: (reply: unknown) => Buffer
 }
 
@@ -22,7 +22,8 @@ export const PREFIX_BYTES = 5
 const NO_BYTES = Buffer.alloc(0)
 
 class MessageReader extends protobuf.BufferReader {
-  // The generated decoders store these results without examining them.
+  // These methods return strings instead of `Long` values, which is safe because the generated decoders store the results without
+  // examining them.
   override int64(): protobuf.Long {
     return decimal(super.int64()) as never
   }
@@ -36,9 +37,9 @@ function decimal(value: protobuf.Long): string {
   return value.high === 0 ? String(value.low >>> 0) : (value as { toString(): string }).toString()
 }
 
-/** The base class would silently write zero for a bigint and for the name of an enum value. */
+/** Converts bigints and rejects the names of enum values, for both of which the base class would silently write zero. */
 class MessageWriter extends protobuf.BufferWriter {
-  /** The key of a map arrives as a string. */
+  /** Also accepts a numeric string, because map keys are passed as strings. */
   override int32(value: number | string): protobuf.Writer {
     const number = Number(value)
     assert(!Number.isNaN(number), 'an enum or a 32-bit integer must be a number')

@@ -74,7 +74,7 @@ export class RequestReader {
   #advance(): void {
     this.#chargeRequest(0)
     if (this.#receiver.isOver || this.#receivedBytes < this.#frameBytes) return
-    // Also copies a single chunk, which would keep the socket's whole read buffer alive.
+    // Copy even a single chunk, because a view of it would keep the socket's whole read buffer alive.
     const message = Buffer.concat(this.#chunks, this.#frameBytes).subarray(PREFIX_BYTES)
     this.#chunks = []
     this.#isComplete = true
@@ -82,7 +82,10 @@ export class RequestReader {
     else this.#receiver.onMessage(message)
   }
 
-  /** The declared length counts at once, so that a request that does not fit is refused before it is buffered. */
+  /**
+   * Charges the declared length to the memory budget immediately, so that a request that does not fit is rejected before it
+   * is buffered.
+   */
   #chargeRequest(decompressedBytes: number): void {
     this.#charge.set(OVERHEAD_BYTES.request + this.#frameBytes + decompressedBytes, this.#onReclaim)
   }

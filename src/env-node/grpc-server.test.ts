@@ -89,7 +89,7 @@ function observe(stream: ClientHttp2Stream): Call {
   return { stream, outcome }
 }
 
-test('a request may be compressed, split at any byte, and followed by more', async (t) => {
+test('a request may be compressed, split at any byte, or followed by extra messages', async (t) => {
   const { open, send, ask } = await start(t)
   const message = textMessage('key')
   assert.deepEqual(await send(frame(gzipSync(message), true), { 'grpc-encoding': 'gzip' }), success('key'))
@@ -107,7 +107,7 @@ test('a request may be compressed, split at any byte, and followed by more', asy
   assert.deepEqual(await outcome, success('key'))
 })
 
-test('an invalid call gets its status, and the connection stays usable', async (t) => {
+test('an invalid call fails with the matching gRPC status, and the connection stays usable', async (t) => {
   const { send, ask, logged } = await start(t)
   const compressed = frame(textMessage('key'), true)
   const cases: readonly (readonly [Promise<Outcome>, string, RegExp])[] = [

@@ -21,7 +21,7 @@ import type { TlsGate } from './tls-gate.ts'
 export type GrpcListener = { readonly address: Address; close(): Promise<void> }
 
 const CLOSE_GRACE_MS = 1_000
-/** For the replies to interrupted calls to reach their clients. */
+/** How long to wait for the replies to interrupted calls to reach their clients before the sockets are destroyed. */
 const FLUSH_MS = 250
 
 /** A port for gRPC alone. Rejects with `NetworkFault` when the address can't be bound. */
@@ -63,7 +63,7 @@ export function openGrpc(services: readonly GrpcService[], logger: Logger, limit
   }
 }
 
-/** The `close` event follows, and cancels the affected calls. */
+/** Errors can be ignored, because the `close` event follows and cancels the affected calls. */
 function ignoreError(): void {}
 
 function dispatch(

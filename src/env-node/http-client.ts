@@ -34,7 +34,7 @@ function post(request: Request, url: URL, body: string, timeoutMs: number): Prom
     })
     const fail = (errno: string, cause?: unknown): void => {
       clearTimeout(timer)
-      // The path and the query may hold a secret.
+      // Report only the host, because the path and the query may contain a secret.
       reject(new NetworkFault(`POST to ${url.host}`, errno, cause))
     }
     const timer = setTimeout(() => {

@@ -1,2 +1,5 @@
-/** `node:http`. An `import` of it evaluates its `WebSocket` getter, which loads all of undici and slows every start. */
+/**
+ * Loads `node:http` without an `import`, which would evaluate its `WebSocket` getter. That getter loads all of undici and
+ * slows every start.
+ */
 export const { createServer, request, STATUS_CODES } = process.getBuiltinModule('node:http')

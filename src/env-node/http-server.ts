@@ -29,7 +29,7 @@ import type { TlsGate } from './tls-gate.ts'
 export type HttpLimits = {
   readonly bodyBytesMax: number
   readonly headersTimeoutMs: number
-  /** From the first byte of a request to its last. */
+  /** The maximum time from the first byte of a request to its last. */
   readonly requestTimeoutMs: number
   readonly handlerTimeoutMs: number
   readonly closeGraceMs: number
@@ -166,7 +166,7 @@ async function answer(
 
 function send(incoming: IncomingMessage, outgoing: ServerResponse, response: HttpResponse): void {
   const body = typeof response.body === 'string' ? Buffer.from(response.body) : response.body
-  // An unread body leaves the connection in the middle of a request.
+  // Close the connection after a request with a body, because the body is never read and would be parsed as the next request.
   const hasBody = declaredBytes(incoming) > 0 || incoming.headers['transfer-encoding'] !== undefined
   const connection = hasBody ? { connection: 'close' } : {}
   if (response.isAuthenticated === true) chargeOf(incoming).slot.authenticate()

@@ -1,5 +1,5 @@
 /**
- * The memory that the main thread and the log lane's worker share.
+ * The memory that the main thread and the WAL I/O thread share.
  *
  *   control  Int32 [submitted, completed]: wrapping counters of I/O batches; each side writes only its own
  *   slots    Float64, SLOT_FIELDS per batch: the operation and its result

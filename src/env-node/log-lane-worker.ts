@@ -23,7 +23,7 @@ import {
   SUBMITTED,
 } from './log-lane-memory.ts'
 
-/** A write of zero bytes without an error would otherwise be retried forever. */
+/** The error reported for a write that transfers zero bytes without failing, which would otherwise be retried forever. */
 const ERRNO_OF_STUCK_WRITE = -5
 
 serve(mapLaneMemory(workerData as SharedArrayBuffer))

@@ -2,7 +2,7 @@
  * A dedicated thread that writes and syncs the files opened with `dedicated`, so that a WAL sync never queues
  * behind the engine's work in libuv's four threads.
  *
- * I/O batches ("trips") run in call order, and one batch carries a write and its sync. Bytes are copied to
+ * I/O batches run in call order, and one batch carries a write and its sync. Bytes are copied to
  * shared memory before control returns to the event loop, or wait in a bounded queue. A batch adds about 15
  * µs to the disk's latency, against 27 µs for a worker message.
  *

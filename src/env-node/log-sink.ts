@@ -2,7 +2,7 @@
  * Writes log lines to a file descriptor in the background.
  *
  * Failure model: lines that cannot be written, or that overflow the queue, are dropped and counted. Nothing here throws,
- * and no retry is unbounded on the event loop.
+ * and retries on the event loop are bounded.
  */
 import { Buffer } from 'node:buffer'
 import { write, writeSync } from 'node:fs'
@@ -17,7 +17,7 @@ const NEWLINE = 0x0a
 const busySinks = new Set<LogSink>()
 let droppedTotal = 0
 
-/** Across all loggers of this thread. */
+/** The number of log lines dropped by all loggers of this thread. */
 export function droppedLogLines(): number {
   return droppedTotal
 }
@@ -30,7 +30,7 @@ export class LogSink {
   #unreported = 0
   /** The last byte written was not a newline. */
   #isMidLine = false
-  /** The rest of that line was dropped, so the next line must start with a newline. */
+  /** The rest of a partly written line was dropped, so the next line must start with a newline. */
   #isTorn = false
 
   /** `onRecovered` is called when the queue has drained after lines were dropped. */
@@ -88,7 +88,10 @@ export class LogSink {
     })
   }
 
-  /** Takes up to a few hundred lines. A remainder that was put back is not copied again. */
+  /**
+   * Dequeues up to 256 lines as one buffer. A large buffer, such as the remainder of a partial write, is returned without
+   * copying.
+   */
   #take(): Buffer {
     if (this.#isTorn) return Buffer.of(NEWLINE)
     const [first] = this.#queue

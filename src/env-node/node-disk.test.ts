@@ -41,7 +41,7 @@ describeDisk('node disk', makeDisk)
 
 describe('paths', () => {
   const bad = ['../x', 'a/../x', '/etc/passwd', './x', 'a//b', 'a/', '..', 'a\0b']
-  test('that could escape the directory are refused by every operation', () =>
+  test('are rejected by every operation if they could escape the directory', () =>
     withDisk(async (disk) => {
       for (const path of bad) {
         const refused = faultOf('EINVAL')
@@ -74,7 +74,7 @@ describe('paths', () => {
 })
 
 describe('free space', () => {
-  test('is plausible', () =>
+  test('is at most the total size, and free inodes are reported', () =>
     withDisk(async (disk) => {
       const space = await disk.freeSpace()
       assert(space.totalBytes > 0 && space.freeBytes <= space.totalBytes)
@@ -84,7 +84,7 @@ describe('free space', () => {
 
 describe('a full device', () => {
   for (const dedicated of [false, true]) {
-    test(`fails writes with ENOSPC (dedicated: ${dedicated}) and nothing else`, () =>
+    test(`fails writes with ENOSPC without affecting other files (dedicated: ${dedicated})`, () =>
       withDisk(async (disk, directory) => {
         await symlink('/dev/full', join(directory, 'full'))
         const full = await disk.open('full', 'write', { dedicated })
@@ -104,7 +104,7 @@ describe('a full device', () => {
   }
 })
 
-describe('the log lane', () => {
+describe('the WAL I/O thread', () => {
   test('keeps the order of writes to the same offset', () =>
     withDisk(async (disk, directory) => {
       const file = await disk.open('log', 'create', { dedicated: true })

@@ -150,7 +150,7 @@ class NodeFile implements DiskFile {
   readonly #handle: fs.FileHandle
   readonly #lane: LogLane | null
   readonly #progress: DedicatedProgress | null
-  /** Settles after all batches submitted so far, because the lane is FIFO. */
+  /** Settles after all batches submitted so far, because the WAL I/O thread runs them in order. */
   #lastIoBatch: Promise<void> = Promise.resolve()
   #isClosed = false
 

@@ -1,7 +1,7 @@
 /**
- * Log lines of the process, by pino: one JSON object per line, or one readable line per entry on a
- * terminal. Lines are written in the background: a full pipe or an unwritable file costs lines, never time, and the number
- * of dropped lines is logged once writing works again.
+ * The process logger, built on pino. It writes one JSON object per line, or one readable line per entry on a
+ * terminal. Lines are written in the background: if a pipe is full or a file is unwritable, lines are dropped instead of
+ * blocking the process, and the number of dropped lines is logged once writing works again.
  */
 
 import { type DestinationStream, type LoggerOptions, type Logger as Pino, pino, stdSerializers } from 'pino'
@@ -15,7 +15,7 @@ export type NodeLoggerOptions = {
   readonly level: LogLevel
   /** Writes one short human-readable line per entry instead of JSON. */
   readonly isPretty?: boolean
-  /** A file descriptor; standard error when absent, so that standard output stays the command's own. */
+  /** The file descriptor to write to. Defaults to standard error, which leaves standard output for the command's results. */
   readonly target?: number
   /** Added to every line, such as the node's id. */
   readonly fields?: LogFields

@@ -31,11 +31,11 @@ import type { TlsGate } from './tls-gate.ts'
 import { turnQueue } from './turn-queue.ts'
 
 export type NodeNetworkOptions = {
-  /** For accepted connections, whose protocol must then attach itself to `Connection.limits`. */
+  /** Applies limits to accepted connections. Their protocol handler must attach itself to `Connection.limits`. */
   readonly limiter?: PortLimiter
   /** Both sides must present a certificate from the CA. The certificates are reread once a minute. */
   readonly certificates?: { readonly read: () => Certificates }
-  /** TLS for accepted client connections. Excludes `certificates`. */
+  /** TLS for accepted client connections. Mutually exclusive with `certificates`. */
   readonly gate?: TlsGate
   /** Called if an accept fails, for example for lack of file descriptors. The listener continues. */
   readonly onAcceptFault?: (fault: NetworkFault) => void
@@ -259,7 +259,7 @@ class SocketConnection implements Connection {
     if (this.#isClosed || this.#isEnded) return
     this.#flush()
     this.#endSocket()
-    // Unread bytes would turn this close into a reset, and a paused socket never sees the peer's close.
+    // Keep reading: unread bytes would turn this close into a reset, and a paused socket never sees the peer's close.
     this.#socket.resume()
   }
 
@@ -284,7 +284,7 @@ class SocketConnection implements Connection {
       this.#handler.onEnd()
       return
     }
-    // The socket closes when the peer does, so further writes have no reader.
+    // Without an `onEnd` handler, the connection closes when the peer ends its side, so drop the queued writes.
     this.#dropQueued()
     this.#endSocket()
   }
@@ -311,8 +311,8 @@ class SocketConnection implements Connection {
   }
 
   /**
-   * Flushes at the end of the turn, even if the output is complete. A write wakes the reader, which takes the
-   * CPU; this way it wakes once per turn instead of once per reply. That saves 1 to 2 µs per unpipelined GET.
+   * Flushes at the end of the turn, even if the output is complete. A write wakes the reading process, which then competes
+   * for the CPU, so waking it once per turn instead of once per reply saves 1 to 2 µs per unpipelined GET.
    */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return

@@ -52,7 +52,7 @@ function read(directory: string): Certificates {
     )
     if (own === undefined || !isKnown) throw new Error('tls.crt is not signed by a CA in ca.crt')
     if (own.validToDate < new Date()) throw new Error(`tls.crt expired on ${own.validTo}`)
-    // Surfaces any other OpenSSL objection here instead of in a connection.
+    // Create a context now, so that any other OpenSSL error is raised here instead of during a connection.
     createSecureContext({ ca, cert, key })
   } catch (error) {
     throw unusable(`${directory}: ${error instanceof Error ? error.message : String(error)}`, error)

@@ -55,7 +55,7 @@ export function parseKeyPair(certFile: PemFile, keyFile: PemFile): KeyPair {
     throw invalid(`${certFile.path} is not valid before ${leaf.validFromDate.toISOString()}`)
   const pair = { cert: chain.join(''), key: keyFile.text }
   try {
-    // OpenSSL has further rules, such as a minimum key size.
+    // Let OpenSSL check its additional rules, such as a minimum key size.
     createSecureContext(pair)
   } catch (cause) {
     throw invalid(`cannot use ${certFile.path}: ${(cause as Error).message}`, cause)

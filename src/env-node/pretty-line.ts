@@ -33,7 +33,7 @@ function textOf(value: unknown): string {
   return typeof value === 'string' ? value : (JSON.stringify(value) ?? '')
 }
 
-// A message must not be able to forge a second line.
+// Removes line breaks, so that a message cannot forge a second log line.
 function oneLine(text: string): string {
   return text.replace(/[\r\n]+/g, ' ')
 }

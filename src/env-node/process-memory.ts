@@ -5,7 +5,7 @@ export function processMemory(): { readonly rss: number; readonly heapUsed: numb
   try {
     last = process.memoryUsage()
   } catch {
-    // The code that needs a descriptor reports the exhaustion.
+    // Ignore the error: other code that opens files reports the exhaustion of file descriptors.
   }
   return last
 }

@@ -9,7 +9,7 @@ function sample(nowMs: number, beats: number, logBegun = 0, logFinished = 0): Pr
 }
 
 describe('the event loop', () => {
-  test('is alive while it beats, wedged after the limit, and alive as soon as it beats again', () => {
+  test('is reported as stalled when heartbeats stop for longer than the limit, and as alive once they resume', () => {
     const evaluate = createProgressMonitor(LIMITS)
     for (let nowMs = 0; nowMs <= 1_000; nowMs += 100) {
       assert.equal(evaluate.evaluate(sample(nowMs, nowMs)).kind, 'alive')
@@ -25,7 +25,7 @@ describe('the event loop', () => {
     assert.equal(evaluate.evaluate(sample(2_100, 1_001)).kind, 'alive')
   })
 
-  test('is not wedged by a period in which the watchdog was suspended too', () => {
+  test('is not reported as stalled for a period in which the watchdog was also suspended', () => {
     const evaluate = createProgressMonitor(LIMITS)
     evaluate.evaluate(sample(0, 1))
     assert.equal(evaluate.evaluate(sample(60_000, 1)).kind, 'alive')

@@ -6,7 +6,7 @@ import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { type Endpoint, listenShared } from './shared-port.ts'
 
-test('a connection reaches its protocol with all its bytes, and a silent one times out', async (t) => {
+test('a connection is routed to its protocol with all its bytes, and an idle connection times out', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] })
   const loaded: string[] = []
   const echo = (name: string) => async (): Promise<Endpoint> => {

@@ -1,6 +1,7 @@
 /**
- * One port for HTTP/2 with prior knowledge (gRPC) and HTTP/1.1, distinguished by a connection's first bytes. Each server is loaded with
- * its first connection, because most nodes never need both. Once it has a connection, this module is no longer in the data path.
+ * One port for HTTP/2 with prior knowledge (gRPC) and HTTP/1.1, distinguished by a connection's first bytes. Each server is
+ * loaded with its first connection, because most nodes never need both. After a connection is handed to its server, this
+ * module is no longer in the data path.
  */
 import { createServer, type Server, type Socket } from 'node:net'
 import type { Logger } from '../env/logger.ts'
@@ -75,7 +76,10 @@ export async function listenShared(
   }
 }
 
-/** Leaves the socket paused, with all its bytes unread. Closes a connection that sends too few bytes in time. */
+/**
+ * Leaves the socket paused, with all its bytes unread. Closes a connection that does not send enough bytes before the
+ * timeout.
+ */
 function detectProtocol(
   socket: Socket,
   slot: ConnectionSlot,

@@ -10,7 +10,7 @@ import { type GateOptions, TlsGate } from './tls-gate.ts'
 const host = '127.0.0.1'
 const SERVER = { ...pairOf('server'), ca: CA }
 
-/** An admitted client is sent its refusal, or `served`. */
+/** Starts a server that sends each admitted client the result of `findRefusal`, or `served` if there is none. */
 async function listen(
   t: TestContext,
   options: Partial<GateOptions> = {},
@@ -64,7 +64,7 @@ test('only clients with a valid certificate are served, and a removed CA ends se
   assert.equal((await exchange({ port, ...pairOf('../stranger/tls') })).reply, 'served')
 })
 
-test('a lenient gate reports what a client lacks, also in a resumed session', async (t) => {
+test('a gate that admits all clients reports missing TLS or certificates, also in a resumed session', async (t) => {
   const { port } = await listen(t, { plaintextReply: null })
   assert.equal(await text(connect(port, host).end('GET')), 'this port requires TLS')
   assert.equal((await exchange({ port, ...pairOf('client') })).reply, 'served')
@@ -94,7 +94,7 @@ test('closing the gate ends pending handshakes', { timeout: 60_000 }, async (t) 
   const [silent, partial] = [connect(port, host), connect(port, host)]
   partial.write(Buffer.from([0x16, 3, 1]))
   const closed = Promise.all([closing(silent), closing(partial)])
-  // Connections are accepted in order.
+  // Connections are accepted in order, so once this one is served, the gate has accepted the two pending ones.
   assert.equal((await exchange({ port, ...pairOf('client') })).reply, 'served')
   gate.close()
   await closed

@@ -99,7 +99,7 @@ export class TlsGate {
         slot?.addOverhead('tls')
         if (socket.destroyed) return
         this.#handshakes.set(id, pending)
-        // The TLS socket inherits this. A client that gives up the handshake must not be waited for.
+        // Disable half-open mode, which the TLS socket inherits, so that the socket closes when a client abandons the handshake.
         socket.allowHalfOpen = false
         this.#server.emit('connection', socket)
         return

@@ -103,7 +103,7 @@ function report(before: Verdict, after: Verdict, isPretty: boolean): void {
   try {
     writeSync(STANDARD_ERROR, isPretty ? formatPrettyLine(line) : line)
   } catch {
-    // Standard error may be a full pipe; /livez still reports the stall.
+    // Ignore a failed write: standard error may be a full pipe, and /livez still reports the stall.
   }
 }
 

@@ -2,7 +2,7 @@
  * Detects from a separate thread that the process has stalled.
  *
  * The main thread counts its event loop heartbeats and WAL writes in shared memory, and `watchdog-worker.ts`
- * polls the counters. A busy event loop that still turns is alive. A blocked event loop or a hung WAL write
+ * polls the counters. A busy event loop that still completes iterations is alive. A blocked event loop or a hung WAL write
  * is not, and the node must then stop appearing alive to others. The watchdog only observes and reports; it
  * never ends the process.
  */

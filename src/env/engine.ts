@@ -38,7 +38,7 @@ export const ENGINE_BATCH_BYTES_MAX = 8 * COMMAND_WRITE_BYTES_MAX
 export interface EngineReader {
   /** Values in the order of `keys`; null when absent. */
   getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]>
-  /** Stops after the record that takes the total past `range.bytesMax`. */
+  /** Returns the records in the range, up to and including the one with which their total size exceeds `range.bytesMax`. */
   range(range: KeyRange): Promise<readonly KeyValue[]>
 }
 
@@ -83,8 +83,8 @@ export interface EngineStore {
   /** Removes a closed engine and all its files. Succeeds if it is missing. */
   destroy(name: string): Promise<void>
   /**
-   * Moves a closed engine aside as evidence, together with `why`, and returns the new location. Replaces an
-   * earlier quarantined engine of the same name. Succeeds if the engine is missing.
+   * Moves a closed engine aside for later inspection, stores the reason `why` with it, and returns the new location.
+   * Replaces an earlier quarantined engine of the same name. Succeeds if the engine is missing.
    */
   quarantine(name: string, why: string): Promise<string>
   /** Renames a closed engine. `to` must not exist. */

@@ -21,7 +21,10 @@ export type HttpResponse = {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Uint8Array
-  /** The request had valid credentials, so its connection is no longer evicted for unauthenticated ones. */
+  /**
+   * The request had valid credentials, so its connection can no longer be evicted to make space for unauthenticated
+   * connections.
+   */
   readonly isAuthenticated?: boolean
 }
 
@@ -29,7 +32,7 @@ export type HttpResponse = {
 export type HttpHandler = (request: HttpRequest) => Promise<HttpResponse>
 
 export interface HttpListener {
-  /** Has the bound port, never 0. */
+  /** The listening address, with the port that was actually bound (never 0). */
   readonly address: Address
   /** Stops accepting requests, and gives those in progress one second to finish. */
   close(): Promise<void>

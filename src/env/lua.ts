@@ -1,10 +1,10 @@
 /**
- * A Lua 5.1 runtime with Redis' scripting API. It runs on a group's leader before a command is logged, so
- * nothing that it does decides an apply result (docs/internals/design/scripts.md).
+ * A Lua 5.1 runtime with Redis' scripting API. It runs on a group's leader before a command is logged, so applying a log
+ * entry never depends on it (docs/internals/design/scripts.md).
  */
 import type { ByteString } from '../base/bytes.ts'
 
-/** A value that crosses between Lua and Redis commands. It has the shape of a command's reply. */
+/** A value passed between Lua and Redis commands. It has the shape of a command's reply. */
 export type LuaValue =
   | ByteString
   | number
@@ -68,7 +68,10 @@ export type BackgroundJob = {
 }
 
 export interface LuaRuntime {
-  /** Runs on the caller's thread for a few milliseconds at most. A call that returns undefined interrupts it. */
+  /**
+   * Runs the job on the caller's thread for a few milliseconds at most. If `host.call` returns undefined, the job is
+   * interrupted.
+   */
   run(job: LuaJob, host: LuaHost<LuaValue | undefined>): LuaOutcome
   /** Runs without blocking the event loop, until the job ends or is stopped. */
   runInBackground(job: LuaJob, host: BackgroundHost): BackgroundJob

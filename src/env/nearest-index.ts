@@ -20,16 +20,17 @@ export type IndexShape = {
 }
 
 export type IndexSettings = {
-  /** Neighbours of a vector in the graph. */
+  /** The number of neighbours of each vector in the graph. */
   readonly connectivity: number
   /** The number of candidates examined when choosing a new vector's neighbours. */
   readonly expansionAdd: number
-  /** How an index without 8-bit codes stores components; the bits of HAMMING stay bits. */
+  /** The component type of an index that does not use 8-bit codes. HAMMING vectors are always stored as bits. */
   readonly quantization: 'bf16' | 'f16' | 'f32'
 }
 
 /**
- * An index uses no codes where 8 bits are too coarse. bf16 has no more significant bits, and f16 overflows.
+ * The defaults use f32, because an index falls back to this type only where 8-bit codes are too coarse. bf16 also has only 8
+ * significant bits, and f16 can overflow.
  */
 export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 100, quantization: 'f32' }
 
@@ -90,8 +91,9 @@ export interface NearestIndex {
   /** Identifies the row of each label (vector/view/index-labels.ts). Empty in format versions 1 and 2. */
   readonly rowIds: Uint32Array
   /**
-   * Examines `expansion` candidates, more for a better recall, and returns the best `limit` of them. Returns none for a query that
-   * its codes cannot represent or its graph cannot answer; the caller must scan then. The caller owns the returned arrays.
+   * Examines `expansion` candidates (more give a better recall) and returns the best `limit` of them. Returns none if the
+   * index's codes cannot represent the query or its graph cannot answer it; the caller must then scan the segment. The
+   * caller owns the returned arrays.
    */
   search(query: Float32Array, limit: number, expansion: number): Candidates
   /** As `search` for each query, on up to `threads` threads. */

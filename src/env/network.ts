@@ -73,7 +73,7 @@ export interface Connection {
   destroy(): void
 }
 
-/** The limits of docs/operations/limits.md, as refusals and metrics name them. */
+/** The names of the limits in docs/operations/limits.md, as they appear in error messages and metrics. */
 export type LimitName =
   | 'max-connections'
   | 'max-unauthenticated-connections'
@@ -88,11 +88,14 @@ export type LimitName =
   | 'request-size'
   | 'decompressed-size'
 
-/** The protocol state that the limits query. These functions may run inside a call of any connection's `limits`. */
+/**
+ * The callbacks through which limit enforcement queries a protocol handler. They may be invoked during a call to the
+ * `limits` of any connection.
+ */
 export type LimitedClient = {
   /** Polled until it returns true. Until then the connection can time out or be evicted. */
   readonly isAuthenticated: () => boolean
-  /** The last bytes for a connection that a limit closes. */
+  /** Encodes the final message for a connection that is closed because of a limit. */
   readonly encodeRefusal?: (message: string) => ByteString
   readonly memory?: {
     readonly heldBytes: () => number
@@ -105,9 +108,9 @@ export type LimitedClient = {
 
 export interface ConnectionLimits {
   attach(client: LimitedClient): void
-  /** The client's memory has changed. */
+  /** Call when the client's memory usage has changed. */
   update(): void
-  /** The protocol should buffer as little as it can. */
+  /** While true, the protocol handler should buffer as little as possible. */
   readonly isUnderMemoryPressure: boolean
   /** Counts a refusal that the protocol sends itself, and returns a message for it. */
   report(limit: LimitName): string

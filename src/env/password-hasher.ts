@@ -9,7 +9,7 @@ export type ScryptParameters = {
 
 /** Secrets, salts and results are in lower-case hexadecimal. */
 export interface PasswordHasher {
-  /** From a cryptographic source, which `Random` is not. */
+  /** Generates a salt from a cryptographically secure source, unlike `Random`. */
   newSalt(bytes: number): string
   scrypt(secret: string, salt: string, parameters: ScryptParameters): Promise<string>
 }

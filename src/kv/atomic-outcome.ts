@@ -1,4 +1,7 @@
-/** The outcome of an atomic commit (docs/internals/design/atomic-commits.md), and its form as a reply, which sessions store. */
+/**
+ * The outcome of an atomic commit (docs/internals/design/atomic-commits.md), and its encoding as a reply, which
+ * deduplication sessions store.
+ */
 import type { ByteString } from '../base/bytes.ts'
 import type { ErrorReply, Reply } from './reply.ts'
 
@@ -8,7 +11,7 @@ export const ATOMIC_VERSION = 4
 /** In an atomic commit, a check with this revision requires that the key does not exist. Stored revisions start at 1. */
 export const ABSENT_REVISION = 0
 
-/** Only `committed` changed anything. */
+/** Every outcome other than `committed` leaves the data unchanged. */
 export type AtomicOutcome =
   | {
       readonly kind: 'committed'

@@ -1,7 +1,7 @@
 /**
- * Replicas differ in what is cached, what is flushed, and where the engine truncates its results. Random
- * commands run on such a replica and on a plain one, with limits so low that they are hit constantly. Replies
- * and state must be equal, and every command must terminate.
+ * Replicas differ in what is cached, what is flushed, and where the engine truncates its results. Random commands run on a
+ * replica where these vary and on a plain one, with limits so low that they are hit constantly. Replies and state must be
+ * equal, and every command must terminate.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -32,7 +32,7 @@ const value: Draw = (random) => random.pick(['x', 'y']).repeat(random.pick([1, 1
 const field: Draw = (random) => 'f'.repeat(random.pick([1, 1, 1, 60])) + random.below(12)
 const count: Draw = (random) => String(random.between(1, 30))
 
-/** A string is a literal argument; a nested list of draws repeats up to six times. */
+/** Command templates. A string is a literal argument, and a nested list of argument generators repeats up to six times. */
 const COMMANDS: readonly (readonly (string | Draw | readonly Draw[])[])[] = [
   ['set', key, value],
   ['set', key, value, 'px', count],

@@ -74,7 +74,7 @@ test('the WAL encoding never changes', () => {
   }
 })
 
-test('unknown codes and absurd counts are malformed', () => {
+test('unknown command codes and out-of-range counts are rejected as malformed', () => {
   for (const hex of [
     '00',
     '07',

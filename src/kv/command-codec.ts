@@ -51,7 +51,7 @@ import { decodeSlotCommand, encodeSlotCommand } from './slots/slot-command-codec
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from './transaction-limits.ts'
 import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
-/** The arguments of a request, plus the two of `holdfast.of`. */
+/** The maximum number of arguments in a command: the request limit, plus the two that `holdfast.of` adds. */
 export const ARGUMENTS_MAX = 1_048_576 + 2
 
 const CommandCode = {

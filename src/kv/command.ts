@@ -64,14 +64,20 @@ export type AtomicPart = {
   readonly slot: number
   /** At most one for each shard. */
   readonly shards: readonly ShardStep[]
-  /** After a shard's refusal the gateway sends a new plan under the same session tag, so the session does not store one. */
+  /**
+   * Set if the gateway retries with a new plan under the same session tag when a shard refuses the commit. The session then
+   * does not store the refusal.
+   */
   readonly reusesTag: boolean
 }
 
 export type AtomicCommand = TransactionCommand & { readonly atomic: AtomicPart }
 export type ShardStep = Pick<ShardCommand, 'shard' | 'args'>
 
-/** `reply` replaces the commands' replies. `slot` holds the session, and follows from the declared keys. */
+/**
+ * `reply` replaces the commands' replies. `slot` is the slot of the deduplication session, derived from the script's
+ * declared keys.
+ */
 export type ScriptResult = { readonly slot: number; readonly reply: Reply; readonly outcome?: ScriptOutcome }
 
 /**
@@ -108,7 +114,7 @@ export type DedupTag = {
   readonly startedMs: number
   /** Starts at 1 in each session and increases by one. */
   readonly sequence: number
-  /** The gateway has received the replies to lower sequences, so they may be deleted. */
+  /** The gateway has received the replies to all lower sequence numbers, so those stored replies may be deleted. */
   readonly lowestUnacknowledged: number
 }
 

@@ -46,7 +46,7 @@ test('MOVE and COPY take the value and its expiry to another database', () => {
   checkKeyRecords(client.host.records())
 })
 
-test('FLUSHDB leaves the other databases alone, and FLUSHALL none', () => {
+test('FLUSHDB clears only the selected database, and FLUSHALL clears all of them', () => {
   const { client, call, counts } = begin()
   for (const database of [0, 1, 2]) call(database, 'set k v ex 100')
   assert.equal(call(0, 'flushdb'), 'OK')
@@ -60,7 +60,7 @@ test('FLUSHDB leaves the other databases alone, and FLUSHALL none', () => {
   assert.equal(call(2, 'exists k'), '0')
 })
 
-test('a large database is flushed at once only while the others are empty', () => {
+test('a single FLUSHDB command clears a large database only if all other databases are empty', () => {
   const { client, call } = begin()
   call(1, `mset ${Array.from({ length: 10_001 }, (_, at) => `k${at} v`).join(' ')}`)
   call(0, 'set other v')
@@ -85,14 +85,14 @@ test('a flush aborts the watch of an absent key only if the key was written', ()
   }
 })
 
-test('an expiry time beyond 53 bits is accepted as far as Redis accepts it', () => {
+test('an expiry time beyond 53 bits is accepted up to the limit of Redis', () => {
   const { call } = begin()
   assert.equal(call(0, 'set k v px 9007199254740991'), 'OK')
   assert.equal(call(0, 'pexpiretime k'), '9007199254740991')
   assert.match(call(0, 'set k v px 9223372036854775807'), /invalid expire time/)
 })
 
-test('entries of version 2 keep their results and bytes', () => {
+test('log entries of cluster version 2 keep their results and stored bytes', () => {
   const { client } = begin()
   const run = (line: string) => {
     const context = { timeMs: client.timeMs, seed: 1, machineVersion: 2, scope: '' }

@@ -20,7 +20,7 @@ import { SMALL_TRANSACTION_MAX } from './transaction-limits.ts'
 const [FIRST, SECOND] = ['shard-0001', 'shard-0002']
 const TAG: DedupTag = { id: 's'.repeat(16), startedMs: TEST_START_MS, sequence: 1, lowestUnacknowledged: 1 }
 
-/** `add N` appends N records, and `refuse` writes one and refuses. */
+/** A test executor: `add N` appends N records, and `refuse` writes one record and then rejects the command. */
 const executor: ShardExecutor = (records, [step, count = '1']) => {
   const stored = records.get('count')
   if (stored === undefined) return undefined
@@ -70,7 +70,7 @@ function eachCache(run: (client: KvClient) => void): void {
   for (const isCold of [false, true]) run(createKvClient({ isCold, shards: executor }))
 }
 
-test('a commit writes its shards and its keys, and replies for each', () =>
+test('a commit writes to its shards and keys, and returns a reply for each shard step and command', () =>
   eachCache((client) => {
     const commands = [
       ['set', 'key', 'a'],
@@ -101,7 +101,7 @@ test('a failed command discards the rows and the earlier commands', () =>
     assert.deepEqual(client.host.records(), [])
   }))
 
-test("a shard's refusal discards the other shards and the commands", () =>
+test('a step that one shard refuses discards the writes of the other shards and of the commands', () =>
   eachCache((client) => {
     const shards = [add(FIRST), { shard: SECOND, args: ['refuse'] }]
     const outcome = commit(client, { shards, commands: [['set', 'key', 'a']] })
@@ -109,7 +109,7 @@ test("a shard's refusal discards the other shards and the commands", () =>
     assert.deepEqual(client.host.records(), [])
   }))
 
-test('a check holds for the current revision, or for an absent key, and all that fail are reported', () =>
+test('a check passes for the current revision or an expected absent key, and all failed checks are reported', () =>
   eachCache((client) => {
     client.call('set', 'key', 'a')
     client.call('set', 'expired', 'a', 'px', '5')
@@ -135,7 +135,7 @@ test('a check holds for the current revision, or for an absent key, and all that
     assert.equal(commit(client, { checks: holding, shards })?.kind, 'committed')
   }))
 
-test('a session applies a commit once, and stores a refusal unless the gateway reuses the tag', () =>
+test("a session applies a commit once, and stores a shard's refusal unless `reusesTag` is set", () =>
   eachCache((client) => {
     const refused = { shards: [{ shard: FIRST, args: ['refuse'] }] }
     const accepted = { shards: [add(FIRST)], commands: [['incr', 'key']] }
@@ -170,7 +170,7 @@ test('a group refuses a commit unless it serves the slots of its shards and of i
   assert.equal(outcomeOfReply(apply(client, parts, serving('key', FIRST, SECOND)).reply)?.kind, 'committed')
 })
 
-test('a large commit runs in steps, keeps its rows in the first batch of writes, and fails as a whole', () => {
+test('a large commit runs in steps, keeps its rows in the first write batch, and fails atomically', () => {
   const client = createKvClient({ shards: executor })
   const members = Array.from({ length: 2 * PART_ELEMENTS }, (_, at) => String(at))
   const many = Array.from({ length: SMALL_TRANSACTION_MAX + 1 }, () => ['incr', 'key'])

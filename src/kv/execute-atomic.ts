@@ -32,7 +32,7 @@ export function* executeAtomic(
     if (tooMuch !== undefined && !outer.isWaiting) return finish(outer, tooMuch, null)
     const lastRevision = outer.lastRevision()
     if (lastRevision !== undefined) run.staged.beginVersionsAfter(lastRevision)
-    // Shards and keys share no record, so the steps need not run on the staged view.
+    // Shards and keys share no records, so the shard steps can run on the original view instead of the staged view.
     const rows = new KvTransaction(view, context, context.timeMs, limits)
     const steps = executeShardSteps(rows, atomic.shards, executor)
     const waiting = [outer, rows].filter(({ isWaiting }) => isWaiting)
@@ -67,7 +67,7 @@ function findFailedChecks(outer: KvTransaction, checks: readonly WatchedKey[]): 
   })
 }
 
-/** `ran`: the replies up to the first error, or one error for an exceeded limit. */
+/** `ran` holds the commands' replies up to the first error, or a single error if a limit was exceeded. */
 function outcomeOf(
   { watches }: AtomicCommand,
   shardReplies: readonly string[],

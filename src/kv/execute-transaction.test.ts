@@ -36,7 +36,7 @@ function isNotAnArray(reply: Reply): boolean {
   return !Array.isArray(reply)
 }
 
-test('a transaction replies and writes as its commands do one by one, in few fetch rounds', () => {
+test('a transaction has the same replies and writes as its commands run one by one, and needs few fetch rounds', () => {
   const property = fc.property(commands, commands, (before, together) => {
     const [apart, warm, cold] = [createKvClient(), createKvClient(), createKvClient({ isCold: true })]
     for (const client of [apart, warm, cold]) for (const args of before) client.log(args)
@@ -172,7 +172,7 @@ test('watching again extends a tombstone and keeps its revision', () => {
   assert.deepEqual(client.transact([['exists', 'k']], [first]), [0])
 })
 
-test('replies beyond the limit are refused and nothing is executed', () => {
+test('a transaction whose replies exceed the size limit is refused and has no effect', () => {
   const client = createKvClient()
   client.log(['set', 'large', 'x'.repeat(40 * 1024 * 1024)])
   const reply = client.transact([['set', 'done', '1'], ...Array.from({ length: 4 }, () => ['get', 'large'])])
@@ -211,7 +211,7 @@ test('a transaction completes even if each cache miss hides the next one', () =>
   const results = [false, true].map((isCold) => {
     const client = createKvClient({ isCold })
     for (let at = 0; at <= chain; at++) client.call('hset', `{t}h${at}`, 'f', String(at).repeat(5_000))
-    // Until a hash's members are fetched its copy appears absent, so the next hash takes that name.
+    // Until a hash's members are fetched, its copy appears absent, so RENAMENX moves the next hash to that name.
     const commands = Array.from({ length: chain }, (_, at) => [
       ['copy', `{t}h${at}`, `{t}x${at}`],
       ['renamenx', `{t}h${at + 1}`, `{t}x${at}`],

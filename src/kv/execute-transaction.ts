@@ -70,7 +70,7 @@ export function commandListOf(command: StagedCommand, { seed }: Context): Comman
   return { commands: [command.args], databases: [command.database ?? 0], seedOf: () => seed }
 }
 
-/** Undefined without a session, or if its record is not in memory. */
+/** Returns undefined if the command has no session tag, or if the session record is not in memory. */
 function openSession(
   outer: KvTransaction,
   command: StagedCommand,
@@ -82,7 +82,7 @@ function openSession(
   return beginDedupSession(outer, command.session, slot)
 }
 
-/** An error reply means that nothing may take effect. An atomic commit stops at its first command that fails. */
+/** An error result means that none of the writes may be applied. An atomic commit stops at the first command that fails. */
 export function* runCommands(run: StagedRun, command: StagedCommand): Steps<Reply> {
   if (command.kind === 'client') return yield* run.execute(0)
   const replies: Reply[] = []
@@ -107,7 +107,7 @@ export function finish(outer: KvTransaction, reply: Reply, run: StagedRun | null
   return { kind: 'done', reply, writes: staged.writes.concat(around), clearsData: staged.clearsData, events }
 }
 
-/** Undefined after a cache miss. */
+/** Whether all watched keys are unchanged. Returns undefined after a cache miss. */
 function areUntouched(outer: KvTransaction, watches: readonly WatchedKey[]): boolean | undefined {
   const entries = watches.map(({ key, database }) => outer.open(key, database))
   if (!entries.every((entry) => entry !== undefined)) return undefined

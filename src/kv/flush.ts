@@ -19,10 +19,13 @@ import { NOTHING_YET, writeProgress } from './slots/move-progress.ts'
 import type { KvTransaction } from './transaction.ts'
 
 const FLUSH_KEYS_MAX = 10_000
-/** How much of the selected database and of database 0 a flush searches for the markers of watched keys. */
+/** Limits the search for tombstones of watched keys that a flush makes in the selected database and in database 0. */
 const TOMBSTONE_SEARCH = { records: 256, bytes: 256 * 1024 }
 
-/** Nothing was deleted. Outside a transaction, the gateway then deletes the keys in batches. */
+/**
+ * The error for a FLUSHDB that is too large for one command. Nothing was deleted. Outside a transaction, the gateway then
+ * deletes the keys in batches.
+ */
 export const FLUSH_TOO_LARGE = error(
   `ERR while other databases hold keys, FLUSHDB in a transaction or script deletes at most ${FLUSH_KEYS_MAX} keys ` +
     'of 32 MiB together: send it on its own',
@@ -60,13 +63,16 @@ function clear(transaction: KvTransaction): Reply | undefined {
       null,
     )
   }
-  // The records imported so far by incoming slot migrations are gone too.
+  // The flush also deleted the records that incoming slot migrations had imported, so reset their progress.
   for (const { state, move } of transaction.scope?.ranges ?? [])
     if (state === 'receiving') writeProgress(transaction, move, NOTHING_YET)
   return OK
 }
 
-/** A flush does not change an absent key, so its WATCH should survive. Missing a watch marker only aborts that EXEC. */
+/**
+ * Finds the tombstones to preserve: a flush does not change an absent key, so a WATCH of that key should stay valid. The
+ * search is bounded, and a missed tombstone only aborts the watcher's EXEC.
+ */
 function findTombstones(transaction: KvTransaction): readonly (KeyValue & { readonly database: number })[] {
   if (transaction.machineVersion < DATABASES_VERSION) return []
   return [...new Set([0, transaction.database])].flatMap((database) => {
@@ -82,7 +88,7 @@ function deleteEach(transaction: KvTransaction): Reply | undefined {
   const count = transaction.keyCount()
   if (count === undefined) return undefined
   if (count > FLUSH_KEYS_MAX) return FLUSH_TOO_LARGE
-  // The range also holds watch markers and the records of slots in migration.
+  // Read twice the key limit, because the range also holds tombstones and the records of migrating slots.
   const range = keyRecordRange(0, SCAN_POSITION_END, 2 * FLUSH_KEYS_MAX, transaction.database)
   const part = transaction.part({ ...range, bytesMax: transaction.limits.batchBytesMax })
   if (part === undefined) return undefined

@@ -46,9 +46,9 @@ for (const name of scripts) {
   }
 }
 
-test('the scripts use every command of Redis that is in the table', () => {
+test('the recorded scripts cover every Redis command in the command table', () => {
   const used = new Set(scripts.flatMap(readScript).map((step) => wordsOf(step)[0]))
-  // Scripts need a leader: see server/scripts/script-scenarios.test.ts.
+  // Scripting commands are excluded because they need a leader; server/scripts/script-scenarios.test.ts covers them.
   const names = [...kvCommands].flatMap(([name, { info }]) => (info.docs.group === 'scripting' ? [] : [name]))
   const missing = names.filter((name) => !used.has(name) && !name.startsWith('holdfast.'))
   assert.deepEqual(missing, [])

@@ -17,7 +17,7 @@ test('every 64-bit integer parses from its canonical form, small ones as numbers
   fc.assert(property, { seed: 1 })
 })
 
-test('everything else is refused', () => {
+test('non-canonical and out-of-range input is rejected', () => {
   const refused = [
     '',
     '-',
@@ -40,7 +40,7 @@ test('everything else is refused', () => {
   for (const text of [...refused, ...tooLarge]) assert.equal(parseInteger(text), null, JSON.stringify(text))
 })
 
-test('sums are exact or refused', () => {
+test('a sum is exact, or is rejected if it overflows 64 bits', () => {
   const property = fc.property(int64, int64, (left, right) => {
     const sum = addIntegers(parseInteger(left.toString()) ?? 0, parseInteger(right.toString()) ?? 0)
     const exact = left + right

@@ -13,7 +13,7 @@ const INTEGER_MAX = 0x7fff_ffff_ffff_ffffn
 const INTEGER_MIN = -0x8000_0000_0000_0000n
 /** Any number with this many digits is a safe integer. */
 const SAFE_DIGITS = 15
-/** `-9223372036854775808` */
+/** The length of `-9223372036854775808`. */
 const LONGEST_INTEGER = 20
 const ZERO = 0x30
 const MINUS = 0x2d

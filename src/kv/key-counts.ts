@@ -23,7 +23,7 @@ type ReadRecord = (key: ByteString) => ByteString | null | undefined
 const PER_DATABASE = 4
 const EXPIRY_COUNTERS = 3
 const LOW_PART = 2 ** 24
-/** In the year 2527. Later expiry times count as this one, which bounds the sum. */
+/** The cap on an expiry time in the sum (the year 2527). Later times are clamped to it, which bounds the sum. */
 const COUNTED_EXPIRY_MS_MAX = 2 ** 44
 
 export function countKey(counts: number[], database: number, change: number): void {

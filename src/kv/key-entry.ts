@@ -26,7 +26,7 @@ export type KeyEntry = {
   /** The expiry time of an absent key's tombstone; NO_EXPIRY if there is none. */
   tombstoneExpireMs: number
   leavesTombstone: boolean
-  /** The expiry that the counters include for the key, or NO_EXPIRY. */
+  /** The expiry time that the expiry counters (key-counts.ts) include for this key, or NO_EXPIRY. */
   countedExpireMs: number
   /** The revision of the last change before this command; 0 if nothing is stored. */
   readonly revision: number

@@ -83,7 +83,7 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       assert.equal(client.host.records().length, 2)
     })
 
-    test('values that expire together are deleted in batches, and the reply says that more remain', () => {
+    test('values that expire together are deleted in batches, and the reply reports that more remain', () => {
       const client = createKvClient(options)
       fill(client, 40, 5_000, 'PX', '100')
       client.timeMs += 100

@@ -1,4 +1,7 @@
-/** Long reads run as walks. They reply as short reads do, and fail with a clear error where a walk is impossible. */
+/**
+ * Long reads run incrementally (`Walk` in base/machine.ts). They return the same replies as short reads, and fail with a
+ * clear error where incremental execution is impossible.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
@@ -24,7 +27,7 @@ function sorted(reply: Reply): readonly Reply[] {
   return [...(reply as string[])].sort()
 }
 
-test('KEYS of many keys finds each once, without the expired ones', () => {
+test('KEYS on a large keyspace returns each key once and omits expired keys', () => {
   const client = createKvClient()
   for (let at = 0; at < MANY; at++) client.call('set', `key:${at}`, 'v')
   client.call('psetex', 'key:gone', '10', 'v')
@@ -38,7 +41,7 @@ test('KEYS of many keys finds each once, without the expired ones', () => {
   assert.deepEqual(client.call('keys', 'other'), [])
 })
 
-test('a long KEYS waits only for its start time, even if keys expire meanwhile', () => {
+test('a long KEYS waits for logical time only up to its start time, even if keys expire meanwhile', () => {
   const client = createKvClient()
   for (let at = 0; at < LONG_READ_RECORDS; at++) client.call('set', `key:${at}`, 'v')
   client.call('psetex', 'expiring', '10', 'v')
@@ -86,7 +89,7 @@ test('HRANDFIELD of a large hash returns the requested count, distinct unless it
   assert(repeated.entries.every(([field, value]) => members.get(field as string) === value))
 })
 
-test('a read over the limit of a transaction fails with an error that names an alternative', () => {
+test('a read that exceeds the read limit inside a transaction fails with an error that suggests an alternative', () => {
   const client = createKvClient()
   client.machineVersion = 3
   const keys = Array.from({ length: 10_000 }, (_, at) => [`k${at}`, ''])

@@ -143,7 +143,7 @@ test('no data record remains after expiry and garbage collection', () => {
 
 const context = { timeMs: TEST_START_MS, seed: 1, machineVersion: KV_MACHINE_VERSION, scope: '' }
 
-test('a query behind the clock of its reader asks for time to advance instead of replying', () => {
+test("a query waits for logical time to advance if a key has expired only by the reader's clock", () => {
   const client = createKvClient()
   client.call('set', 'a', 'v', 'px', '100')
   client.call('set', 'b', 'v', 'px', '200')

@@ -45,13 +45,19 @@ import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION, valueLimitOf } from './value-limi
 export const KV_MACHINE_VERSION = CLUSTER_VERSION_MAX
 
 export type KvMachineOptions = {
-  /** This node's value size limit, for queries (DUMP, LCS). At most, and by default, `VALUE_BYTES_MAX`. Writes carry their own. */
+  /**
+   * This node's value size limit for queries (DUMP, LCS). `VALUE_BYTES_MAX` is both the default and the maximum. Write
+   * commands carry their own limit.
+   */
   readonly maxValueBytes?: number
-  /** The limit for version-1 entries, which carry none. It must be equal on all replicas and in every replay. */
+  /** The value size limit for version-1 entries, which do not carry one. It must be equal on all replicas and in every replay. */
   readonly v1MaxValueBytes?: () => number
-  /** For tests only, because it decides apply results. By default `COMMAND_READ_BYTES_MAX`. */
+  /**
+   * The read limit of one command. Override it only in tests, because it affects apply results. Defaults to
+   * `COMMAND_READ_BYTES_MAX`.
+   */
   readonly readBytesMax?: number
-  /** For tests only, likewise. By default 32 MiB. */
+  /** The byte limit of one read batch. Override it only in tests, because it affects apply results. Defaults to 32 MiB. */
   readonly batchBytesMax?: number
   /** Absent: the group has no shards. */
   readonly shards?: ShardExecutor
@@ -59,7 +65,10 @@ export type KvMachineOptions = {
 
 const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
 
-/** A shorter transaction runs at once, unless one of its commands is large. */
+/**
+ * A transaction with at least this many commands runs in steps. A shorter one runs in a single step, unless one of its
+ * commands is large.
+ */
 const STEPPED_COMMANDS_MIN = 128
 
 const NO_WRITES: readonly Write[] = []
@@ -73,7 +82,7 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   }
   assert(limits.maxValueBytes > 0 && limits.maxValueBytes <= VALUE_BYTES_MAX)
   const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }
-  // Expiry limits the size of its own batches, and must never be refused.
+  // Expiry is exempt from the read limit: it bounds its own batches, and must never be refused.
   const expiryLimits = { ...defaultLimits, readBytesMax: Number.POSITIVE_INFINITY }
   const applyLimits = (command: KvCommand, { machineVersion }: Context): KvLimits => {
     if (command.kind === 'expireDue') return expiryLimits
@@ -202,7 +211,7 @@ function query(
   const transaction = new KvTransaction(view, context, context.clockMs, limits, walks, databaseOf(command))
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   const reply = refusal ?? ask(transaction, command, context.clockMs, shards)
-  // Few but large records: retry as a walk, if the command supports one.
+  // A few large records exceeded the read limit. Retry the query as an incremental read (`Walk`), if the command supports that.
   if (transaction.needsTooMuch && walks === 'long')
     return query(view, command, context, limits, shards, 'all')
   if (transaction.isWaiting) return transaction.need()

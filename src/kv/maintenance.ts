@@ -1,8 +1,8 @@
 /**
  * Maintenance that the leader proposes through the log, so that all replicas do the same work and no local
  * clock decides: deleting expired keys, expired hash fields and the members of deleted aggregates. Each call
- * processes at most about `limit` records. It replies with the amount of work found, or `limit` if it could not
- * read all of it, so the leader knows whether to call again.
+ * processes at most about `limit` records. It replies with the amount of work found, or with `limit` if more may remain, so
+ * the leader knows whether to call again.
  */
 import assert from 'node:assert/strict'
 import type { KeyRange } from '../base/machine.ts'
@@ -28,7 +28,7 @@ import type { KvTransaction } from './transaction.ts'
 import { collectPages, type GarbagePage } from './types/aggregate/collect-pages.ts'
 import { reclaimFields } from './types/hash/hashes.ts'
 
-/** More work than this in one log entry would stall the group. */
+/** The maximum number of records per maintenance command. More work in one log entry would stall the group. */
 export const MAINTENANCE_LIMIT_MAX = 100_000
 const ELSEWHERE_MAX = 2_000
 /** The number of deleted aggregates that one call processes. */
@@ -57,7 +57,10 @@ export function maintain(transaction: KvTransaction, command: MaintenanceCommand
   }
 }
 
-/** A lower bound of the pending items, or the time until which there are none, barring new writes. */
+/**
+ * A lower bound on the number of pending items or, if there are none, the time until which none will be due unless new
+ * writes arrive.
+ */
 export type Waiting = number | readonly ['none until', number]
 
 const FOREVER = Number.MAX_SAFE_INTEGER
@@ -100,7 +103,7 @@ function untilNextExpiry(transaction: KvTransaction, clockMs: number): Waiting |
   const first = transaction.whole(firstExpiryRange())
   if (first === undefined) return undefined
   const [next] = first
-  // A due key in a migrating slot is polled repeatedly.
+  // If the earliest key is already due but belongs to a migrating slot, this returns `clockMs`, so the caller keeps polling.
   return noneUntil(next === undefined ? FOREVER : Math.max(clockMs, timeOfExpiryIndex(next.key)))
 }
 
@@ -131,12 +134,12 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
     if (entry.stored === null) transaction.removeTombstone(entry)
     else if (entry.live === null) transaction.removeRecord(entry)
   }
-  // Equal shares, so that a hash with a large backlog does not delay the others.
+  // Give each hash an equal share of the limit, so that a hash with a large backlog does not delay the others.
   const share = Math.ceil(limit / hashes.length)
   const reclaimed = readBatch(transaction, hashes, (entry) => reclaimFields(transaction, entry, share))
   if (reclaimed === undefined) return undefined
   const isAll = batch.isAll && reclaimed.isAll && !hashes.some((entry) => transaction.isDue(entry))
-  // The next call handles the remainder.
+  // If work remains, reply with `limit` so that the leader calls again.
   return isAll ? batch.found.length : limit
 }
 
@@ -149,7 +152,8 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
   const [first] = garbage
   if (first !== undefined && first.page !== null) return collectGarbagePages(transaction, limit)
   const versions = garbage.filter(({ page }) => page === null)
-  // Collects many small aggregates at once, or a large one over several calls, without reading 64 × `limit` records.
+  // Limit the records read per aggregate. One call then collects many small aggregates, and a large one takes several calls,
+  // without reading 64 × `limit` records.
   const share = Math.max(SHARE_MIN, Math.ceil(limit / SHARES))
   const bytesMax = transaction.limits.batchBytesMax
   const batch = readBatch(transaction, versions, ({ slot, version }) =>
@@ -173,7 +177,7 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
   return isAll && !batch.found.some(({ isTruncated }) => isTruncated) ? removed : limit
 }
 
-/** Covers many aggregates at once: each capped list or stream may have only one garbage page. */
+/** Collects the garbage pages of many aggregates in one call, because each capped list or stream may have only one such page. */
 function collectGarbagePages(transaction: KvTransaction, limit: number): number | undefined {
   const most = Math.ceil(limit / PAGE_WEIGHT)
   const found = transaction.whole(garbageRange(reach(transaction, most)))
@@ -181,7 +185,7 @@ function collectGarbagePages(transaction: KvTransaction, limit: number): number 
   const pages = found
     .map(({ key }) => parseGarbageKey(key))
     .filter((garbage): garbage is GarbagePage => garbage.page !== null && transaction.isHere(garbage.slot))
-  // Deleting a branch creates more garbage.
+  // Reply with `limit` so that the leader calls again, because deleting a branch page marks its children as garbage.
   return collectPages(transaction, pages.slice(0, most)) ? limit : undefined
 }
 

@@ -1,4 +1,4 @@
-/** Commands that run in parts, against cluster version 3, which runs each of them at once. */
+/** Compares commands that run in parts with the same commands at cluster version 3, which never splits them. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, type KvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
@@ -14,7 +14,10 @@ function many(count: number, wordsOf: (at: number) => Words): Words {
   return Array.from({ length: count }, (_, at) => wordsOf(at)).flat()
 }
 
-/** Runs each command at both versions and compares the replies. `pauses` is that of the newer one. */
+/**
+ * Runs each command at version 3 and at the current version, and compares the replies. `inParts` also asserts that only the
+ * current version split the command.
+ */
 function createPair() {
   const [whole, split] = [createKvClient(), createKvClient({ isCold: true })]
   whole.machineVersion = 3
@@ -34,9 +37,9 @@ function createPair() {
   return { split, both, call, inParts }
 }
 
-test('commands with many keys or elements reply and store the same in parts', () => {
+test('commands with many keys or elements give the same replies and data when they run in parts', () => {
   const { call, inParts } = createPair()
-  // Repeats cross the boundaries of parts.
+  // Names repeat, so that duplicates fall into different parts.
   const names = many(COUNT, (at) => [`n${at % 2_200}`])
   const pairs = many(COUNT, (at) => [`n${at % 2_200}`, `v${at}`])
   const removed = many(COUNT, (at) => [`n${(at * 2) % 3_000}`])
@@ -76,7 +79,7 @@ test('an error in a late part changes nothing, also inside a transaction', () =>
   assert.equal(call('dbsize'), 1)
 })
 
-test('a duplicate in a session gets the stored reply', () => {
+test('a retry of a command that ran in parts gets the reply stored in its session', () => {
   const client = createKvClient({ isCold: true })
   const tag = { id: 'x'.repeat(16), startedMs: TEST_START_MS, sequence: 1, lowestUnacknowledged: 1 }
   const push = ['rpush', 'l', ...many(COUNT, () => ['a'])]
@@ -86,7 +89,7 @@ test('a duplicate in a session gets the stored reply', () => {
   )
 })
 
-test('a command in parts notifies once', () => {
+test('a command that runs in parts emits each keyspace notification once', () => {
   const context = { timeMs: 1, seed: 1, machineVersion: 4, scope: '', wantsEvents: true }
   const args = ['sadd', 's', ...many(COUNT, (at) => [`m${at}`])]
   const view = { get: () => null, range: () => undefined }
@@ -98,7 +101,7 @@ test('a command in parts notifies once', () => {
   )
 })
 
-test('consumer groups deliver, redeliver and drop the same entries in parts', () => {
+test('consumer groups deliver, redeliver and drop the same entries when commands run in parts', () => {
   const { both, call, inParts } = createPair()
   for (const key of ['a', 'b']) {
     const entries = Array.from({ length: 3 * COUNT }, (_, at) => [
@@ -123,7 +126,7 @@ test('consumer groups deliver, redeliver and drop the same entries in parts', ()
   for (const key of ['a', 'b']) call('xinfo|stream', 'stream', key, 'full', 'count', '0')
 })
 
-test('RESTORE stores the same value of every type in parts', () => {
+test('RESTORE stores the same value when it runs in parts, for every type', () => {
   const { both, call, inParts } = createPair()
   const size = 9_000
   call('rpush', 'list', ...many(size, (at) => [`e${at}`]))

@@ -6,16 +6,16 @@ import type { ByteString } from '../base/bytes.ts'
 import type { Reply } from './reply.ts'
 import type { KvTransaction } from './transaction.ts'
 
-/** As a `KvExecutor`, it runs again after a cache miss. An error reply ends the whole command with that error. */
+/** Like a `KvExecutor`, a part runs again after a cache miss. An error reply ends the whole command with that error. */
 export type Part = (transaction: KvTransaction) => Reply | undefined
 
 /** Yields a part and receives its reply, or yields null to pause a long computation. */
 export type Parts<Result = Reply> = Generator<Part | null, Result, Reply>
 
-/** Returns null if the command is small enough to run at once. `args[0]` is the name; the arity was checked. */
+/** Returns null if the command is small enough to run without splitting. `args[0]` is the name; the arity was checked. */
 export type Splitter = (args: readonly ByteString[]) => Parts | null
 
-/** Elements per part. It decides revisions and page boundaries, so a change needs a cluster version. */
+/** The number of elements per part. It affects revisions and page boundaries, so changing it requires a new cluster version. */
 export const PART_ELEMENTS = 1_000
 
 export function* chunksOf<Item>(

@@ -1,5 +1,5 @@
 /**
- * Read-ahead for transactions that work through a tree, such as MULTI with a thousand LPOPs.
+ * Read-ahead for transactions that consume a tree page by page, such as MULTI with a thousand LPOPs.
  *
  * After a cache miss, the following commands run on the unchanged tree and miss the same page. The transaction would run
  * again for every page, in quadratic time. The pages of a queue have consecutive numbers, so each repeated miss requests
@@ -19,7 +19,7 @@ export class ReadAhead {
     this.#misses.set(recordKey, Math.min(DISTANCE_MAX, (this.#misses.get(recordKey) ?? 0) + 1))
   }
 
-  /** The neighbors that are not in memory, nearest first. */
+  /** Yields the keys of the pages next to each repeatedly missed page, nearest first. Skips pages that are in memory. */
   *keys(view: MachineView): Generator<ByteString, void> {
     const seen = new Set<ByteString>()
     for (const [recordKey, distance] of this.#misses) {

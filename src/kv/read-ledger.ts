@@ -1,8 +1,9 @@
 /**
- * The bottom view of a staged execution: records what each attempt of a command misses, and counts the bytes that it reads.
+ * The lowest view layer of a staged execution. It records the cache misses of each attempt of a command, and counts the
+ * bytes that it reads.
  *
- * The byte count decides results, so it must not depend on what a replica has cached. Only attempts that completed are
- * counted; the others are rolled back.
+ * The byte count determines whether a command exceeds the read limit, so it must not depend on what a replica has cached.
+ * Only attempts that completed are counted; the others are rolled back.
  */
 import type { ByteString } from '../base/bytes.ts'
 import type { KeyRange, MachineView, Need, RangePart } from '../base/machine.ts'
@@ -10,7 +11,7 @@ import { ReadAhead } from './read-ahead.ts'
 
 export class ReadLedger implements MachineView {
   readonly #below: MachineView
-  /** The most that was read under a key, or from the start of a range. */
+  /** The largest number of bytes read for each key, or for each range by its start key. */
   readonly #read = new Map<ByteString, number>()
   #bytes = 0
   /** The earlier values of `#read`, since the last `commit`. */
@@ -51,7 +52,7 @@ export class ReadLedger implements MachineView {
     if (this.#undo.length > 0) this.#undo = []
   }
 
-  /** Forgets the reads since the last `commit`, and returns what they missed. */
+  /** Rolls back the reads since the last `commit`, and returns the keys and ranges that were not in memory. */
   rollBack(): Need {
     for (const [name, before] of this.#undo.reverse()) {
       this.#bytes -= (this.#read.get(name) ?? 0) - before

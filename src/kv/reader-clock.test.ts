@@ -1,4 +1,4 @@
-/** Reads that report a duration, while no log entry advances logical time. */
+/** Tests reads that report a duration while no log entry advances logical time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, showReply, TEST_START_MS } from '../../test/support/kv-client.ts'
@@ -20,7 +20,7 @@ function createQuietClient() {
   }
 }
 
-test('idle times and TTLs follow the clock while the log is quiet', () => {
+test("idle times and TTLs follow the reader's clock while no log entries are written", () => {
   const read = createQuietClient()
   assert.equal(read(40_000, 'xpending s g idle 5000 - + 10'), '[["1-0", "c", 40000, 1]]')
   assert.match(read(40_000, 'xinfo|consumers consumers s g'), /"idle": 40000, "inactive": 40000/)

@@ -12,7 +12,7 @@ import { DATABASE_COUNT } from './databases.ts'
 import { SCRIPT_SLOT } from './script/script-names.ts'
 import { hashKey, slotOf } from './slot.ts'
 
-/** The first byte of a key record, by database. All sort before the members. */
+/** The first byte of a key record's key, indexed by database. All of these prefixes sort before member records. */
 const KEY_PREFIXES = 'dABCDEFGHIJKLMNO'
 const MEMBER_PREFIX = 'm'
 const EXPIRY_PREFIX = 'x'
@@ -31,7 +31,7 @@ const KEY_COUNT_KEYS = Array.from({ length: DATABASE_COUNT }, (_, database) =>
 const EXPIRY_COUNTS_KEYS = KEY_COUNT_KEYS.map(
   (_, database) => `${META_PREFIX}e${String.fromCharCode(database)}`,
 )
-/** Set in the slot of an expiry index record when a database byte follows. */
+/** A flag in the slot field of an expiry index key, set if a database byte follows. */
 const HAS_DATABASE = 0x8000
 
 const MOVE_PREFIX = `${META_PREFIX}i`
@@ -142,7 +142,7 @@ export function keyOfKeyRecord(recordKey: ByteString): ByteString {
   return recordKey.slice(KEY_RECORD_HEADER_BYTES)
 }
 
-/** -1 for any other record. */
+/** The database of a key record, or -1 for any other record. */
 export function databaseOfKeyRecord(recordKey: ByteString): number {
   return KEY_PREFIXES.indexOf(recordKey[0] as string)
 }
@@ -155,7 +155,7 @@ export function positionOfKeyRecord(recordKey: ByteString): number {
 
 export const SCAN_POSITION_END = SLOT_COUNT * TWO_TO_32
 
-/** SLOT_COUNT for the end. */
+/** The slot of a SCAN position. Returns SLOT_COUNT for the end position. */
 export function slotOfScanPosition(position: number): number {
   return Math.floor(position / TWO_TO_32)
 }
@@ -204,7 +204,7 @@ export function pageKey(prefix: ByteString, page: number): ByteString {
   return `${prefix}p${u64Bytes(page)}`
 }
 
-/** Also true for the rare member whose key looks like that of a page. */
+/** Whether the key has the form of a tree page key. In rare cases a member key also matches. */
 function looksLikePage(key: ByteString): boolean {
   return key.length === 20 && key.startsWith(MEMBER_PREFIX) && key.startsWith('p\0\0', 11)
 }
@@ -329,7 +329,7 @@ export function sessionIdleKey(activeMs: number, slot: number, id: ByteString): 
   return IDLE_PREFIX + u64Bytes(activeMs) + slotBytes(slot) + id
 }
 
-/** The idle index of sessions last indexed at or before `timeMs`, the longest idle first. */
+/** The idle index range of the sessions last indexed at or before `timeMs`, longest idle first. */
 export function sessionIdleRange(timeMs: number, limit: number): KeyRange {
   return { from: IDLE_PREFIX, to: IDLE_PREFIX + u64Bytes(timeMs + 1), limit }
 }
@@ -377,7 +377,7 @@ const VALUE_PREFIXES = [MEMBER_PREFIX, GARBAGE_PREFIX] as const
 const SESSION_PREFIXES = [SESSION_PREFIX, REPLY_PREFIX] as const
 /** The prefixes of metadata that migrates with its slot. */
 const COMPANION_PREFIXES = [...SESSION_PREFIXES, SHARD_PREFIX, SCRIPT_PREFIX]
-/** The prefixes that a slot number follows. They cover all records that migrate with a slot, except derived ones. */
+/** The prefixes that are followed by a slot number. They cover all records that migrate with a slot, except derived ones. */
 const SLOT_PREFIXES = [...KEY_PREFIXES.split(''), ...VALUE_PREFIXES, ...COMPANION_PREFIXES]
 
 /** The user data of the slots from `first` to `last`. The slots' state hash covers these ranges. */

@@ -52,7 +52,7 @@ export function recordEndMs(record: ByteString): number {
   return earlier(recordExpireMs(record), readU64(record, valueOffset(record) + 20) || NO_EXPIRY)
 }
 
-/** The time under which the expiry index lists the key: its own expiry, or that of a hash's first field. */
+/** The time under which the expiry index lists the key: its own expiry or, if earlier, that of a hash's first field to expire. */
 export function recordDueMs(record: ByteString): number {
   if (!hasFieldExpiry(record)) return recordExpireMs(record)
   return earlier(recordExpireMs(record), readU64(record, valueOffset(record) + 12))
@@ -86,7 +86,10 @@ export function isTombstoneRecord(record: ByteString): boolean {
 const TRAILER_BYTES = 8
 const TWO_TO_32 = 0x1_0000_0000
 export const LEAVES_TOMBSTONE = 0x01
-/** The key's expiry is included in the expiry counters (key-counts.ts). Records from before version 3 lack it. */
+/**
+ * A trailer flag: the key's expiry is included in the expiry counters (key-counts.ts). Records from before version 3 do not
+ * have it.
+ */
 export const EXPIRY_COUNTED = 0x02
 
 /**
@@ -182,7 +185,10 @@ export function parseAggregate(record: ByteString): AggregateRecord {
   return { version, count, body: record.slice(end), fieldExpiry }
 }
 
-/** The version under which the value's other records are stored; NO_MEMBERS also for a string. */
+/**
+ * The version under which the value's member records are stored. NO_MEMBERS for a string, or for an aggregate without member
+ * records.
+ */
 export function memberVersion(record: ByteString): number {
   return recordType(record) === STRING ? NO_MEMBERS : readU64(record, valueOffset(record))
 }
@@ -202,7 +208,7 @@ export function memberValue(member: ByteString): ByteString {
   return member.slice(valueOffset(member))
 }
 
-/** A member header marks an expiry as a key record header does. */
+/** A member record encodes its expiry in the same way as a key record. */
 export function memberExpireMs(member: ByteString): number {
   return recordExpireMs(member)
 }

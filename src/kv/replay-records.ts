@@ -43,13 +43,13 @@ export class RecordReplay {
   readonly #scope: Scope | null
   /** Key records by member prefix. A list or stream leaves this map when its commands are produced. */
   readonly #collections = new Map<ByteString, KeyValue>()
-  /** The members still to come of each hash, set and sorted set that has begun. */
+  /** The number of members not yet replayed, for each hash, set and sorted set whose replay has begun. */
   readonly #remaining = new Map<ByteString, number>()
   readonly #pages = new Map<ByteString, ByteString>()
   /** The member prefix of the records in `#pages`. */
   #paged: ByteString | null = null
   #keys = 0
-  /** The database that the commands so far leave selected. */
+  /** The database that is selected after the commands produced so far. */
   #selected = 0
 
   /** `scope`: the scope of the records' group. Records of slots that it does not serve are skipped. */
@@ -63,13 +63,16 @@ export class RecordReplay {
     return this.#keys
   }
 
-  /** Execute the commands in order, on a connection that starts in database 0. They replace an existing key of that name. */
+  /**
+   * Returns the commands for one record. Execute them in order, on a connection that starts in database 0. They replace any
+   * existing key with the same name.
+   */
   commandsFor(record: KeyValue): readonly Command[] {
     if (isKeyRecord(record.key)) return this.#replayKey(record)
     const prefix = prefixOfMember(record.key)
     const finished = this.#paged === null || this.#paged === prefix ? NONE : this.#replayTree(this.#paged)
     const owner = this.#collections.get(prefix)
-    // A record without an owner is garbage or not a member.
+    // Skip a record without a matching key record: it is either garbage or not a member record.
     if (owner === undefined) return finished
     if (!isTree(owner)) return [...finished, ...this.#replayMember(owner, prefix, record)]
     this.#paged = prefix
@@ -111,7 +114,7 @@ export class RecordReplay {
     const before = this.#remaining.get(prefix)
     const remaining = (before ?? parseAggregate(owner.value).count) - 1
     this.#remaining.set(prefix, remaining)
-    // The expiry comes last: if it has passed, it deletes the key, and a later member would recreate it.
+    // Set the expiry after the last member. An expiry in the past deletes the key, and a later member would recreate it.
     const expire = remaining === 0 ? this.#expire(owner) : NONE
     const clear = before === undefined ? [['DEL', name]] : NONE
     return this.#select(owner, [...clear, add, ...expireField(name, field, memberExpireMs(value)), ...expire])

@@ -79,7 +79,7 @@ function replayList({ elements }: List, key: ByteString): Command[] {
   return commands
 }
 
-/** An entry that is pending but deleted cannot be claimed, so it is no longer pending afterwards. */
+/** A pending entry that was deleted from the stream cannot be claimed, so it is no longer pending after the replay. */
 function replayStream(stream: Stream, key: ByteString): Command[] {
   const entries = Array.from(elementsOf(stream.entries), (entry) => [
     'XADD',

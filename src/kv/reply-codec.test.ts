@@ -62,7 +62,7 @@ test('truncated input is malformed', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('hostile bytes neither exhaust the stack nor the memory', () => {
+test('malicious input exhausts neither the stack nor the memory', () => {
   for (const hex of ['0601'.repeat(100), '06ffffffff7f', '07ff7f', '10', '0c05']) {
     assert.throws(() => decodeReply(new ByteReader(Buffer.from(hex, 'hex'))), MalformedBytes)
   }

@@ -67,7 +67,7 @@ test('a cursor is valid on another replica', () => {
 /** Pairs of keys with the same slot and the same hash. */
 const COLLISIONS = ['{t}860596', '{t}1698900', '{t}860597', '{t}1698901', '{t}860594', '{t}1698902']
 
-test('keys with one hash are returned together', () => {
+test('keys with the same hash are returned in the same page', () => {
   const client = createKvClient()
   const keys = COLLISIONS
   for (const [index, key] of keys.entries()) {

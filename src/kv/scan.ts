@@ -1,5 +1,5 @@
 /**
- * SCAN and KEYS: walks over the key records in the order (slot, hash, key).
+ * SCAN and KEYS, which iterate over the key records in the order (slot, hash, key).
  *
  * A cursor is the start position of the next call; no state is kept between calls
  * (docs/internals/formats/keyspace.md, "SCAN's cursor").
@@ -28,7 +28,10 @@ const COUNT_DEFAULT = 10
 const COUNT_MAX = 5_000
 /** A bound on the keys with the same slot and hash, never reached in practice. */
 const SAME_HASH_MAX = 16_000_000
-/** RANDOMKEY searches among expired keys in pages; these bound the page size and the search. */
+/**
+ * RANDOMKEY reads pages of records until it finds an unexpired key. These constants limit the page size and the number of
+ * pages.
+ */
 const RANDOM_PAGE_RECORDS = 32
 const RANDOM_PAGES_MAX = 16
 const RANDOM_PAGE_BYTES = 1024 * 1024
@@ -113,7 +116,10 @@ function firstLiveKey(transaction: KvTransaction, range: KeyRange): ByteString |
   return null
 }
 
-/** Reads about `count` records, fewer if they are large, and never splits a position. `next` is null at the end. */
+/**
+ * Reads about `count` records, fewer if they are large. Records with the same cursor position are always returned together.
+ * `next` is null at the end.
+ */
 export function readPositions(
   transaction: KvTransaction,
   count: number,
@@ -129,8 +135,8 @@ export function readPositions(
     if (records.length < limit && !isTruncated) return { records, next: null }
     // The enclosing transaction has deleted every record that was read.
     if (records.length === 0) continue
-    // The last position may continue beyond the limit, so leave it for the next call unless it is the only
-    // one found.
+    // More records with the last position may lie beyond the limit, so leave that position for the next call. If it is the only
+    // position found, read again with a larger limit.
     let complete = records.length - 1
     const last = positionOf((records[complete] as KeyValue).key)
     while (complete > 0 && positionOf((records[complete - 1] as KeyValue).key) === last) complete--

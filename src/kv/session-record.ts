@@ -10,14 +10,20 @@ import { readU16, readU32, readU64 } from './record-keys.ts'
 export const SESSION_REPLIES_MAX = 4_096
 /** Longer replies get a record of their own. */
 const INLINE_REPLY_BYTES_MAX = 32
-/** With more runs, the record would be too long for every command to rewrite. */
+/**
+ * The maximum number of runs (see `Run`) for which replies are stored inline. With more, the record would be too long to
+ * rewrite for every command.
+ */
 const INLINE_RUNS_MAX = 64
 
 const HEADER_BYTES = 26
 const RUN_HEADER_BYTES = 13
 const TWO_TO_32 = 0x1_0000_0000
 
-/** The sequences first … first + length − 1 and their common reply. An empty reply means separate reply records. */
+/**
+ * The consecutive sequence numbers `first` … `first + length − 1` and their common reply. An empty `reply` means that each
+ * has its own reply record.
+ */
 export type Run = { readonly first: number; readonly length: number; readonly reply: ByteString }
 
 export type DedupSessionRecord = {
@@ -42,7 +48,7 @@ export function findRun(runs: readonly Run[], sequence: number): Run | null {
   return null
 }
 
-/** How many sequences of the runs are at least `lowest`. */
+/** Counts the sequence numbers in `runs` that are at least `lowest`. */
 export function countFrom(runs: readonly Run[], lowest: number): number {
   let count = 0
   for (const { first, length } of runs) count += Math.max(0, first + length - Math.max(first, lowest))
@@ -61,7 +67,7 @@ export function dropBelow(runs: readonly Run[], lowest: number): readonly Run[] 
   return kept
 }
 
-/** Adds a sequence, and merges adjacent runs with the same reply. */
+/** Adds a sequence number, and merges adjacent runs with the same reply. */
 export function withSequence(runs: readonly Run[], sequence: number, reply: ByteString): readonly Run[] {
   assert(findRun(runs, sequence) === null)
   let index = runs.length

@@ -64,7 +64,7 @@ test('commands may arrive in any order', () => {
   assert.equal(client.call('get', 'k'), '31542')
 })
 
-test('a sequence below the acknowledged ones is refused, also in a new session', () => {
+test('a sequence number below the lowest unacknowledged one is refused, also in a new session', () => {
   const client = createKvClient()
   client.log(['incr', 'n'], tag(1, 1))
   client.log(['incr', 'n'], tag(2, 2))
@@ -84,7 +84,7 @@ test('acknowledged replies are dropped', () => {
   assert.equal(sessionRecords(client), 8)
 })
 
-test('each slot has its own window, and commands without keys have one', () => {
+test('each slot has its own deduplication window, and commands without keys share another', () => {
   const client = createKvClient()
   assert.equal(client.log(['incr', 'a'], tag(1, 1)), 1)
   assert.equal(client.log(['incr', 'b'], tag(2, 2)), 1)
@@ -96,7 +96,7 @@ test('each slot has its own window, and commands without keys have one', () => {
   assert.equal(client.log(['incr', 'a'], tag(1, 1)), 1)
 })
 
-test('a full window refuses and executes nothing, until replies are acknowledged', () => {
+test('a full deduplication window rejects commands without executing them until replies are acknowledged', () => {
   for (const makesLongReplies of [false, true]) {
     const client = createKvClient()
     const set = ['set', 'k', 'x'.repeat(makesLongReplies ? 40 : 1), 'get'] as const
@@ -155,7 +155,7 @@ test('a session whose start time is too far in the past or the future is refused
   assert(!opens(earliest, 'too old'))
 })
 
-test('session expiry respects its limit, which counts replies', () => {
+test('session expiry respects its limit, which counts stored replies', () => {
   const client = createKvClient()
   const value = 'x'.repeat(100)
   client.call('set', 'k', value)

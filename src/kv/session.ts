@@ -1,7 +1,7 @@
 /**
  * Exactly-once execution of retries. The rules and the proof are in docs/internals/formats/keyspace.md, "Sessions".
  *
- * A session record lists the sequences whose replies are stored, so the common case, a first delivery, is recognised
+ * A session record lists the sequence numbers whose replies are stored, so the common case, a first delivery, is recognised
  * from one record that is nearly always cached. Short replies are inline in that record. Longer ones have their own
  * records, which only a duplicate reads.
  */
@@ -79,7 +79,7 @@ export function executeOnce(
 ): Reply | undefined {
   const verdict = beginDedupSession(transaction, tag, slot)
   if (verdict?.kind === 'answer') return verdict.reply
-  // Execute even if the session record missed, so that the same fetch loads what the command needs.
+  // Execute even if the session record is not in memory, so that one fetch loads both that record and the command's data.
   const reply = execute()
   if (reply === undefined || verdict === undefined) return undefined
   finishDedupSession(transaction, verdict.session, reply)
@@ -131,7 +131,8 @@ export function finishDedupSession(
   const kept = dropBelow(record.runs, lowest)
   const stored = formatReply(reply)
   const isInline = fitsInline(kept, stored)
-  // The key is new. Without its old value, every pipelined command would wait for a read from the engine.
+  // The key is new, so pass null as its old value. Otherwise every pipelined command would wait for an engine read to find that
+  // value.
   if (!isInline) transaction.write(META_PARTITION, sessionReplyKey(slot, tag.id, tag.sequence), stored, null)
   const runs = withSequence(kept, tag.sequence, isInline ? stored : EMPTY_BYTES)
   const isIndexed = !session.isNew && timeMs - record.indexedMs < IDLE_INDEX_LAG_MS
@@ -182,7 +183,7 @@ function mayOpen(tag: DedupTag, timeMs: number): boolean {
   return timeMs < latest && tag.startedMs <= timeMs + SESSION_CLOCK_TOLERANCE_MS
 }
 
-/** Removes the reply records of the sequences below `lowest`. */
+/** Removes the reply records of the sequence numbers below `lowest`. */
 function forgetReplies(
   transaction: KvTransaction,
   slot: number,

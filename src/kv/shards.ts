@@ -26,13 +26,16 @@ export function executeShard(
   return session === null ? run() : executeOnce(transaction, session, slotOf(shard), run)
 }
 
-/** Runs the steps of an atomic commit. `refusal` is the reply of the first that refused. Undefined after a cache miss. */
+/**
+ * Runs the shard steps of an atomic commit. `refusal` is the reply of the first shard that rejected its step. Returns
+ * undefined after a cache miss.
+ */
 export function executeShardSteps(
   transaction: KvTransaction,
   steps: readonly ShardStep[],
   execute: ShardExecutor,
 ): { readonly replies: readonly ByteString[]; readonly refusal: ByteString | null } | undefined {
-  // A step does not see the writes of another.
+  // Each shard may appear only once, because a step does not see the writes of other steps.
   assert(
     new Set(steps.map(({ shard }) => shard)).size === steps.length,
     'a command must have at most one step per shard',

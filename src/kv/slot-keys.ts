@@ -44,7 +44,7 @@ function visitSlot(
   take: (key: ByteString) => number,
   finish: () => Reply,
 ): Reply | undefined {
-  // The slot may hold every key of the database.
+  // Use the database's key count as the upper bound, because the slot may hold every key.
   const atMost = transaction.keyCount()
   if (atMost === undefined) return undefined
   const range = keyRecordRange(

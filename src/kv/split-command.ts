@@ -1,4 +1,7 @@
-/** The commands that run in parts when they are large (parts.ts). The rules decide stored bytes, so they are part of the format. */
+/**
+ * The commands that run in parts when they are large (parts.ts). The splitting rules affect the stored bytes, so they are
+ * part of the format.
+ */
 import type { ByteString } from '../base/bytes.ts'
 import { kvCommands } from './command-table.ts'
 import { findCommand } from './find-command.ts'
@@ -20,7 +23,10 @@ const SUM: Merge = (merged, reply) => (merged as number) + (reply as number)
 const ANY: Merge = (merged, reply) => Math.max(merged as number, reply as number)
 const LAST: Merge = (_merged, reply) => reply
 
-/** `head`: the arguments that every part repeats. `width`: the arguments of one element. */
+/**
+ * Creates the splitter of a variadic command. `head` is the number of leading arguments that every part repeats, and `width`
+ * is the number of arguments per element.
+ */
 function variadic(head: number | ((args: Args) => number), width: number, merge: Merge): Splitter {
   return (args) => {
     if (args.length <= PART_ELEMENTS) return null
@@ -82,7 +88,7 @@ const SPLITTERS: ReadonlyMap<string, Splitter> = new Map([
   ['restore', splitRestore],
 ])
 
-/** Null if the command runs at once. */
+/** Returns the command's parts, or null if it runs without splitting. */
 export function splitCommand(args: Args, machineVersion: number): Parts | null {
   if (machineVersion < LARGE_COMMANDS_VERSION) return null
   const split = SPLITTERS.get(args[0] as ByteString)

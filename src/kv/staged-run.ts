@@ -31,13 +31,19 @@ export type CommandList = {
   readonly seedOf: (ordinal: number) => number
 }
 
-/** 'resumed': the host continues after a miss. 'restarted': it starts over, so one miss must report as much as possible. */
+/**
+ * 'resumed': the host continues the run after a cache miss. 'restarted': the host starts the run over, so each miss must
+ * request as many records as possible.
+ */
 export type MissPolicy = 'resumed' | 'restarted'
 
 /** The run has read more than may be in memory at once. Compared by identity. */
 export const READ_LIMIT_EXCEEDED: ErrorReply = { ...TOO_MUCH_READ }
 
-/** Speculation covers twice the arguments that completed since the last one, within these bounds, so its total cost is linear. */
+/**
+ * Bounds on the number of arguments that one speculative run covers. The window is the minimum plus twice the number of
+ * arguments executed since the previous speculation, so the total cost is linear.
+ */
 const SPECULATED_ARGUMENTS_MIN = 64
 const SPECULATED_ARGUMENTS_MAX = 4_096
 
@@ -97,7 +103,8 @@ export class StagedRun {
 
   #nextWindow(): number {
     if (this.#policy === 'restarted') return Number.POSITIVE_INFINITY
-    // A command that misses again is descending a tree, and so are those behind it: they keep their window.
+    // If nothing completed since the last miss, the command is descending a tree one level per fetch, as are the commands after
+    // it. Keep the same speculation window in that case.
     if (this.#completedArguments > 0)
       this.#window = Math.min(
         SPECULATED_ARGUMENTS_MAX,
@@ -107,7 +114,10 @@ export class StagedRun {
     return this.#window
   }
 
-  /** The parts have a layer of their own, because an error in a later part must discard the earlier ones. */
+  /**
+   * The parts stage their writes in a separate layer, because an error in a later part must discard the writes of the
+   * earlier ones.
+   */
   *#executeParts(parts: Parts, ordinal: number): Steps<Reply> {
     const layer: Layer = { staged: new StagedView(this.staged), events: [] }
     let next = parts.next(null)
@@ -134,7 +144,8 @@ export class StagedRun {
       const reply = this.#attempt(part, ordinal, layer)
       if (reply !== undefined) {
         this.#reads.commit()
-        // Clients are notified once per command, not once per part. HSETEX emits two events.
+        // Drop repeated events, so that clients are notified once per command and not once per part. The second case handles
+        // HSETEX, which emits two events.
         if (isSameEvent(events[first - 1], events[first])) events.splice(first, 1)
         else if ([0, 1].every((at) => isSameEvent(events[first - 2 + at], events[first + at])))
           events.splice(first, 2)

@@ -55,7 +55,7 @@ export class StagedView implements MachineView {
       const earlier = this.#writes.get(write.key)
       if (earlier === undefined) this.#keys.push(write.key)
       this.#bytes += bytesOf(write) - (earlier === undefined ? 0 : bytesOf(earlier))
-      // The combined write replaces the value that the first write replaced.
+      // The merged write keeps the old value of the first write to this key.
       this.#writes.set(write.key, earlier === undefined ? write : replacing(write, earlier))
     }
   }
@@ -68,8 +68,8 @@ export class StagedView implements MachineView {
   }
 
   /**
-   * Reads one extra underlying record per staged deletion, so that the result still fills `limit`. A staged
-   * record that replaces an underlying one does not displace any other.
+   * Reads one extra underlying record per staged deletion, so that the result still fills `limit`. A staged overwrite does
+   * not change the number of records, so it needs no extra read.
    */
   range(range: KeyRange): RangePart | undefined {
     const below = this.#hidesBelow(range.from) ? NOTHING : this.#below.range(this.belowRange(range))

@@ -1,4 +1,4 @@
-/** Count limits of the replicated transaction command. Bytes are the limit that applications meet first. */
+/** Limits on the number of commands and watched keys in a transaction. In practice, applications reach the byte limits first. */
 
 /** The cluster version that introduced large transactions and the execution of large commands in parts. */
 export const LARGE_COMMANDS_VERSION = 4

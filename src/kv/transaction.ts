@@ -64,23 +64,23 @@ import { encodeScope, type Scope, type SlotRange, scopeOf } from './slots/scope.
 
 export type { KeyEntry }
 
-/** Redis' classes: generic, string, list, set, hash, sorted set, stream, expired and new key. */
+/** Redis' keyspace notification classes: generic, string, list, set, hash, sorted set, stream, expired and new key. */
 type EventClass = 'g' | '$' | 'l' | 's' | 'h' | 'z' | 't' | 'x' | 'n'
 
-/** See `Walk` in base/machine.ts. `KvTransaction` handles the wait for logical time. */
+/** A read that spans event loop iterations (`Walk` in base/machine.ts). `KvTransaction` handles the wait for logical time. */
 export type KvWalk = {
   readonly source: WalkSource
   readonly take: (page: readonly Found[]) => void
   readonly finish: () => Reply | undefined
 }
 
-/** Which reads of a query run as a walk: none, those of many records, or all that support it. */
+/** Which reads of a query run incrementally (`KvWalk`): none, only reads of many records, or all that support it. */
 export type Walks = 'none' | 'long' | 'all'
 
 export type KvLimits = {
   /** Longest string value. */
   readonly maxValueBytes: number
-  /** The bytes of values that one logged command may read, and that one maintenance batch reads. */
+  /** Limits on the value bytes that one logged command, and one maintenance batch, may read. */
   readonly readBytesMax: number
   readonly batchBytesMax: number
 }
@@ -95,7 +95,7 @@ type DraftWrite = {
   readonly key: ByteString
   value: ByteString | null
   readonly before: ByteString | null | undefined
-  /** A key record gets its trailer at the end, when the revision is known. Null: the value is complete. */
+  /** The flags of a key record's trailer, which is appended once the revision is known. Null if the value needs none. */
   trailerFlags: number | null
 }
 
@@ -130,7 +130,7 @@ export class KvTransaction {
   #walk: KvWalk | null = null
   #nextScope: ByteString | null = null
   #timeFloorMs = 0
-  /** Null: no client listens. */
+  /** Null if no client listens for events. */
   #events: MachineEvent[] | null
 
   /** `clockMs`: the reader's clock for a query; the logical time itself for a log entry. */
@@ -155,8 +155,8 @@ export class KvTransaction {
   }
 
   /**
-   * The time from which replies report durations. Logical time stops while the log is quiet, so a query takes the reader's
-   * clock if that is later. In a log entry it is the logical time.
+   * The current time for durations in replies. Logical time advances only with log entries, so a query uses the reader's
+   * clock if that is later. A log entry always uses logical time.
    */
   get nowMs(): number {
     return Math.max(this.timeMs, this.#clockMs)
@@ -192,7 +192,7 @@ export class KvTransaction {
       this.#neededRanges.push(range)
       return undefined
     }
-    // A longer read of the same range replaces the earlier one in the count.
+    // If the same range is read again with a larger limit, count only the new read towards the read limit.
     if (range.from === this.#lastFrom) this.#readBytes -= this.#lastBytes
     this.#lastFrom = range.from
     this.#lastBytes = part.bytes
@@ -210,7 +210,7 @@ export class KvTransaction {
     return this.#isRangeTooLarge || this.#readBytes > this.#readBytesMax
   }
 
-  /** A query that cannot run as a walk gets twice the limit: it blocks no log entry and loads only one node. */
+  /** A query that cannot run incrementally gets twice the read limit: it blocks no log entry and burdens only one node. */
   get #readBytesMax(): number {
     return this.limits.readBytesMax * (this.walks === 'all' ? 2 : 1)
   }
@@ -301,8 +301,8 @@ export class KvTransaction {
   }
 
   /**
-   * Returns the revision of an absent key, and stores a tombstone if there is none. A tombstone that is about
-   * to expire is extended. Undefined if the revision counter is not in memory.
+   * Returns the revision of an absent key, and stores a tombstone if the key has none. A tombstone that is about to expire
+   * is extended. Returns undefined if the revision counter is not in memory.
    */
   watchAbsent(entry: KeyEntry): number | undefined {
     assert(entry.live === null, 'only an absent key can get a watch tombstone')
@@ -340,7 +340,7 @@ export class KvTransaction {
     return this.#counter(keyCountKey(database))
   }
 
-  /** For keys that arrive or leave with their slots. */
+  /** Adjusts the key counters for keys that migrate to or from this group with their slots. */
   adjustCounts(counts: KeyCounts, sign: 1 | -1): void {
     addCounts(this.#counts, counts, sign)
   }
@@ -423,13 +423,13 @@ export class KvTransaction {
     this.#draft({ partition, key: recordKey, value, before, trailerFlags: null })
   }
 
-  /** `walk` produces the reply; the command returns undefined. */
+  /** Starts an incremental read, which produces the reply. The command itself returns undefined. */
   beginWalk(walk: KvWalk): undefined {
     assert(this.walks !== 'none' && this.#walk === null)
     this.#walk = walk
   }
 
-  /** The walk for the host to run; null if the command replied without one. */
+  /** The incremental read for the host to run, or null if the command replied directly. */
   walk(): Walk<Reply> | null {
     const walk = this.#walk
     if (walk === null) return null
@@ -468,7 +468,7 @@ export class KvTransaction {
    * and gets an error reply.
    */
   accept(reply: Reply | undefined): Reply | undefined {
-    // With 'long', the state machine instead retries the query as a walk.
+    // If `walks` is 'long', the state machine retries the query as an incremental read instead of refusing it.
     if (this.needsTooMuch && this.walks !== 'long') {
       this.#takeBack()
       // The metadata records must still be fetched.

@@ -30,7 +30,7 @@ function readWithRounds(recordCount: number, expectedCount: number) {
   }
 }
 
-test('a range is read whole, each record once, whatever count was expected', () => {
+test('every record of a range is read exactly once, regardless of the expected count', () => {
   for (const recordCount of [0, 1, 15, 16, 17, 31, 32, 33, 200]) {
     for (const expectedCount of [0, 16, 1_000]) {
       const { found, rounds, records } = readWithRounds(recordCount, expectedCount)
@@ -40,7 +40,7 @@ test('a range is read whole, each record once, whatever count was expected', () 
   }
 })
 
-test('a range of too many pages is refused instead of exceeding the rounds', () => {
+test('a range with too many pages is rejected instead of exceeding the limit on fetch rounds', () => {
   assert.equal(readWithRounds(PAGES_MAX * PAGE_RECORDS, 0).found, null)
   assert.notEqual(readWithRounds(PAGES_MAX * PAGE_RECORDS - 1, 0).found, null)
 })

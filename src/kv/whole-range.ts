@@ -1,7 +1,7 @@
 /**
  * Reads a range that may be too large for one read (KEYS, HGETALL).
  *
- * A large standalone query runs as a walk: the host feeds it the range in pages and does other work in
+ * A large standalone query runs as an incremental scan (`beginWalk`): the host feeds it the range in pages and does other work in
  * between. A command in a log entry (a write, or part of a transaction) must run without yielding. Its
  * records are read in as few fetch rounds as possible, normally one, and a read-only command is refused if it
  * would stall the group.
@@ -13,13 +13,13 @@ import { error, type Reply } from './reply.ts'
 import type { KvTransaction, KvWalk } from './transaction.ts'
 import { LARGE_COMMANDS_VERSION } from './transaction-limits.ts'
 
-/** From this many records on, a read runs as a walk. Below that, a single page is cheaper. */
+/** A read of at least this many records runs as an incremental scan. For fewer records, a single page is cheaper. */
 export const LONG_READ_RECORDS = 2_000
 /** The record limit of one reply, which is built in memory as a whole, as in Redis. */
 const LONG_READ_RECORDS_MAX = 16_000_000
 const LONG_READ_BYTES_MAX = 512 * 1024 * 1024
 
-/** The records that one command of a transaction or script may read without yielding. */
+/** The maximum number of records that one command of a transaction or script may read without yielding. */
 function transactionReadRecordsMax(machineVersion: number): number {
   return machineVersion < LARGE_COMMANDS_VERSION ? 10_000 : 250_000
 }
@@ -36,7 +36,7 @@ function tooLongInTransaction(recordsMax: number): Reply {
   )
 }
 
-/** Records of one range read. */
+/** The maximum number of records in one range read. */
 const PAGE_RECORDS_MAX = 1_048_576
 /** The page limit of one command, below the host's limit on fetch rounds. */
 export const PAGES_MAX = 48
@@ -51,7 +51,7 @@ export function readAll(
   expectedCount: number,
   pageRecordsMax: number = PAGE_RECORDS_MAX,
 ): readonly KeyValue[] | null | undefined {
-  // A power of two, so that a count that grows between rounds rarely changes the requested range.
+  // The limit is a power of two, so that a count that grows between fetch rounds rarely changes the requested range.
   let limit = 16
   while (limit <= expectedCount && limit * 2 <= pageRecordsMax) limit *= 2
   const pages: (readonly KeyValue[])[] = []
@@ -67,14 +67,14 @@ export function readAll(
   return null
 }
 
-/** Whether a query should read this many records as a walk. */
+/** Whether a query should read this many records with an incremental scan, which yields between pages. */
 export function isLongRead({ walks }: KvTransaction, records: number): boolean {
   return walks === 'all' || (walks === 'long' && records >= LONG_READ_RECORDS)
 }
 
 /**
- * Passes every record of a range of about `expectedCount` records to `take`, which returns the bytes that it
- * retains. `finish` then builds the reply. In a walk, `finish` may return undefined to be called again.
+ * Passes every record of a range of about `expectedCount` records to `take`, which returns the bytes that it retains.
+ * `finish` then builds the reply. In an incremental scan, `finish` may return undefined to be called again.
  */
 export function answerRange(
   transaction: KvTransaction,
@@ -125,7 +125,7 @@ function makeWalk(
   })
 }
 
-/** A walk that aborts once `take` has retained more than the reply limit. */
+/** Creates an incremental scan that aborts once `take` has retained more than the reply limit. */
 function limited(
   source: WalkSource,
   finish: () => Reply | undefined,

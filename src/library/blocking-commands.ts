@@ -26,7 +26,7 @@ async function block(
 ): Promise<Reply> {
   const endMs = timeoutMs > 0 ? performance.now() + timeoutMs : Number.POSITIVE_INFINITY
   let args = given
-  // XREAD's `$` means the last entry at this point in the order of the calls.
+  // Resolve XREAD's `$` to an ID now, so that it means the last entry at this call's position in the call order.
   if (/^xread$/i.test(given[0] as ByteString) && given.includes('$')) {
     const resolved = await transport.call('wait', given, true)
     if (isError(resolved)) return resolved

@@ -77,7 +77,10 @@ export function trimRows(rows: readonly object[], convert = trim): Row[] {
   })
 }
 
-/** Sending a typed array to a thread copies its whole buffer, which may be a matrix of all the caller's vectors. */
+/**
+ * Copies a typed array that is a view of a larger buffer. Sending the view to a thread would copy the whole buffer, which
+ * may be a matrix of all the caller's vectors.
+ */
 function trim(value: unknown): unknown {
   const isPart = isTypedArray(value) && value.byteLength < value.buffer.byteLength
   // Buffer overrides slice() with a version that does not copy.

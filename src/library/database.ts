@@ -26,13 +26,13 @@ type SharedNode = {
   readonly options: object
   readonly thread: NodeThread
   readonly started: Promise<Endpoints>
-  /** The open handles, or the last one while it closes. The newest receives the log. */
+  /** The open handles, or the last handle while it closes. The newest handle receives the node's log messages. */
   readonly handles: Handle[]
   readonly isTemporary: boolean
   stopping: Promise<void> | null
 }
 
-/** By the real path of their directories. */
+/** The running nodes, keyed by the real path of their data directory. */
 const nodes = new Map<string, SharedNode>()
 
 export async function openDatabase(options: OpenOptions): Promise<Database> {
@@ -46,7 +46,7 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
   const dataDir = isTemporary ? mkdtempSync(join(tmpdir(), 'holdfast-')) : options.dataDir
   const directory = realPathOf(resolve(dataDir))
   let node = nodes.get(directory)
-  // The caller that closed the node receives the error of its stop.
+  // Wait for a stopping or failed node to stop. Ignore a stop error here: the caller that closed the node receives it.
   for (; node !== undefined && (node.stopping !== null || node.thread.hasFailed); node = nodes.get(directory))
     await Promise.allSettled([stop(node)])
   if (node !== undefined && !isDeepStrictEqual(node.options, comparable(nodeOptions)))
@@ -80,7 +80,7 @@ function start(directory: string, options: NodeOptions, isTemporary: boolean): S
     stopping: null,
   }
   nodes.set(directory, node)
-  // This listener runs after the exit gate's, so the node has stopped writing.
+  // This listener runs after the exit gate's listener, so the node has stopped writing when the directory is removed.
   if (isTemporary && !process.listeners('exit').includes(removeTemporary)) process.on('exit', removeTemporary)
   return node
 }
@@ -93,7 +93,7 @@ function stop(node: SharedNode): Promise<void> {
   return node.stopping
 }
 
-/** A view of the node that closes by itself. */
+/** Returns a transport for one handle on the shared node. Closing it stops the node only if no other handle is open. */
 function attach(node: SharedNode, handle: Handle): Transport {
   node.handles.push(handle)
   let pending = 0
@@ -134,7 +134,10 @@ function comparable({ listen, password, settings }: NodeOptions): object {
   return { listen: given(listen), password, settings: given(settings) }
 }
 
-/** The directory and its parents may not exist yet. The node reports a path that it cannot use. */
+/**
+ * Resolves the real path of a directory that, like its parents, may not exist yet. An unusable path is reported later, by
+ * the node.
+ */
 function realPathOf(path: string): string {
   try {
     return realpathSync.native(path)
@@ -143,7 +146,7 @@ function realPathOf(path: string): string {
   }
 }
 
-/** The node's own hint is for the operator of a server. */
+/** Rewrites a `dataDirectoryInUse` error for library users, because the node's own hint addresses a server operator. */
 function explain(error: unknown): unknown {
   if (!(error instanceof HoldfastError) || error.code !== 'dataDirectoryInUse') return error
   const isOwn = error.message.startsWith(`process ${process.pid} `)

@@ -13,7 +13,7 @@ import type { Transport } from './transport.ts'
 export function createDatabase(node: Transport, endpoints: Endpoints): Database {
   const transport = orderCommits(node)
   const closing = new AbortController()
-  // Each subscription adds a listener.
+  // Disable the listener limit, because each subscription adds a listener.
   setMaxListeners(0, closing.signal)
   const close = (): Promise<void> => {
     closing.abort()

@@ -9,7 +9,7 @@ export type ToWorker = { readonly id: number; readonly operation: string; readon
 export type FromWorker =
   | { readonly kind: 'result'; readonly id: number; readonly value: unknown }
   | { readonly kind: 'error'; readonly id: number; readonly error: ErrorFields }
-  /** For the subscription that the call `id` started. */
+  /** A message for the subscription that the call `id` started. */
   | {
       readonly kind: 'message'
       readonly id: number

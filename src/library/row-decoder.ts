@@ -1,4 +1,4 @@
-/** Gives the rows of a typed collection the types that its schema declares. */
+/** Converts the rows of a typed collection to the types that its schema declares. */
 import type { Row } from '../api/api.ts'
 import type { SchemaField } from '../api/field-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
@@ -6,7 +6,10 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 /** Converts a row in place. `selected` is the `fields` option of the read. */
 export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => Row
 
-/** Other clients can write any value that the column holds, so every read checks what the compiler was promised. */
+/**
+ * The decoder checks every row against the declared TypeScript types, because other clients can write any value that the
+ * column accepts.
+ */
 export function createRowDecoder(collection: string, fields: readonly SchemaField[]): RowDecoder {
   return (row, selected) => {
     for (const field of fields) {

@@ -1,4 +1,4 @@
-/** The application's handle on snapshots. A restore is polled from here, so `close()` does not wait for it. */
+/** The application's handle on snapshots. The handle polls a restore's progress, so `close()` does not wait for the restore. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { RestoreFrom, RestoreOptions, Snapshots } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'

@@ -7,7 +7,7 @@ import { Queue } from '../client/queue.ts'
 import { encodeArgument, signalOf } from './keys.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
-/** As a node allows a subscriber. */
+/** The maximum size of the buffered messages. It equals the limit that a node applies to a subscriber. */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
 const MESSAGE_OVERHEAD_BYTES = 64
 
@@ -33,7 +33,7 @@ export async function subscribe(
         isPattern: Boolean(pattern),
         names,
         onMessage: (channel, payload) => inbox.add(channel, payload),
-        // An exception of the application must not end the subscription unnoticed.
+        // Run the callback in a microtask, so that an exception in it cannot silently end the subscription.
         onResubscribe: () => queueMicrotask(onResubscribe),
         onError: (error) => inbox.end(error),
       },
@@ -75,7 +75,10 @@ class Inbox {
     this.#notify()
   }
 
-  /** The iteration throws `failure` after the buffered messages. Without one it ends at once. */
+  /**
+   * Ends the subscription. The iterator throws `failure` after the buffered messages. If `failure` is null, it ends
+   * immediately.
+   */
   end(failure: HoldfastError | null): void {
     if (failure === null) this.#messages.takeAll()
     if (this.ended.aborted) return

@@ -10,7 +10,7 @@ export interface Transport {
     operation: Name,
     ...args: Parameters<Operations[Name]>
   ): ReturnType<Operations[Name]>
-  /** Resolves when a blocking command is worth another attempt, on `signal`, or on `close`. It delays no other call. */
+  /** Resolves when a blocking command should be retried, when `signal` aborts, or on `close`. The wait delays no other call. */
   wait(args: ByteString[], signal: AbortSignal): Promise<void>
   /** Resolves once the node delivers the messages. `signal` ends the subscription. */
   subscribe(request: SubscriptionRequest, signal: AbortSignal): Promise<void>
@@ -22,15 +22,15 @@ export type SubscriptionRequest = {
   readonly isPattern: boolean
   readonly names: readonly ByteString[]
   readonly onMessage: (channel: ByteString, payload: ByteString) => void
-  /** Messages may have been lost. */
+  /** Called after the subscription was re-established. Messages may have been lost in between. */
   readonly onResubscribe: () => void
-  /** The subscription has ended. */
+  /** Called when an error has ended the subscription. */
   readonly onError: (error: HoldfastError) => void
 }
 
 export const CLOSED: ErrorFields = { code: 'closed', message: 'the database is closed' }
 
-/** Null for the other replies that a subscriber receives. */
+/** Extracts the channel and payload of a published message. Returns null for any other reply that a subscriber receives. */
 export function messageOf(reply: RespReply): readonly [channel: ByteString, payload: ByteString] | null {
   if (!Array.isArray(reply) || (reply[0] !== 'message' && reply[0] !== 'pmessage')) return null
   return [reply.at(-2) as ByteString, reply.at(-1) as ByteString]

@@ -85,7 +85,7 @@ const answers: Readonly<Record<string, Answer>> = {
   },
 }
 
-/** All three rows: two for the first of two queries, one for the other. */
+/** Returns all three rows as hits. With two queries, the first query gets two hits and the second gets one. */
 function hitsOf({ output, roundDecimal }: SearchPlan, queryCount: number): SearchResultDataMessage {
   const scores = Float32Array.of(0.25, 0.5, 0.75)
   const hits = { rows, scores, counts: queryCount === 2 ? [2, 1] : [3] }
@@ -365,7 +365,7 @@ test('the SDK retries an insert with the same client identifier and timestamp', 
   assert.match(origins[0] ?? '', /^1 \d{13}$/)
 })
 
-test('a refusal reaches the client with both codes', async () => {
+test('a validation error reaches the client with both code and error_code', async () => {
   const collection_name = await write([KEY, VECTOR], [{ id: '1', vector: [1, 2] }])
   const { status } = await client.insert({ collection_name, data: [{ id: '1', vector: [1, Number.NaN] }] })
   assert.equal(status.error_code, 'IllegalArgument')

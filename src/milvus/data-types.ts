@@ -43,7 +43,7 @@ export function typeName(type: number): string {
   return NAMES[type] ?? `data type ${type}`
 }
 
-/** The inverse of `typeName`, in any case. Null: unknown or not supported. */
+/** The inverse of `typeName`, ignoring case. Returns null for an unknown or unsupported type. */
 export function typeNamed(name: string): DataType | null {
   return Object.values(DataType).find((type) => typeName(type).toLowerCase() === name.toLowerCase()) ?? null
 }

@@ -94,13 +94,13 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
   return { ...field, defaultValue: defaultValueOf(field, message.default_value ?? null) }
 }
 
-/** The type parameters that are only stored, such as `mmap.enabled`. */
+/** Returns the type parameters that Holdfast stores but does not interpret, such as `mmap.enabled`. */
 function decodeHints(parameters: readonly KeyValue[]): Pick<Field, 'hints'> {
   const hints = checkFlags(parameters).filter(({ key }) => !INTERPRETED_PARAMETERS.has(key))
   return hints.length === 0 ? {} : { hints: Object.fromEntries(hints.map(({ key, value }) => [key, value])) }
 }
 
-/** For AlterCollectionField. A null limit stays as it is. */
+/** Decodes an AlterCollectionField request. A null limit in the result leaves the field's limit unchanged. */
 export function decodeFieldChange(
   name: string,
   properties: readonly KeyValue[],
@@ -260,7 +260,7 @@ function plainDefault(type: DataType, message: ValueFieldMessage): ScalarValue |
   return value
 }
 
-/** Clients send either the text or the microseconds. */
+/** Decodes a default timestamp, which clients send either as text or as microseconds. */
 function defaultTimestamp(message: ValueFieldMessage): bigint | undefined {
   if (message.string_data !== undefined) return parseTimestamp(message.string_data) ?? undefined
   if (message.timestamptz_data === undefined) return undefined

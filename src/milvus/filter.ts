@@ -37,7 +37,7 @@ export function decodeFilter(
   return { expression: expression.trim(), values: new Map(decoded) }
 }
 
-/** Makes the filter read its times without an offset in `timeZone`. */
+/** Makes the filter interpret timestamps that have no offset in `timeZone`. */
 export function withTimeZone(filter: Filter, timeZone: string): Filter {
   if (timeZone === UTC || !/\biso\s*["']/i.test(filter.expression)) return filter
   return { ...filter, values: new Map([...filter.values, [TIME_ZONE_TEMPLATE, timeZone]]) }

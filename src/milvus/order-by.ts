@@ -14,7 +14,7 @@ const TEXT_CHARS_MAX = 4_096
 const ITEM = /(?:"[^"]*"|'[^']*'|[^,])+/g
 const PART = /(?:"[^"]*"|'[^']*'|[^:])+/g
 
-/** Empty if the request names no order. */
+/** Returns an empty list if the request specifies no order. */
 export function decodeOrderBy(schema: Schema, parameters: Parameters): readonly OrderKey[] {
   const text = parameters.text('order_by_fields') ?? ''
   if (text.length > TEXT_CHARS_MAX) throw invalid(`is limited to ${TEXT_CHARS_MAX} characters`)

@@ -17,7 +17,7 @@ export type OutputFields = {
   readonly dynamicKeys: readonly string[] | null
   /** The output field names that the reply reports. */
   readonly names: readonly string[]
-  /** Absent: timestamps are returned as texts in UTC. */
+  /** The format of returned timestamps. If absent, they are returned as strings in UTC. */
   readonly time?: TimeFormat
 }
 
@@ -58,7 +58,7 @@ function withoutMeta(name: string): string {
   return /^\$meta\["(?<key>[^"]*)"\]$/.exec(name)?.groups?.['key'] ?? name
 }
 
-/** Queries always return the primary key. */
+/** Adds the primary key to the output fields, because queries always return it. */
 export function withPrimaryKey(schema: Schema, output: OutputFields): OutputFields {
   if (output.fields.some(({ isPrimaryKey }) => isPrimaryKey)) return output
   const fields = schema.fields.filter((field) => field.isPrimaryKey || output.fields.includes(field))

@@ -13,7 +13,7 @@ export type Parameters = {
   readonly integer: (name: string, min: number, max: number) => number | null
   readonly number: (name: string) => number | null
   readonly isSet: (name: string) => boolean
-  /** One of `values`, in any case. */
+  /** Reads a parameter that must be one of `values`, ignoring case. */
   readonly choice: <Value extends string>(name: string, values: readonly Value[]) => Value | null
   /** The nested `params` object, which holds the index parameters. */
   readonly inner: Readonly<Record<string, unknown>>

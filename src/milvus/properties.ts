@@ -1,6 +1,6 @@
 /**
- * Properties of collections and databases. A property is applied, or only stored if it tunes how Milvus does its work, or refused if
- * ignoring it would change what clients see.
+ * Properties of collections and databases. Holdfast applies the properties that it supports, stores those that only tune
+ * Milvus' internals, and rejects those that it cannot ignore without changing what clients see.
  */
 import type { Collection, Properties } from '../vector/catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../vector/catalog/row-life.ts'
@@ -24,7 +24,7 @@ const REFUSED: readonly (readonly [name: RegExp, instead: string])[] = [
   [/rate\.max|quota|^database\.max\.collections$/i, 'collections and databases have no quotas'],
 ]
 
-/** Returns its argument. */
+/** Validates the properties and returns them unchanged. */
 export function checkProperties(pairs: readonly KeyValue[]): readonly KeyValue[] {
   for (const { key, value } of pairs) {
     const [, instead] = REFUSED.find(([name]) => name.test(key)) ?? []
@@ -35,7 +35,7 @@ export function checkProperties(pairs: readonly KeyValue[]): readonly KeyValue[]
   return checkFlags(pairs)
 }
 
-/** Returns its argument. */
+/** Validates the values of boolean properties and returns `pairs` unchanged. */
 export function checkFlags(pairs: readonly KeyValue[]): readonly KeyValue[] {
   const wrong = pairs.find(({ key, value }) => FLAG.test(key) && !TRUE.test(value) && !FALSE.test(value))
   if (wrong === undefined) return pairs

@@ -9,7 +9,7 @@ const RRF_K_MAX = 16_384
 export const SCORE_MODES = ['max', 'sum', 'avg'] as const
 export type ScoreMode = (typeof SCORE_MODES)[number]
 
-/** 1 within `offset` of `origin`, and `decay` at a further distance of `scale`. */
+/** A curve whose value is 1 within `offset` of `origin`, and falls to `decay` at a further distance of `scale`. */
 export type DecayCurve = {
   readonly shape: 'gauss' | 'exp' | 'linear'
   readonly origin: number
@@ -19,7 +19,10 @@ export type DecayCurve = {
 }
 
 export type Ranker =
-  /** A hit's similarities in all searches, combined by `scoreMode`, times the curve at the value of `field`. */
+  /**
+   * Combines a hit's similarities from all searches by `scoreMode`, and multiplies the result by the decay curve at the
+   * value of `field`.
+   */
   | {
       readonly kind: 'decay'
       readonly field: number

@@ -6,16 +6,16 @@
 import { MilvusError } from './status.ts'
 
 export type Treatments = {
-  /** Names separated by white space. The handler applies them, or refuses the values that it cannot apply. */
+  /** Field names, separated by white space. The handler applies these fields, or rejects the values that it cannot apply. */
   readonly honoured?: string
-  /** Names that cannot affect a result. */
+  /** The names of the fields that cannot affect a result. */
   readonly inert?: string
-  /** Names that are refused if they have a value, each with advice for the client. */
+  /** The fields that are rejected if they have a value, each with advice for the client. */
   readonly refused?: Readonly<Record<string, string>>
 }
 
 type MessageTreatments = Treatments & {
-  /** Honoured fields whose messages have refused fields. */
+  /** Supported fields whose nested messages contain rejected fields. */
   readonly nested?: Readonly<Record<string, string>>
 }
 
@@ -27,20 +27,20 @@ const READ_REFUSALS = { ...TENANCY, travel_timestamp: 'restore a snapshot to rea
 const CHAINS = { function_chains: 'use an rrf, weighted, decay or boost function' }
 const EXTERNAL = 'external collections are not supported; use holdfast import'
 const TYPES = 'see the supported types in docs/reference/milvus.md'
-/** Levels that use a guarantee timestamp see every acknowledged write. */
+/** `guarantee_timestamp` has no effect, because the consistency levels that use it already see every acknowledged write. */
 const READ_INERT = 'guarantee_timestamp not_return_all_meta skip_rls'
 /** Every replica holds all fields of a loaded collection, including rows written after it was loaded. */
 const LOAD_INERT = 'replica_number refresh skip_load_dynamic_field load_params'
 const CREDENTIAL_TIMES = 'created_utc_timestamps modified_utc_timestamps'
 const COLUMNS = { fields_data: 'FieldData' }
 
-/** By message name. `base`, which every request may have, carries tracing data and is inert. */
+/** The field treatments, keyed by message name. `base`, which every request may have, carries tracing data and is ignored. */
 export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
   ConnectRequest: { inert: 'client_info' },
   CreateDatabaseRequest: { honoured: 'db_name properties' },
   DropDatabaseRequest: { honoured: 'db_name' },
   DescribeDatabaseRequest: { honoured: 'db_name' },
-  // Milvus overwrites the ids in requests with those of the names.
+  // The IDs in requests are ignored, because Milvus overwrites them with the IDs that it resolves from the names.
   AlterDatabaseRequest: { honoured: `db_name ${ALTERED}`, inert: 'db_id' },
   AlterCollectionRequest: { honoured: `${NAMED} ${ALTERED}`, inert: 'collectionID' },
   AddCollectionFieldRequest: { honoured: NAMED, inert: 'collectionID', nested: { schema: 'FieldSchema' } },
@@ -130,7 +130,7 @@ export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
   RunAnalyzerRequest: {
     honoured: `${NAMED} field_name analyzer_params analyzer_names placeholder with_detail with_hash`,
   },
-  // Acknowledged rows are already durable, so every flush is complete whatever it names.
+  // Acknowledged rows are already durable, so every flush is complete regardless of its targets.
   FlushRequest: { honoured: 'db_name collection_names' },
   FlushAllRequest: { inert: 'db_name flush_targets' },
   GetFlushStateRequest: { inert: `${NAMED} segmentIDs flush_ts` },
@@ -205,7 +205,7 @@ export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
     honoured: 'name description type input_field_names output_field_names params',
     inert: 'id input_field_ids output_field_ids',
   },
-  // A default of another type is refused as one that does not fit its field.
+  // A default value of any other type is rejected because it does not match its field's type.
   ValueField: {
     honoured: `bool_data int_data long_data float_data double_data string_data bytes_data timestamptz_data date_data time_data`,
   },
@@ -266,7 +266,7 @@ type Check = {
   readonly nested: readonly (readonly [name: string, type: string])[]
 }
 
-/** Lists, because every request is checked and enumerating an object's keys is slow. */
+/** The checks are precomputed as arrays, because every request is checked and enumerating an object's keys is slow. */
 const CHECKS: ReadonlyMap<string, Check> = new Map(
   Object.entries(FIELD_TREATMENTS).map(([type, { refused = {}, nested = {} }]) => [
     type,

@@ -28,9 +28,12 @@ import { MilvusError } from './status.ts'
 import { makeSource, type ValueSource, wrongType } from './value-source.ts'
 import { decodeVectors } from './vector-decoder.ts'
 
-/** A null vector takes as much memory as a real one, so a small request can decode to many bytes. */
+/**
+ * The maximum estimated memory for the rows of one request. A null vector takes as much memory as a real one, so a small
+ * request can decode to many bytes.
+ */
 const ROWS_BYTES_MAX = 256 * 1024 * 1024
-/** The rows must fit into one log entry, and one message to each peer. */
+/** The maximum size of the decoded rows, which must fit into one log entry and into one message to each peer. */
 export const DECODED_BYTES_MAX = 128 * 1024 * 1024
 const SCALAR_BYTES = 8
 
@@ -41,7 +44,10 @@ export type WriteRules = {
   readonly isPartial: boolean
   /** The zone of timestamps without an offset; UTC if absent. */
   readonly timeZone?: string
-  /** For rows that were read from a collection, where a field that was added later may have the name of a dynamic value. */
+  /**
+   * Allows a dynamic value to have the name of a schema field. Set for rows read from a collection, where such a field may
+   * have been added later.
+   */
   readonly allowsHiddenValues?: boolean
 }
 
@@ -68,7 +74,7 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
     const complete = column ?? missingColumn(field, count, rules)
     if (complete !== null) columns.set(field.id, complete)
   }
-  // Defaults and arrays of small numbers take more bytes decoded than on the wire.
+  // Check the size again: defaults and arrays of small numbers are larger after decoding than on the wire.
   const bytes = rowsBytes({ count, columns })
   if (bytes > DECODED_BYTES_MAX)
     throw new MilvusError(

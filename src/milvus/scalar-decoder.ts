@@ -122,7 +122,7 @@ function beginsInside(text: Uint8Array): boolean {
   return text.length > 0 && ((text[0] as number) & 0xc0) === 0x80
 }
 
-/** All items are read as one column. */
+/** Decodes an array field. The items of all rows are decoded together as one column. */
 function decodeLists(source: ValueSource, rows: readonly ScalarFieldMessage[]): Column {
   const { field } = source
   const elementType = field.elementType as ScalarType

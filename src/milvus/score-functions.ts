@@ -28,7 +28,10 @@ export type Boost = {
   /** Null: applies to every hit. */
   readonly filter: Filter | null
   readonly weight: number
-  /** Multiplies the weight by a hash of the field in [0, 1). A null seed is drawn for each request. */
+  /**
+   * If set, the weight is multiplied by a hash of the field in [0, 1). If `seed` is null, each request uses a new random
+   * seed.
+   */
   readonly random: { readonly field: number; readonly seed: number | null } | null
 }
 
@@ -43,7 +46,7 @@ export type Boosts = {
 export type ScoreFunctions = { readonly ranker: Ranker | null; readonly boosts: Boosts | null }
 
 const FUNCTIONS_MAX = 64
-/** The gateway compiles and evaluates these filters on the event loop. */
+/** The maximum length of a boost filter, because the gateway compiles and evaluates these filters on the event loop. */
 const BOOST_FILTER_CHARS_MAX = 16_384
 const MODES = ['multiply', 'sum'] as const
 const INTEGER_TYPES: readonly DataType[] = [DataType.int8, DataType.int16, DataType.int32, DataType.int64]
@@ -120,7 +123,7 @@ function decodeBoost(schema: Schema, { text, number }: Parameters, timeZone: str
   }
 }
 
-/** The gateway evaluates the filter on the hits, without the inverted indexes of the shards. */
+/** Rejects text matching, because the gateway evaluates the filter on the hits, without the shards' inverted indexes. */
 function compileBoostFilter(schema: Schema, expression: string, timeZone: string): Filter {
   if (expression.length > BOOST_FILTER_CHARS_MAX)
     throw invalid(`the filter of a boost function is limited to ${BOOST_FILTER_CHARS_MAX} characters`)

@@ -1,4 +1,7 @@
-/** Splits a Search request into its plan, which an application repeats, and its inputs: the query vectors and the filter. */
+/**
+ * Splits a Search request into its inputs (the query vectors and the filter) and its plan (everything else), which
+ * applications usually repeat unchanged.
+ */
 import { UTC } from '../vector/filter/time-zone.ts'
 import type { Schema } from '../vector/schema.ts'
 import { decodeFilter, withTimeZone } from './filter.ts'
@@ -11,7 +14,10 @@ import {
 
 export type SearchInputs = Pick<VectorSearch, 'queries' | 'filter'>
 
-/** Covers every field that `decodeSearch` reads, except the inputs. Null: the plan cannot be reused. */
+/**
+ * Returns the cache key of the plan. It covers every field that `decodeSearch` reads, except the inputs. Null if the plan
+ * cannot be reused.
+ */
 export function planKey(message: SearchRequestMessage): string | null {
   if ((message.function_score ?? message.highlighter ?? null) !== null) return null
   return JSON.stringify([
@@ -23,7 +29,7 @@ export function planKey(message: SearchRequestMessage): string | null {
   ])
 }
 
-/** The inputs that `decodeSearch` would return for a message with the key of `plan`. */
+/** Decodes only the inputs, as `decodeSearch` would, of a message that has the same cache key as `plan`. */
 export function decodeInputs(
   schema: Schema,
   { search, output }: SearchRequest,

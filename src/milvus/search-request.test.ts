@@ -123,14 +123,14 @@ test('an outer parameter overrides a nested one, and unknown ones are ignored', 
   assert.deepEqual([decoded.groupBy?.field.name, decoded.groupBy?.size], ['title', 1])
 })
 
-test('a search can name its query vectors by primary key', () => {
+test('a search can specify its query vectors by primary key', () => {
   const ids = { int_id: { data: packLongs(BigInt64Array.of(7n, 8n)) } }
   const { queries } = decodeSearch(schema, search({}, { ids })).search
   assert.equal(queries.kind, 'keys')
   assert.equal(queries.column.length, 2)
 })
 
-test('filters take values of all kinds', () => {
+test('filters accept template values of every type', () => {
   const expr_template_values = {
     large: { int64_val: '9007199254740993' },
     nested: { array_val: { array_data: { data: [{ long_data: { data: Uint8Array.of(1, 2) } }, {}] } } },
@@ -201,7 +201,7 @@ test('a ranker can be given as a function', () => {
   assert.throws(() => rankerOf({ reranker: 'model' }), /reranker 'model' is not supported/)
 })
 
-test('queries have a limit or a filter, and return the key', () => {
+test('a query requires a limit or a filter, and always returns the primary key', () => {
   const query = (
     parameters: Readonly<Record<string, unknown>>,
     change: Partial<QueryRequestMessage> = {},

@@ -49,12 +49,12 @@ export type VectorSearch = {
   readonly metric: string | null
   /** HNSW's `ef`; null: the default. */
   readonly expansion: number | null
-  /** The bounds of a range search. The metric decides which is the near one. */
+  /** The bounds of a range search. The metric determines which bound is the lower one. */
   readonly radius: number | null
   readonly rangeFilter: number | null
   readonly groupBy: { readonly field: Field; readonly size: number; readonly isStrict: boolean } | null
   readonly iterator: SearchIterator | null
-  /** A page of an iterator that the client drives with range searches. */
+  /** Whether this search is a page of a legacy iterator, which the client implements with successive range searches. */
   readonly isLegacyPage: boolean
   readonly boosts: Boosts | null
 }
@@ -87,7 +87,7 @@ export type HybridSearchRequest = SearchPlan & {
   readonly ranker: Ranker
   /** The grouping, which all the searches share. */
   readonly groupBy: VectorSearch['groupBy']
-  /** How the scores of a group's hits rank the group. */
+  /** How the scores of a group's hits are combined to rank the group. */
   readonly groupScorer: ScoreMode
   readonly limit: number
   readonly offset: number
@@ -161,7 +161,10 @@ export function decodeHybridSearch(
   }
 }
 
-/** The time zone is that of the hybrid search or its first search. The other searches may read their filters in another. */
+/**
+ * Merges the result parameters, which must agree across the searches. The result's time zone comes from the hybrid search or
+ * its first search; the other searches may use a different zone for their filters.
+ */
 function resultParameters({ rank_params, requests }: HybridSearchRequestMessage): Parameters {
   const all = [rank_params, ...requests.map(({ search_params }) => search_params)].map(readParameters)
   const agreed = RESULT_PARAMETERS.map((key) => {
@@ -244,7 +247,8 @@ function decodeVectorSearch(
     metric: parameters.text('metric_type')?.toUpperCase() ?? null,
     expansion: parameters.number('ef'),
     radius,
-    // A legacy page starts at the last score of the page before, which clients print as a float.
+    // Round to a 32-bit float: a legacy iterator page starts at the previous page's last score, which clients send as decimal
+    // text.
     rangeFilter: isLegacyPage && rangeFilter !== null ? Math.fround(rangeFilter) : rangeFilter,
     groupBy,
     iterator: decodeIterator(parameters),
@@ -254,7 +258,10 @@ function decodeVectorSearch(
   return { search, ranker }
 }
 
-/** Clients ask for a multiple of their batch size, and accept fewer hits. */
+/**
+ * Caps the limit of a legacy iterator page instead of rejecting it: clients request a multiple of their batch size, and
+ * accept fewer hits.
+ */
 function decodeLegacyWindow(parameters: Parameters): { readonly limit: number; readonly offset: number } {
   const isLarge = (parameters.number('topk') ?? 0) > RESULTS_MAX
   return isLarge ? { limit: RESULTS_MAX, offset: 0 } : decodeWindow(parameters)

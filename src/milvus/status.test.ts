@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MilvusError, statusOf } from './status.ts'
 
-test('a status has both codes, and marks input errors', () => {
+test('a status has both code and error_code, and marks input errors', () => {
   assert.deepEqual(statusOf(new MilvusError('collectionNotFound', 'there is no collection stories')), {
     error_code: 4,
     code: 100,
@@ -15,7 +15,7 @@ test('a status has both codes, and marks input errors', () => {
   assert.deepEqual([code, error_code, retriable, extra_info], [1, 56, true, {}])
 })
 
-test('both codes are 0 on success', () => {
+test('code and error_code are both 0 on success', () => {
   const { code, error_code } = statusOf(null)
   assert.deepEqual([code, error_code], [0, 0])
 })

@@ -29,7 +29,7 @@ const FAILURES = {
   tooManyDatabases: { code: 801, legacy: 1, detail: 'exceeded the limit number of database' },
   databaseNameInvalid: { code: 802, legacy: 1, detail: 'invalid database name', isInputError: true },
   parameterInvalid: { code: 1100, legacy: 5, detail: 'invalid parameter', isInputError: true },
-  // Milvus reports some invalid requests without the legacy code for them.
+  // Milvus reports some invalid requests with the generic legacy code instead of the one for an illegal argument.
   requestInvalid: { code: 1100, legacy: 1, detail: 'invalid parameter', isInputError: true },
   parameterMissing: { code: 1101, legacy: 5, detail: 'missing parameter', isInputError: true },
   parameterTooLarge: { code: 1102, legacy: 5, detail: 'parameter too large', isInputError: true },

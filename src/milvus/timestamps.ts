@@ -66,7 +66,10 @@ export function timestampParts(
   return parts.map((part) => values[TIME_PARTS.indexOf(part)] as bigint)
 }
 
-/** RFC 3339 offsets have whole minutes. A time whose local year would have five digits stays in UTC. */
+/**
+ * Converts an instant to wall-clock time in `zone`. The offset is rounded to whole minutes, as RFC 3339 requires. A time
+ * whose local year would have five digits stays in UTC.
+ */
 function inZone(
   microseconds: bigint,
   zone: string,

@@ -79,7 +79,10 @@ export function findNotFinite(type: DataType, bytes: Uint8Array): number {
   return -1
 }
 
-/** Searches the first `end` words. `end` is a multiple of four, because unrolling by four halves the time. */
+/**
+ * Finds a word with all `exponent` bits set among the first `end` words. `end` is a multiple of four, because unrolling the
+ * loop by four halves the time.
+ */
 function indexOfFull(end: number, exponent: number): number {
   for (let index = 0; index < end; index += 4) {
     const isFinite =

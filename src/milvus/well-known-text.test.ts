@@ -4,7 +4,7 @@ import { wellKnownTextProblem } from './well-known-text.ts'
 
 const RING = '(0 0, 1 0, 1 1, 0 0)'
 
-test('the seven types are accepted in any case, with Z and M, and empty', () => {
+test('the seven geometry types are accepted case-insensitively, with Z and M coordinates, and as EMPTY', () => {
   for (const text of [
     'POINT(1 2)',
     ' point z ( -1.5e3 .5 +3. ) ',
@@ -21,7 +21,7 @@ test('the seven types are accepted in any case, with Z and M, and empty', () => 
     assert.equal(wellKnownTextProblem(text), null, text)
 })
 
-test('anything else is refused with a reason', () => {
+test('invalid or unsupported WKT is rejected with a reason', () => {
   for (const [text, reason] of [
     ['', /expected a type/],
     ['banana', /expected a type/],

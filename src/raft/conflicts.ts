@@ -13,7 +13,7 @@ export function findConflict(core: Core, message: Message): Conflict | null {
   const isSameTerm = message.term === core.term
   if (message.kind === 'append' || message.kind === 'heartbeat') {
     if (isSameTerm && core.leader !== null && core.leader !== message.from) return { kind: 'secondLeader' }
-    // A corrupt log is known to be incomplete, and may hold entries that were overwritten.
+    // Skip the log checks during repair: a corrupt log is known to be incomplete, and may hold entries that were overwritten.
     if (isRepairing(core)) return null
     if (message.kind === 'append') return findContradiction(core, message)
     // A heartbeat's commit index never exceeds what this replica has acknowledged.
@@ -26,7 +26,10 @@ export function findConflict(core: Core, message: Message): Conflict | null {
   return isAhead ? { kind: 'followerAhead', index: message.index } : null
 }
 
-/** The leader of this term or a later one has every entry that this replica knows to be committed. */
+/**
+ * Finds an entry in the append that differs from a committed local entry. That is normally impossible: the leader of this
+ * term or a later one has every committed entry.
+ */
 function findContradiction(core: Core, { previous, entries }: Append): Conflict | null {
   if (previous.index > core.commit) return null
   if (hasOtherTerm(core, previous)) return { kind: 'contradicted', index: previous.index }
@@ -38,12 +41,18 @@ function findContradiction(core: Core, { previous, entries }: Append): Conflict 
   return null
 }
 
-/** Terms never decrease along a log, so the base's term bounds those of the compacted entries. */
+/**
+ * Whether the position's term conflicts with the local log. Terms never decrease along a log, so the base's term is an upper
+ * bound for compacted entries.
+ */
 function hasOtherTerm({ log }: Core, { index, term }: LogPosition): boolean {
   return index < log.base.index ? term > log.base.term : log.termAt(index) !== term
 }
 
-/** A replica that forgot its vote can elect a second leader for one term. */
+/**
+ * Payloads are compared as well as terms, because a replica that forgot its vote can help elect a second leader in the same
+ * term.
+ */
 function hasOtherPayload({ log }: Core, { index, payload }: Entry): boolean {
   return index > log.base.index && Buffer.compare(log.entryAt(index as LogIndex).payload, payload) !== 0
 }

@@ -34,13 +34,13 @@ const BATCHES_PER_INCARNATION = 2 ** 26
 /** The range of the random number that distinguishes this incarnation's term requests from earlier ones. */
 const TERM_REQUEST_NUMBERS = 2 ** 40
 
-/** See repair.ts. */
+/** The state of a replica that may have lost its latest vote and is collecting the other voters' terms. See repair.ts. */
 export type LostVote = {
   /** Identifies this incarnation's term requests. */
   readonly number: number
   /** Voters that have reported their term. */
   readonly heard: Set<ReplicaId>
-  /** Voters that cannot report it, because they lost their own hard state. */
+  /** Voters that cannot report their term reliably, because they lost their own hard state. */
   readonly uncertain: Set<ReplicaId>
   ticksToNextRequest: number
 }
@@ -57,13 +57,13 @@ export type Core = {
   vote: ReplicaId | null
   leader: ReplicaId | null
   commit: LogIndex
-  /** As reported by the host. Never decreases. */
+  /** The applied index that the host last reported. Never decreases. */
   applied: LogIndex
   /** The engine's applied index at startup. With a corrupt log it can exceed the last index. */
   readonly restored: LogIndex
   /** The last index returned in `Ready.committed` or covered by an accepted snapshot. */
   dispatched: LogIndex
-  /** Non-null while the log is corrupt. */
+  /** The index that the durable log must reach before this replica may vote again. Non-null only while the log is corrupt. */
   mayVoteFrom: LogIndex | null
   /** A leader has established the index that a corrupt log must reach: see `learnRepairGoal`. */
   isRepairGoalKnown: boolean
@@ -84,7 +84,8 @@ export type Core = {
   /** Election timeouts that this replica has skipped because of its apply backlog. */
   campaignsDeferred: number
   /**
-   * The latest pre-vote held back by a live leader or a pending vote write. It is answered when that ends.
+   * The latest pre-vote request that was deferred because the leader is alive or a vote is being written. It is answered
+   * once neither is the case.
    */
   heldPreVote: PreVote | null
   readonly votes: Map<ReplicaId, boolean>
@@ -238,8 +239,8 @@ export function resetElectionTimer(core: Core): void {
 }
 
 /**
- * Whether this replica may campaign: it may be needed as a voter, its log is intact, and no snapshot is being
- * installed.
+ * Whether this replica may campaign: it is a voter or its removal is uncommitted (`mayBeNeeded`), its log is intact, and no
+ * snapshot is being installed.
  */
 export function isPromotable(core: Core): boolean {
   return mayBeNeeded(core) && core.mayVoteFrom === null && core.installing === null
@@ -292,7 +293,7 @@ export function send(core: Core, message: Message): void {
   core.messages.push(message)
 }
 
-/** For messages that promise state which must survive a crash. */
+/** Queues a message until the current writes are durable. Use it for messages that promise state which must survive a crash. */
 export function sendAfterPersist(core: Core, message: Message): void {
   assert(message.from === core.id && message.to !== core.id)
   core.messagesAfterPersist.push(message)

@@ -38,7 +38,7 @@ test('an entry that was overwritten and then restored is durable only after its 
   assert.equal(durability.persistedIndex, 4)
 })
 
-test('truncation lowers both the persisted and the handed-out index', () => {
+test('truncation lowers both the persisted index and the last index submitted for writing', () => {
   const durability = fresh(9)
   durability.truncateFrom(at(5))
   assert.equal(durability.persistedIndex, 4)

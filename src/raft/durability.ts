@@ -4,8 +4,8 @@
  * Writes are handed out in Readys and complete in order, possibly many Readys later. Meanwhile the log may be
  * truncated and rewritten, even back to the same (term, index). Another write then lies between the two
  * writes of that entry, and a crash could leave that one on disk. Comparing terms when a write completes is
- * therefore not enough. Instead, each truncation lowers the index that every in-flight write can prove
- * durable.
+ * therefore not enough. Instead, each in-flight write records the index that is durable once it completes, and each
+ * truncation lowers that index.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -43,7 +43,7 @@ export class Durability {
     return this.#persistedIndex
   }
 
-  /** Entries after this one have not been handed out. */
+  /** The last index that a Ready has passed to the host for writing. */
   get handedOutIndex(): LogIndex {
     return this.#handedOutIndex
   }

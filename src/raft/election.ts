@@ -34,24 +34,26 @@ import { becomeCandidate, becomeFollower, becomePreCandidate, leaveRole } from '
 const HINT_RANK_TICKS = 2
 
 /**
- * The most vote requests per term. No sync takes this many election timeouts. Without a limit, a partitioned
- * candidate in a later term would depose the leader as soon as any follower forgot that leader.
+ * The maximum number of times that a candidate requests votes in one term. No fsync takes this many election timeouts.
+ * Without a limit, a partitioned candidate in a later term would depose the leader as soon as any follower forgot that
+ * leader.
  */
 const VOTE_REQUESTS_MAX = 20
 
 /**
- * A refused candidate normally campaigns again at its next timeout. On slow disks two rivals can repeat that in lockstep,
- * each time before the deciding vote is durable. After this many candidacies, each further one waits one timeout longer.
+ * A rejected candidate normally campaigns again at its next timeout. On slow disks, two competing candidates can repeat that
+ * in lockstep, each time before the deciding vote is durable. After this many candidacies, each further candidacy lasts one
+ * election timeout longer.
  */
 const EAGER_CANDIDACIES_MAX = 10
 
 /**
- * Consecutive election timeouts that a replica with an apply backlog skips. The other voters may lag just as
- * much.
+ * The maximum number of consecutive election timeouts that a replica with an apply backlog skips. It is small because the
+ * other voters may lag just as much.
  */
 const DEFERRED_CAMPAIGNS_MAX = 1
 
-/** The tick of followers and candidates. */
+/** Advances the election timer of a follower or candidate by one tick. */
 export function tickElection(core: Core): void {
   if (core.leader !== null) core.candidacies = 0
   if (isVoteBeingWritten(core)) {
@@ -83,7 +85,10 @@ function isVoteBeingWritten({ term, vote, leader, durability }: Core): boolean {
   return vote !== null && leader === null && !durability.hasVote(term, vote)
 }
 
-/** The candidate that received this replica's vote gets one election timeout to show that it won. */
+/**
+ * Whether a deferred pre-vote may be answered now. A candidate that received this replica's vote first gets one election
+ * timeout to show that it won.
+ */
 function mayAnswerHeldPreVote(core: Core): boolean {
   if (core.role !== 'follower' || core.heldPreVote === null || isLeaderAlive(core)) return false
   return core.leader !== null || core.vote === null || core.electionElapsed >= core.options.electionTicks
@@ -158,7 +163,7 @@ export function countOwnVote(core: Core): void {
 
 export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
   if (core.role !== 'preCandidate') return
-  // A grant for another term answers a campaign from before a crash.
+  // Ignore a grant for another term: it answers a campaign from before a crash.
   if (message.granted && message.term !== core.term + 1) return
   core.votes.set(message.from, message.granted)
   const result = outcome(core)
@@ -225,8 +230,8 @@ function ranksBefore(core: Core, message: PreVote): boolean {
 
 export function handleVote(core: Core, message: Vote): void {
   assert(message.term === core.term)
-  // A repairing replica never grants. It stays silent, because a rejection could make the candidate give up
-  // on votes that are about to arrive.
+  // A replica that is repairing its log never grants a vote. It does not reply, because a rejection could make the candidate give
+  // up on votes that are about to arrive.
   if (isRepairing(core)) return
   // Do not check this replica's own membership: it may not know yet that it is a voter. Its vote counts only
   // under the configuration in the candidate's log.
@@ -268,7 +273,7 @@ export function peerClosed(core: Core, peer: ReplicaId): void {
   else core.hintedCampaignIn = (rank + (hasGranted ? 1 : 0)) * HINT_RANK_TICKS
 }
 
-/** Returns true if a held pre-vote was granted as a result. */
+/** Clears the known leader. Returns true if a deferred pre-vote was granted as a result. */
 function forgetLeader(core: Core): boolean {
   assert(core.role !== 'leader')
   leaveRole(core, null)

@@ -97,7 +97,7 @@ export function offerSnapshot(
 ): boolean {
   if (term < core.term) return false
   if (term > core.term) becomeFollower(core, term, from)
-  // A second leader of one term: see conflicts.ts.
+  // Reject a snapshot from a second leader in the same term: see conflicts.ts.
   if (core.leader !== null && core.leader !== from) return false
   followLeader(core, from)
   const { position, membership } = snapshot

@@ -24,7 +24,7 @@ import {
 } from './replication.ts'
 import { becomeFollower } from './roles.ts'
 
-/** Limits uncommitted entries by count, because even empty payloads use memory. */
+/** The maximum number of uncommitted entries. A byte limit is not enough, because even empty payloads use memory. */
 export const UNCOMMITTED_ENTRIES_MAX = 65_536
 
 export function propose(core: Core, payload: Uint8Array): ProposeResult {
@@ -79,8 +79,8 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   if (hasAdvanced || countsAgain) {
     advanceCommit(core)
     if (core.role !== 'leader') return
-    // The peer may have answered a heartbeat round while it did not count, and it answers each round only
-    // once.
+    // Recheck the waiting reads: the peer may have answered a heartbeat round while it counted towards no quorum, and it answers
+    // each round only once.
     if (countsAgain) releaseReads(core)
     transferIfCaughtUp(core)
   }
@@ -96,7 +96,7 @@ function resumePipeline(core: Core, peer: Progress, isAgreed: boolean): void {
 function handleRejection(core: Core, peer: Progress, message: AppendReply): void {
   assert(message.conflict !== null)
   const hint = core.log.lastIndexWithTermAtMost(message.conflict.index, message.conflict.term)
-  // A corrupt log lacks entries that it acknowledged: it ends earlier, or in stale entries.
+  // A corrupt peer has lost entries that it acknowledged: its log is shorter, or ends in stale entries. Lower its match index.
   if (message.isRepairing && (message.index <= peer.match || message.conflict.index < peer.match)) {
     peer.isRepairing = true
     peer.lost(hint)
@@ -120,8 +120,8 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
 }
 
 /**
- * The peer may have lost acknowledged entries with its disk. Until its next append reply it is treated like a
- * corrupt log, and counts towards no quorum.
+ * A restarted peer may have lost acknowledged entries with its disk. Until its next append reply, the leader treats its log
+ * as corrupt and counts it towards no quorum.
  */
 export function peerRestarted(core: Core, id: ReplicaId): void {
   const peer = core.peerById.get(id)
@@ -131,7 +131,10 @@ export function peerRestarted(core: Core, id: ReplicaId): void {
   core.flushNeeded = true
 }
 
-/** How long the largest write may delay a peer's messages. Bounded: the peer's process may outlive its replica. */
+/**
+ * The maximum number of election timeouts for which `peerActive` can extend a timer, enough for the largest write. There is
+ * a limit because the peer's process may outlive its replica.
+ */
 const PROLONGED_TIMEOUTS_MAX = 60
 
 /**

@@ -11,7 +11,7 @@ export type Membership = {
   readonly learnersNext: readonly ReplicaId[]
 }
 
-/** The most replicas in one membership list. Also bounds what the decoder accepts. */
+/** The maximum number of replicas in one membership list. The decoder enforces the same limit. */
 export const MEMBERS_MAX = 63
 
 /** The initial membership of a joining replica, which learns its role from the log. */
@@ -34,7 +34,7 @@ export function isJoint(membership: Membership): boolean {
   return membership.votersOutgoing.length > 0
 }
 
-/** True when `id`'s vote counts in either half. */
+/** True if `id` is an incoming or an outgoing voter. */
 export function isVoter(membership: Membership, id: ReplicaId): boolean {
   return membership.voters.includes(id) || membership.votersOutgoing.includes(id)
 }
@@ -45,7 +45,7 @@ export function allMembers(membership: Membership): ReplicaId[] {
   return [...ids].sort(byId)
 }
 
-/** The voters of both halves, ascending. */
+/** The incoming and outgoing voters, in ascending order. */
 export function allVoters(membership: Membership): ReplicaId[] {
   return [...new Set([...membership.voters, ...membership.votersOutgoing])].sort(byId)
 }

@@ -91,5 +91,5 @@ export type Message =
   | TermRequest
   | TermReply
 
-/** The most entries in one append, regardless of size. Also bounds what the decoder accepts. */
+/** The maximum number of entries in one append, regardless of size. The decoder enforces the same limit. */
 export const MESSAGE_ENTRIES_MAX = 4096

@@ -170,8 +170,8 @@ export class Progress {
   }
 
   /**
-   * The peer has replied, or has been alive without replying for fewer than `periodsMax` periods (a large
-   * message).
+   * Whether the peer has replied, or has been alive without replying for fewer than `periodsMax` periods, as happens while a
+   * large message is in transit.
    */
   countsAsActive(periodsMax: number): boolean {
     return this.isRecentlyActive || (this.#isSeenAlive && this.#periodsSeen < periodsMax)

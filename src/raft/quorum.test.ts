@@ -17,7 +17,7 @@ test('a majority is more than half', () => {
   assert.deepEqual([1, 2, 3, 4, 5, 6, 7].map(majorityOf), [1, 2, 2, 3, 3, 4, 4])
 })
 
-test('the quorum value is the highest value held by a majority of each half', () => {
+test('the quorum value is the highest value reached by a majority of both incoming and outgoing voters', () => {
   const voters = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 })
   const values = fc.array(fc.nat(20), { minLength: 10, maxLength: 10 })
   fc.assert(
@@ -41,7 +41,7 @@ test('a configuration without voters reaches no quorum', () => {
   assert.equal(voteOutcome(members([]), new Map()), 'pending')
 })
 
-test('a joint election is won with both majorities and lost with either', () => {
+test('a joint election is won only with both majorities, and lost if either majority rejects', () => {
   const joint = members(ids(1, 2, 3), ids(3, 4, 5))
   const votes = (granted: number[], refused: number[]): Map<ReplicaId, boolean> =>
     new Map([
@@ -55,7 +55,7 @@ test('a joint election is won with both majorities and lost with either', () => 
   assert.equal(voteOutcome(joint, votes([4, 5], [1, 2])), 'lost')
 })
 
-test('a sole voter must be the only voter in both halves', () => {
+test('a sole voter must be the only voter in both the incoming and the outgoing configuration', () => {
   const [one] = ids(1)
   assert(isSoleVoter(members(ids(1)), one as ReplicaId))
   assert(!isSoleVoter(members(ids(1), ids(1, 2)), one as ReplicaId))

@@ -13,7 +13,7 @@ const entry = (index: number, term: number, bytes = 1): Entry => ({
   kind: EntryKind.command,
   payload: new Uint8Array(bytes),
 })
-/** Entries from 1 on, one per term given. */
+/** Builds a log that starts at index 1, with one entry for each given term. */
 const logOf = (...terms: number[]): RaftLog =>
   new RaftLog(
     position(0, 0),
@@ -31,7 +31,7 @@ test('an index outside the log has a null term, not term 0', () => {
   assert(log.matches(position(1, 2)))
 })
 
-test('the later term wins, then the longer log (§5.4.1)', () => {
+test('the log with the later last term is more up to date; with equal terms, the longer log is (§5.4.1)', () => {
   const log = logOf(1, 2, 2)
   assert(log.isUpToDate(position(2, 3)))
   assert(log.isUpToDate(position(2, 4)))

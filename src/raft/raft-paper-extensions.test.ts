@@ -113,7 +113,7 @@ test('§7 a follower that is too far behind is sent a snapshot, if it is alive',
   assert.equal(harness.raft.status().progress?.get(id(3))?.state, 'replicate')
 })
 
-test('§8 and thesis §6.4: a read waits for an entry of this term, then for a round that began after it', () => {
+test('§8 and thesis §6.4: a read waits for a commit in this term, then for a later heartbeat round', () => {
   const harness = new RaftHarness({ entries: logOf(1), term: 1, commit: 1 }).lead(2)
   assert(harness.raft.readIndex(7))
   harness.tick(2)
@@ -243,7 +243,7 @@ test('a leader does not count a corrupt peer, and resends from the end of its lo
   assert.equal(harness.raft.commit, 5)
 })
 
-test('a state that proves undetected log loss is rejected', () => {
+test('a recovered state that shows undetected log loss fails an assertion', () => {
   assert.throws(() => new RaftHarness({ entries: logOf(1), term: 1, commit: 2 }), /beyond the log's end/)
   assert.throws(() => new RaftHarness({ entries: logOf(1), term: 1, applied: at(2) }), /beyond the log's end/)
   assert.throws(() => new RaftHarness({ entries: logOf(3), term: 1 }), /ahead of the hard state/)
@@ -270,7 +270,7 @@ test('a large message in transit extends the timeouts of leader and follower, up
   assert.notEqual(leader.raft.role, 'leader')
 })
 
-test('a large entry is sent once, after a probe without it was accepted', () => {
+test('a large entry is sent only once, after the follower has accepted an empty probe', () => {
   const leader = new RaftHarness({ entries: logOf(1), term: 1 }).lead(2)
   leader.acknowledge(2, 2)
   leader.raft.reportUnreachable(id(2))

@@ -291,7 +291,7 @@ test('§5.3 only a conflict truncates: a late, shorter append changes nothing', 
   assert.deepEqual(harness.terms(), [1, 2], 'a conflict truncates')
 })
 
-test('§5.3 a follower commits no further than what the message has shown to match', () => {
+test('§5.3 a follower commits only up to the index at which the append shows that the logs match', () => {
   const harness = new RaftHarness({ entries: logOf(1, 1, 1), term: 1 })
   harness.append(2, 2, position(1, 1), [], 3)
   assert.equal(harness.raft.commit, 1, 'entries 2 and 3 may not be in the log of the leader')
@@ -339,7 +339,7 @@ test('§5.4.1 a candidate whose log is behind gets no vote', () => {
   }
 })
 
-test('§5.4.2 Fig. 8: entries of earlier terms are not committed by counting', () => {
+test('§5.4.2 Fig. 8: entries of earlier terms are not committed by counting replicas', () => {
   const harness = new RaftHarness({ entries: logOf(1, 2), term: 3 }).lead(2)
   harness.acknowledge(2, 2)
   harness.acknowledge(3, 2)

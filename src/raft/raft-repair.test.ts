@@ -140,7 +140,7 @@ test('a repaired replica grants no vote in the term in which the repair ended, e
   assert.deepEqual(find(again.step('vote', { ...ask, term: term(3) }), 'voteReply')[0]?.granted, true)
 })
 
-test('a repair goal from the leader of an earlier term does not end the repair in a later term', () => {
+test('a repair does not end in a later term based on the commit index from the leader of an earlier term', () => {
   const harness = new RaftHarness(LOST)
   harness.append(2, 2, position(2, 2), [], 2)
   reportTerm(harness, 2, 2)
@@ -156,7 +156,7 @@ test('a repair goal from the leader of an earlier term does not end the repair i
   assert.equal(harness.raft.commit, 3)
 })
 
-test('a term reply to an earlier incarnation is ignored, and one with an earlier term counts', () => {
+test('a term reply for an earlier incarnation is ignored, but a reply that carries an earlier term counts', () => {
   const harness = new RaftHarness({ ...LOST, term: 7, entries: logOf(1, 2) })
   const [first] = requests(harness)
   assert(first !== undefined)
@@ -167,7 +167,7 @@ test('a term reply to an earlier incarnation is ignored, and one with an earlier
   assert.deepEqual(harness.raft.status().repair?.waitsFor, [3])
 })
 
-test('a replica that lost its vote reports its term as unsure, and a term request does not change the term', () => {
+test('a replica that lost its vote marks its term reply as uncertain, and a term request changes no term', () => {
   const question = { from: id(2), term: term(9), number: 4 }
   const whole = new RaftHarness({ entries: logOf(1), term: 2 })
   assert.deepEqual(find(whole.step('termRequest', question), 'termReply')[0]?.isCertain, true)

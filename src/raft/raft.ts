@@ -54,7 +54,7 @@ export type RaftState = {
   /** The membership in force at `base`. */
   readonly membership: Membership
   readonly entries: readonly Entry[]
-  /** ≥ base.index; entries up to here are not handed out again. */
+  /** The applied index, at least `base.index`. Entries up to it are not returned in `Ready.committed` again. */
   readonly applied: LogIndex
   /**
    * Null if the log is intact. Otherwise storage lost synced records, and this is the highest index that the
@@ -145,14 +145,14 @@ export type RaftStatus = {
   readonly logBytes: number
   /** Non-null while the log is corrupt. */
   readonly repair: RepairStatus | null
-  /** Only on the leader. */
+  /** The replication progress of each peer. Null unless this replica is the leader. */
   readonly progress: ReadonlyMap<ReplicaId, PeerProgress> | null
 }
 
 export type RepairStatus = {
-  /** The index that this replica's log must reach, as far as it is known. */
+  /** The index that this replica's log must reach before the repair can end. It may still rise until `isGoalKnown` is set. */
   readonly goal: LogIndex
-  /** A leader has reported its commit index. */
+  /** True once a leader has reported its commit index, which the repaired log must reach. */
   readonly isGoalKnown: boolean
   /** Voters that have not reported their term, because they are unreachable or lost their own hard state. */
   readonly waitsFor: readonly ReplicaId[]
@@ -205,7 +205,10 @@ export interface Raft {
   lagOf(member: ReplicaId): number | null
 
   tick(): void
-  /** A message with a conflict must not be passed to `step`. Changes nothing. */
+  /**
+   * Checks a message for evidence of a rolled-back disk, without changing any state. A message with a conflict must not be
+   * passed to `step`.
+   */
   findConflict(message: Message): Conflict | null
   step(message: Message): void
   /**
@@ -214,8 +217,8 @@ export interface Raft {
    */
   peerClosed(peer: ReplicaId): void
   /**
-   * The process of `peer` has restarted; the host steps no further messages from the old process. The peer
-   * may have lost acknowledged entries, so they count again only after it reports an intact log.
+   * The process of `peer` has restarted; the host passes no further messages from the old process to `step`. The peer may
+   * have lost acknowledged entries, so its acknowledgements count again only after it reports an intact log.
    */
   peerRestarted(peer: ReplicaId): void
   /** `peer` is alive, although no complete message has arrived: a large one is in transit to or from it. */

@@ -7,7 +7,7 @@ import { ForwardedReads, ReadQueue } from './read-queue.ts'
 const from = 1 as ReplicaId
 const at = (index: number): LogIndex => index as LogIndex
 
-test('reads are released by their round, in order', () => {
+test('reads are released in order once their heartbeat round is acknowledged', () => {
   const queue = new ReadQueue()
   queue.push({ from, context: 1 }, at(5), 1)
   queue.push({ from, context: 2 }, at(5), 1)
@@ -27,7 +27,7 @@ test('reads are released by their round, in order', () => {
   assert(queue.isIdle)
 })
 
-test('early reads are taken once, or dropped with the rest', () => {
+test("reads queued before the leader's first commit are returned only once, by takeEarly or takeAll", () => {
   const queue = new ReadQueue()
   queue.pushEarly({ from, context: 1 })
   assert.equal(queue.takeEarly().length, 1)

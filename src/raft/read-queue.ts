@@ -6,11 +6,11 @@ import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 
-/** The most reads waiting on one leader, counting each follower batch as one. */
+/** The maximum number of reads waiting on one leader, counting each follower batch as one. */
 export const WAITING_READS_MAX = 65_536
-/** The most unanswered batches on a follower. */
+/** The maximum number of unanswered batches on a follower. */
 export const FORWARDED_BATCHES_MAX = 1024
-/** The most reads in one batch. */
+/** The maximum number of reads in one batch. */
 export const BATCH_READS_MAX = 65_536
 
 export type Read = { readonly from: ReplicaId; readonly context: number }

@@ -62,7 +62,8 @@ export function takeReady(core: Core): Ready {
 
 export function written(core: Core): WrittenState | null {
   const { log, durability, installing } = core
-  // Wait for the engine to have the snapshot, but not the WAL, or a corrupt WAL could never be rewritten.
+  // Wait until the snapshot is installed in the engine, but not until its WAL record is durable: otherwise a corrupt WAL could
+  // never be rewritten.
   if (core.snapshot !== null || (installing !== null && core.applied < installing.index)) return null
   const first = (log.base.index + 1) as LogIndex
   const last = durability.handedOutIndex
@@ -140,8 +141,8 @@ function takeEntries(core: Core): readonly Entry[] {
 }
 
 /**
- * A new commit index alone does not justify a disk write, so it is included in the next one. The stored
- * commit index never exceeds the durable log, so a shorter log at recovery has lost entries.
+ * Returns the hard state to write, if any. A new commit index alone does not justify a disk write, so it is included in the
+ * next write. The stored commit index never exceeds the durable log, so a shorter log at recovery has lost entries.
  */
 function takeHardState(core: Core, isWriting: boolean): HardState | null {
   const commit = Math.min(core.commit, core.durability.persistedIndex) as LogIndex

@@ -22,9 +22,9 @@ import type { TermReply, TermRequest } from './message.ts'
 import type { RepairStatus } from './raft.ts'
 
 /**
- * Takes the leader's commit index as the repair goal, once it covers an entry of the current term. All
- * entries committed earlier are then in the leader's log. Any later acknowledgements from this replica no
- * longer count, because the leader learned of the corruption (`peerRestarted`) before it sent this message.
+ * Sets the index that the repaired log must reach to the leader's commit index, once that covers an entry of the current
+ * term. All entries committed earlier are then in the leader's log. Any later acknowledgements from this replica no longer
+ * count, because the leader learned of the corruption (`peerRestarted`) before it sent this message.
  */
 export function learnRepairGoal(core: Core, leaderCommit: LogIndex): void {
   if (core.mayVoteFrom === null || core.log.termAt(leaderCommit) !== core.term) return
@@ -33,8 +33,8 @@ export function learnRepairGoal(core: Core, leaderCommit: LogIndex): void {
 }
 
 /**
- * Called when the term advances. The lost vote may have replaced the earlier leader, and with it the log that
- * set the repair goal.
+ * Called when the term advances. The lost vote may have elected a new leader with a different log, so the index that the
+ * repaired log must reach has to be learned again.
  */
 export function forgetRepairGoal(core: Core): void {
   if (core.lostVote !== null) core.isRepairGoalKnown = false
@@ -45,8 +45,8 @@ export function endRepair(core: Core): void {
   if (core.durability.persistedIndex < core.mayVoteFrom) return
   if (core.lostVote !== null) {
     if (awaitedVoters(core, core.lostVote).length > 0) return
-    // This term's vote may already have been cast. Recording a vote for itself blocks another and elects no
-    // leader, because this replica only campaigns in later terms.
+    // This term's vote may already have been cast. Recording a vote for this replica prevents a second vote and elects no leader,
+    // because this replica only campaigns in later terms.
     core.vote ??= core.id
     core.lostVote = null
   }
@@ -67,7 +67,7 @@ export function handleTermRequest(core: Core, message: TermRequest): void {
   send(core, { kind: 'termReply', ...reply, isCertain: core.lostVote === null })
 }
 
-/** Accepts replies of any term. `step` has already advanced to a later one. */
+/** Accepts replies of any term. If the reply has a later term, `step` has already advanced to it. */
 export function handleTermReply(core: Core, message: TermReply): void {
   const { lostVote } = core
   if (lostVote === null || message.number !== lostVote.number) return
@@ -87,9 +87,9 @@ export function describeRepair(core: Core): RepairStatus | null {
 }
 
 /**
- * The unheard replicas that may have received the lost vote and could still win with it: the voters of the
- * membership in force at the commit index and of every later one. A voter of only earlier memberships lacks a
- * committed entry, and cannot win an election.
+ * The replicas that have not reported their term, may have received the lost vote and could still win with it: the voters of
+ * the membership in force at the commit index and of every later one. A voter of only earlier memberships lacks a committed
+ * entry, and cannot win an election.
  */
 function awaitedVoters(core: Core, { heard }: LostVote): ReplicaId[] {
   return core.memberships.votersFrom(core.commit).filter((id) => id !== core.id && !heard.has(id))

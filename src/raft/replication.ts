@@ -22,7 +22,10 @@ import { becomeFollower } from './roles.ts'
 
 const NO_ENTRIES: readonly Entry[] = []
 const NO_PAYLOAD = new Uint8Array(0)
-/** Every heartbeat reply repeats a probe, so a larger entry waits until an empty probe has been accepted. */
+/**
+ * The maximum payload of a probe. A probe is resent after every heartbeat reply, so a larger entry is sent only after an
+ * empty probe has been accepted.
+ */
 const PROBE_BYTES_MAX = 2 * 1024 * 1024
 
 /**
@@ -165,8 +168,8 @@ export function broadcastHeartbeat(core: Core): void {
 }
 
 /**
- * Commits what a quorum holds durably. Only entries of the current term are committed by counting (§5.4.2);
- * earlier ones follow, because the log matches.
+ * Commits the entries that are durable on a quorum. Only entries of the current term are committed by counting replicas
+ * (§5.4.2); earlier entries are committed with them, by the Log Matching property.
  */
 export function advanceCommit(core: Core): void {
   assert(core.role === 'leader')

@@ -51,7 +51,7 @@ export function leaveRole(core: Core, leader: ReplicaId | null): void {
   core.heartbeatElapsed = 0
   core.flushNeeded = false
   core.roundNeeded = false
-  // These snapshots would be sent on behalf of a leadership that has ended.
+  // Cancel the pending snapshot requests, because this replica is no longer the leader.
   if (core.snapshotsToSend.length > 0) core.snapshotsToSend = []
   if (core.peers.length > 0) {
     core.peers = []

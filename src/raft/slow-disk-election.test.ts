@@ -133,7 +133,7 @@ for (const timeouts of [0.1, 1, 2, 5, 8]) {
   })
 }
 
-test('a candidate that a rival refuses in every term eventually waits for the deciding vote', () => {
+test('a candidate that another candidate rejects in every term eventually waits for the deciding vote', () => {
   const harness = new RaftHarness()
   const [, rival, slow] = IDS as [ReplicaId, ReplicaId, ReplicaId]
   const slowVoteTicks = 6 * ELECTION_TICKS

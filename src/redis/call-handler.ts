@@ -15,11 +15,14 @@ export type CallHandlerFactory = (caller: {
   readonly keys: KeySession
 }) => CallHandler
 
-/** How an operation executes Redis commands. */
+/** The interface through which an operation executes Redis commands. */
 export type KeySession = {
   /** The caller's Redis database. */
   readonly database: number
-  /** For an operation that sends commands by another path than `execute`: the denial, or null if the caller may send them. */
+  /**
+   * Authorizes commands that an operation sends without using `execute`. Returns the denial, or null if the caller may send
+   * them.
+   */
   refusalOf(request: DataRequest): ErrorReply | null
   /**
    * Executes a request in the caller's Redis database, after the caller's earlier requests. A denial is an error reply.
@@ -27,8 +30,8 @@ export type KeySession = {
    */
   execute(request: DataRequest): Promise<Reply>
   /**
-   * Waits until a blocking command may find data, without taking any. Resolves with the arguments to attempt, with an
-   * error, or with null if the wait was interrupted.
+   * Waits until a blocking command may find data, without consuming any. Resolves with the arguments for the next attempt,
+   * with an error, or with null if the wait was interrupted.
    */
   awaitData(request: BlockingRequest, signal: AbortSignal | undefined): Promise<Reply>
 }

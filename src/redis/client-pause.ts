@@ -23,7 +23,7 @@ export class ClientPause {
     this.#waiting.add(run)
   }
 
-  /** 0 if there is no pause. */
+  /** The time at which the pause ends; 0 if there is no pause. */
   get untilMs(): number {
     return this.#untilMs
   }

@@ -93,7 +93,7 @@ describe('EXEC', () => {
     assert.ok(reply.startsWith('*4\r\n+OK\r\n+OK\r\n*14\r\n'))
     assert.ok(reply.endsWith('$1\r\n1\r\n'))
     assert.deepEqual(names(), ['get'])
-    // RESP3 from then on.
+    // The connection uses RESP3 after the transaction.
     assert.equal(answer(null), '_\r\n')
   })
 
@@ -139,7 +139,7 @@ describe('EXEC', () => {
     assert.equal(client.take(), '+OK\r\n')
   })
 
-  test('a WATCH that fails watches nothing', () => {
+  test('a failed WATCH adds no watched keys', () => {
     const { client, asked, answer } = connect()
     client.receive(words('watch a', 'multi', 'get a', 'exec'))
     assert.match(answer(error('CLUSTERDOWN no leader')), /^-CLUSTERDOWN/)

@@ -59,7 +59,7 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     return this.#queue !== null
   }
 
-  /** As CLIENT LIST shows it: -1 outside a transaction. */
+  /** The number of queued commands, or -1 outside a transaction, as CLIENT LIST shows it. */
   get queuedCommands(): number {
     return this.#queue?.length ?? -1
   }

@@ -9,13 +9,13 @@ export type ClusterNode = {
   readonly host: string
   readonly port: number
   readonly peerPort: number
-  /** As this node sees it. */
+  /** Whether the local node is connected to this node. */
   readonly isConnected: boolean
   /** The node may run a release without SENTINEL, ROLE and client tracking. */
   readonly mayLackSentinel: boolean
 }
 
-/** The slots of one group. Any node accepts their commands, but `leader` needs no forwarding. */
+/** The slots of one group. Any node accepts commands for these slots, but only `leader` executes them without forwarding. */
 export type ClusterShard = {
   /** Inclusive ranges, in ascending order. */
   readonly slots: readonly (readonly [number, number])[]
@@ -96,7 +96,10 @@ export function nodeLines(view: ClusterView, replicasOf: string | null = null): 
   return lines
 }
 
-/** CLUSTER INFO. Reports `ok` during an election too: commands wait it out, and clients would otherwise drop their state. */
+/**
+ * CLUSTER INFO. Reports `ok` even during an election, because commands wait for the election to end and clients would
+ * otherwise discard their cluster state.
+ */
 export function clusterFacts({ nodes, shards, self }: ClusterView): ByteString {
   const assigned = shards.reduce((sum, shard) => sum + slotCount(shard), 0)
   const epochs = shards.map(({ term }) => term)

@@ -33,7 +33,7 @@ function setUp() {
   return { server, connect }
 }
 
-test('an invalidation during a read follows the reply of that read', async () => {
+test("an invalidation that arrives during a read is sent after that read's reply", async () => {
   const { server, connect } = setUp()
   const { client, state, take, call } = connect()
   await call('HELLO 3', 'CLIENT TRACKING ON')
@@ -46,7 +46,7 @@ test('an invalidation during a read follows the reply of that read', async () =>
   assert.equal(await take(), `$3\r\nold\r\n${invalidation('k')}`)
 })
 
-test("a connection's own write invalidates with its reply, before the change arrives", async () => {
+test("a connection's own write invalidates its cache with the reply, before the change event arrives", async () => {
   const { state, call } = setUp().connect()
   await call('HELLO 3', 'CLIENT TRACKING ON', 'GET k')
   state.replies.push(OK)
@@ -64,7 +64,7 @@ test("a NOLOOP write that changed nothing does not hide another client's change"
   assert.equal(await take(), `:0\r\n${invalidation('k')}`)
 })
 
-test('a transaction tracks its keys at EXEC, also with the tracking commands in its queue', async () => {
+test("a transaction's keys are tracked at EXEC, even if it queues CLIENT TRACKING or CACHING", async () => {
   const { server, connect } = setUp()
   const { take, call } = connect()
   assert((await call('HELLO 3', 'MULTI', 'CLIENT TRACKING ON OPTIN', 'GET a', 'EXEC')).endsWith(ALL_INVALID))
@@ -75,7 +75,7 @@ test('a transaction tracks its keys at EXEC, also with the tracking commands in 
   assert.equal(await take(), invalidation('b') + invalidation('d'))
 })
 
-test('CLIENT CACHING NO ends with a refused command', async () => {
+test('CLIENT CACHING NO is consumed by the next command, even if that command is rejected', async () => {
   const { server, connect } = setUp()
   const { take, call } = connect()
   await call('HELLO 3', 'CLIENT TRACKING ON OPTOUT', 'CLIENT CACHING NO', 'GET', 'GET k')
@@ -83,7 +83,7 @@ test('CLIENT CACHING NO ends with a refused command', async () => {
   assert.equal(await take(), invalidation('k'))
 })
 
-test('the table evicts its oldest keys at either limit, and a closed client leaves nothing', async () => {
+test('the tracking table evicts its oldest keys at the key or byte limit, and drops a closed client', async () => {
   const { server, connect } = setUp()
   const { client, call } = connect()
   await call('HELLO 3', 'CLIENT TRACKING ON', 'CONFIG SET tracking-table-max-keys 2', 'GET a', 'GET b')
@@ -99,7 +99,7 @@ test('the table evicts its oldest keys at either limit, and a closed client leav
   assert.deepEqual(server.tracking.totals, { clients: 0, keys: 0, items: 0, prefixes: 0 })
 })
 
-test("a user is not told of keys that it cannot read, and cannot redirect to another user's connection", async () => {
+test("a user gets no invalidations for unreadable keys, and cannot redirect to another user's connection", async () => {
   const { server, connect } = setUp()
   await connect().call('ACL SETUSER tenant on >secret ~mine:* +@all')
   const { take, call } = connect()
@@ -141,7 +141,7 @@ test('MONITOR shows commands when they execute, escaped and without secrets', as
   assert.equal(await monitor.take(), '')
 })
 
-test('MONITOR needs its rule and all keys and channels, and ends when they are revoked', async () => {
+test('MONITOR requires its ACL rule and access to all keys and channels, and ends when they are revoked', async () => {
   const { connect } = setUp()
   const [admin, user] = [connect(), connect()]
   await admin.call('ACL SETUSER watcher on >secret')

@@ -1,4 +1,4 @@
-/** Shows the commands that are about to execute to client tracking and to MONITOR. */
+/** Reports each command that is about to execute to client tracking and to MONITOR. */
 import type { ByteString } from '../base/bytes.ts'
 import type { QueuedCommand } from './client-transaction.ts'
 import type { TableEntry } from './command-table.ts'
@@ -8,19 +8,19 @@ import { trackReads } from './tracking/track-commands.ts'
 
 type Queue = readonly QueuedCommand<TableEntry>[]
 
-/** The only check on the path of a command while no client tracks or monitors. */
+/** Whether the connection uses tracking or any client runs MONITOR. If not, this check is the only overhead per command. */
 export function isObserved(session: RedisSession, server: ServerFacts): boolean {
   return session.tracker !== null || server.monitors.isActive
 }
 
-/** For an authorized command outside a transaction. */
+/** Reports an authorized command outside a transaction. */
 export function observeCommand(
   session: RedisSession,
   server: ServerFacts,
   entry: TableEntry,
   args: ByteString[],
 ): void {
-  // The connection reports these again, with the commands that they contain.
+  // Skip EXEC and HOLDFAST.ONCE: the connection reports them later, with the commands that they contain.
   if (entry.run === 'exec' || entry.run === 'once') return
   server.monitors.show(session, entry.info, args)
   // CLIENT CACHING stays in effect through other CLIENT commands, and from MULTI to EXEC.
@@ -34,7 +34,7 @@ export function observeTransaction(session: RedisSession, server: ServerFacts, q
   if (session.tracker !== null) trackReads(server.tracking, session.tracker, queue)
 }
 
-/** A refused command or transaction uses up CLIENT CACHING too. */
+/** Clears the CLIENT CACHING override, which a rejected command or transaction also consumes. */
 export function observeRefusal({ tracker }: RedisSession): void {
   if (tracker !== null) tracker.hasCachingOverride = false
 }

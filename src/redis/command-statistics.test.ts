@@ -67,13 +67,13 @@ test('passwords are redacted, and EXEC itself is not logged as slow', () => {
   )
 })
 
-test('a negative limit logs nothing', () => {
+test('a negative threshold disables the slow log', () => {
   const { statistics, run } = make({ slowerThanUs: -1, entriesMax: 10 })
   run(['get', 'k'], 5_000)
   assert.equal(statistics.slow.length, 0)
 })
 
-test('calls, time and failures are counted by command, errors by their first word', () => {
+test('calls, time and failures are counted per command, and errors per error prefix', () => {
   const { statistics, run } = make({ slowerThanUs: -1, entriesMax: 10 })
   run(['get', 'k'], 2)
   run(['get', 'k'], 3, error('WRONGTYPE no'))

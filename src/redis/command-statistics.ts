@@ -43,7 +43,7 @@ export type SlowLogSettings = {
 const SLOW_LIMITS = { argumentsMax: 32, argumentBytesMax: 128 }
 const ERROR_PREFIXES_MAX = 128
 const SECOND_MS = 1_000
-/** Their arguments may hold passwords, or URLs with credentials. */
+/** Commands whose arguments may contain passwords, or URLs with credentials. */
 const SECRET_COMMANDS: ReadonlySet<string> = new Set([
   'acl|dryrun',
   'acl|setuser',
@@ -106,7 +106,7 @@ export class CommandStatistics {
     if (!info.flags.includes('skip_slowlog')) this.#addSlow(info, args, durationMs, client)
   }
 
-  /** For a command inside a transaction, which is not recorded on its own. */
+  /** Counts the keyspace hits and misses of a command inside a transaction, which is not recorded on its own. */
   countLookups(info: CommandInfo, args: readonly ByteString[], reply: Reply): void {
     if (!isError(reply)) lookupCounterOf(info)?.(this.lookups, reply, args)
   }

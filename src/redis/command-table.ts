@@ -30,7 +30,7 @@ export type TableEntry = CatalogEntry & {
 }
 
 export interface CommandTable extends CommandCatalog {
-  /** For the parser. */
+  /** The interned command names, which the RESP parser uses. */
   readonly knownNames: KnownNames
   resolve(args: readonly ByteString[]): TableEntry | ErrorReply
 }

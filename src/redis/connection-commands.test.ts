@@ -104,7 +104,7 @@ describe('INFO', () => {
 })
 
 describe('CONFIG SET', () => {
-  test('changes all parameters, or none', () => {
+  test('sets several parameters atomically', () => {
     const server = createStubServer(REDIS_COMMANDS)
     const client = connect(server)
     assert.match(call(client, 'CONFIG', 'SET', 'maxclients', '50', 'timeout', 'x'), /^-ERR CONFIG SET failed/)
@@ -124,7 +124,7 @@ describe('CONFIG SET', () => {
 })
 
 describe('COMMAND', () => {
-  test('knows every command, in every spelling', () => {
+  test('resolves every command name case-insensitively', () => {
     const names = REDIS_COMMANDS.entries.map((entry) => entry.info.name)
     assert.deepEqual(names, [...names].sort())
     assert.equal(call(connect(), 'COMMAND', 'COUNT'), `:${names.length}\r\n`)
@@ -137,7 +137,7 @@ describe('COMMAND', () => {
     }
   })
 
-  test('DOCS nests subcommands; LIST finds them', () => {
+  test('DOCS nests subcommands under their container, and LIST includes them', () => {
     const docs = call(connect(), 'COMMAND', 'DOCS', 'config')
     assert.match(docs, /config\|get\r\n[^]*summary/)
     assert.equal(
@@ -156,7 +156,7 @@ describe('COMMAND', () => {
 
 describe('HELP', () => {
   for (const container of ['CLIENT', 'CONFIG', 'COMMAND']) {
-    test(`${container} HELP names every subcommand`, () => {
+    test(`${container} HELP lists every subcommand`, () => {
       const help = call(connect(), container, 'HELP')
       for (const info of REDIS_COMMANDS.describe(container)?.subcommands ?? []) {
         assert.ok(help.includes(`+${info.name.split('|')[1]?.toUpperCase()}`), info.name)

@@ -25,14 +25,14 @@ export type RedisConnectionOptions = {
   ) => BlockedCommand
   /** See `KeySession.awaitData`. */
   readonly awaitData?: (request: BlockingRequest, signal: AbortSignal) => Promise<Reply>
-  /** Executes HOLDFAST.CALL. Null until the node serves. */
+  /** Returns the factory for HOLDFAST.CALL handlers, or null until the node is ready to serve. */
   readonly callHandlers?: () => CallHandlerFactory | null
   /**
    * Serves reads synchronously, if that is currently possible. Valid until the connection executes another
    * request or returns.
    */
   readonly immediateReads?: () => ImmediateReads | null
-  /** Called once per `receive` or event loop turn, unless the replies are very large. */
+  /** Writes to the socket. Called once per `receive` or event loop turn, unless the replies are very large. */
   readonly write: (bytes: ByteString) => void
   /** The bytes written but not yet passed to the operating system. */
   readonly bufferedBytes: () => number
@@ -42,7 +42,7 @@ export type RedisConnectionOptions = {
   readonly laterTurn: (run: () => void) => void
   /** Pauses or resumes reading from the client. */
   readonly pauseChanged: (isPaused: boolean) => void
-  /** Replies have been written, or the socket has sent some. */
+  /** Called when replies have been written, or the socket has sent some of them. */
   readonly onOutput?: () => void
   /** Flushes the output, then closes. Called once. */
   readonly end: () => void
@@ -50,7 +50,7 @@ export type RedisConnectionOptions = {
   readonly destroy: () => void
   readonly limits?: MemoryLimits | undefined
   readonly maxPipelined?: number
-  /** Not below the socket's high-water mark, or `drained` might never be called. */
+  /** The limit on buffered output. It must be at least the socket's high-water mark, or `drained` might never be called. */
   readonly maxOutputBytes?: number
 }
 

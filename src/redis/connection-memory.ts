@@ -1,5 +1,5 @@
 /**
- * A Redis connection's part of the memory budget of all clients: unparsed input, queued and executing
+ * Tracks one Redis connection's usage of the memory budget that all clients share: unparsed input, queued and executing
  * commands, and unsent replies.
  *
  * Failure model: if the budget reclaims input, the client gets its pending replies and then an error, and
@@ -8,11 +8,14 @@
 import type { ReplyQueue } from './reply-queue.ts'
 import type { RespParser } from './resp-parser.ts'
 
-/** A connection stops reading when its requests without a reply exceed this. */
+/** A connection stops reading when the total size of its unanswered requests exceeds this. */
 const EXECUTING_BYTES_MAX = 16 * 1024 * 1024
-/** Under memory pressure, a connection stops reading above these. */
+/** Replaces `EXECUTING_BYTES_MAX` under memory pressure. */
 const PRESSURE_EXECUTING_BYTES_MAX = 256 * 1024
-/** Above the socket's high-water mark, so that a drain event follows. */
+/**
+ * Under memory pressure, a connection stops reading when its unsent output exceeds this. It is above the socket's high-water
+ * mark, so a drain event always follows.
+ */
 const PRESSURE_OUTPUT_BYTES_MAX = 2 * 1024 * 1024
 
 export type MemoryLimits = {
@@ -25,7 +28,7 @@ type Transaction = { readonly heldBytes: number; abort(): void; unwatch(): void 
 type Owner = { readonly onInputDropped: () => void; readonly destroy: () => void }
 
 export class ConnectionMemory {
-  /** The arguments of the calls that reply out of order (library-calls.ts). */
+  /** The total size of the arguments of the HOLDFAST.CALL commands that reply out of order (library-calls.ts). */
   callBytes = 0
   readonly #parser: RespParser
   readonly #replies: ReplyQueue

@@ -10,7 +10,7 @@ export type ParsedCommand = {
   readonly info: CommandInfo
   /** `args[0]` is the lower-case name; the other arguments are as sent. The arity was checked. */
   readonly args: readonly ByteString[]
-  /** Absent: 0. */
+  /** The Redis database; 0 by default. */
   readonly database?: number
   /** Allows a stale read. */
   readonly mayBeStale: boolean

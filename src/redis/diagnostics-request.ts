@@ -1,9 +1,9 @@
 /** The requests that HOLDFAST.DIAGNOSTICS can make to the process. */
 
 export const PROFILE_KINDS = ['cpu', 'heap'] as const
-/** `main` runs the event loop of the node; `search` keeps and searches the loaded collections. */
+/** `main` runs the node's event loop; `search` holds the loaded collections and runs searches on them. */
 export const PROFILE_THREADS = ['main', 'search'] as const
-/** Keeps a profile to a few megabytes. */
+/** The maximum duration of a profile, which limits its size to a few megabytes. */
 export const PROFILE_MS_MAX = 120_000
 
 export type ProfileRequest = {

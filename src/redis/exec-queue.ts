@@ -23,7 +23,10 @@ export function commandOf(
   return { kind: 'command', info: entry.info, args, database, mayBeStale }
 }
 
-/** The state machine's commands, each in the database that is selected at its place in the queue. */
+/**
+ * Returns the queued commands that the state machine executes, each with the database that is selected at its position in
+ * the queue.
+ */
 export function dataCommandsOf(queue: Queue, selected: number): readonly ParsedCommand[] {
   let database = selected
   return queue.flatMap(({ entry, args }) => {
@@ -35,8 +38,8 @@ export function dataCommandsOf(queue: Queue, selected: number): readonly ParsedC
 }
 
 /**
- * Wraps the callback of a transaction, so that its PUBLISH commands reply with their receivers. Counting starts before the commit,
- * because a subscriber may leave as soon as it has the message.
+ * Wraps the callback of a transaction, so that each of its PUBLISH commands replies with the number of receivers. Counting
+ * starts before the commit, because a subscriber may leave as soon as it has the message.
  */
 export function withReceivers(
   commands: readonly ParsedCommand[],
@@ -58,8 +61,8 @@ export function withReceivers(
 }
 
 /**
- * Runs the connection's own commands and puts their replies among those of the state machine. The result is late if
- * one of the commands is, such as AUTH or ACL SETUSER.
+ * Runs the queued connection commands and merges their replies with those of the state machine, in queue order. Returns a
+ * `LateReply` if one of the commands is asynchronous, such as AUTH or ACL SETUSER.
  */
 export function joinReplies(
   queue: Queue,

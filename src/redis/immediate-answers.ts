@@ -2,8 +2,8 @@
  * The fast path for reads: a connection answers them while it parses its requests. This is the common case
  * for a cache, and costs only parsing, lookup and encoding.
  *
- * One read permit serves all reads of an input chunk. Once a request takes the slow path, all later ones in
- * the chunk do too, because it may be a write that they must see.
+ * The connection checks once per input chunk whether reads can be served synchronously. Once a request takes the slow path,
+ * all later ones in the chunk do too, because it may be a write that they must see.
  */
 import type { KvCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
@@ -47,7 +47,10 @@ export class ImmediateAnswers {
     this.#reads = null
   }
 
-  /** Call at the end of a chunk. Its replies are sent together, so each read is recorded with the duration of all. */
+  /**
+   * Call at the end of an input chunk. Its replies are sent together, so the latency recorded for each read is that of the
+   * whole chunk.
+   */
   finish(server: ServerFacts, session: RedisSession): void {
     this.#reads = undefined
     if (this.#answered.length === 0) return

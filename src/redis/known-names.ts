@@ -27,7 +27,10 @@ export function makeKnownNames(names: Iterable<string>): KnownNames {
   return known
 }
 
-/** Seven bits per byte make 28 bits, which V8 stores without allocating. After a non-ASCII byte the result stays -1. */
+/**
+ * Packs one more byte of a name into an integer. Four bytes of seven bits make 28 bits, which V8 stores without allocating.
+ * After a non-ASCII byte the result stays -1.
+ */
 export function appendNameByte(packed: number, byte: number): number {
   return packed < 0 || byte === 0 || byte > 0x7f ? -1 : (packed << 7) | byte
 }

@@ -18,7 +18,7 @@ import type { ParsedCommand } from './data-request.ts'
 /** The part of a connection that a call uses. */
 export type CallReplies = {
   readonly memory: { callBytes: number }
-  /** Answers the request in its place in the reply order. Null: it has no reply there. */
+  /** Answers the request at its position in the reply order. If `reply` is null, nothing is sent for that position. */
   readonly answer: (request: number, reply: Reply | null) => void
   /** Appends a reply to the reply order. */
   readonly append: (reply: Reply) => void
@@ -32,7 +32,7 @@ const STARTING = error('LOADING Holdfast is waiting for its cluster')
 export class LibraryCalls {
   readonly #options: RedisConnectionOptions
   readonly #replies: CallReplies
-  /** By call ID, or by negative request number for a call without one. */
+  /** The running calls, keyed by call ID, or by the negated request number for a call without an ID. */
   readonly #running = new Map<number, AbortController>()
   readonly #waits = new Set<AbortController>()
   #handler: { readonly principal: Principal; readonly run: CallHandler } | null = null
@@ -46,7 +46,7 @@ export class LibraryCalls {
     return this.#running.size === 0
   }
 
-  /** The connection has authenticated the user. */
+  /** Starts a call. The connection must already have authenticated the user. */
   start(request: number, words: readonly ByteString[]): void {
     const call = parseCall(words)
     if (call.kind === 'error') this.#replies.answer(request, call)
@@ -86,7 +86,7 @@ export class LibraryCalls {
       this.#replies.memory.callBytes -= bytes
       const command = { info: HOLDFAST_CALL.info, args: ['holdfast.call', operation] }
       const endedMs = server.monotonicMs()
-      // A wait is not latency.
+      // Record no latency for a `wait` operation, whose duration is time spent blocked.
       server.statistics.record(command, outcome, operation === 'wait' ? endedMs : startedMs, endedMs, session)
       if (id === 0) this.#replies.answer(request, [id, outcome])
       else this.#replies.append([id, outcome])

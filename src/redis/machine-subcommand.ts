@@ -1,4 +1,7 @@
-/** A subcommand that the state machine executes, such as OBJECT ENCODING. Its row there has the full name. */
+/**
+ * A subcommand that the state machine executes, such as OBJECT ENCODING. The state machine's command table lists it under
+ * its full name, `container|subcommand`.
+ */
 import assert from 'node:assert/strict'
 import { kvCommands } from '../kv/command-table.ts'
 import type { RedisCommandSpec } from './redis-command-spec.ts'

@@ -7,7 +7,7 @@ import type { CatalogEntry } from './command-catalog.ts'
 import { hasSecrets, shortenArguments } from './command-statistics.ts'
 import type { RedisSession } from './redis-session.ts'
 
-/** Escaping is done on the event loop, so a line is limited. */
+/** Limits the size of a MONITOR line, because escaping runs on the event loop. */
 const LINE_LIMITS = { argumentsMax: 256, argumentBytesMax: 1_024 }
 
 const ESCAPES: Readonly<Record<string, string>> = {
@@ -55,7 +55,7 @@ export class Monitors {
     if (!this.isActive) return
     let { database } = from
     for (const { entry, args } of queue) {
-      // A command that was denied at EXEC has lost its name, so its secrets could not be recognised.
+      // Skip a command that was denied at EXEC: it was renamed to `denied`, so its secrets could not be recognised and redacted.
       if (entry.info.name !== 'denied') this.show(from, entry.info, args, database)
       const selected = entry.info.name === 'select' ? parseDatabase(args[1] as ByteString) : null
       if (typeof selected === 'number') database = selected

@@ -18,7 +18,7 @@ export type RedisCommandHandler = (
 export type LateReply = {
   readonly kind: 'late'
   readonly reply: Promise<Reply>
-  /** The connection's next command waits for it. Without this, the command must have the `no_multi` flag. */
+  /** If set, the connection's next command waits for this reply. Otherwise the command must have the `no_multi` flag. */
   readonly isBarrier?: true
 }
 

@@ -4,7 +4,7 @@ import { type CommandTable, createCommandTable } from './command-table.ts'
 import { CLUSTER, STANDALONE_CLUSTER } from './commands/cluster.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'
 
-/** Internal to gateways: a client that called them would see the data of only one group. */
+/** Commands that only gateways may send. A client that called them would see the data of only one group. */
 const NOT_FOR_CLIENTS: ReadonlySet<string> = new Set([
   'holdfast.keyspace',
   'holdfast.revisions',
@@ -13,7 +13,7 @@ const NOT_FOR_CLIENTS: ReadonlySet<string> = new Set([
   ...Object.values(ScriptStep),
 ])
 
-/** `container|subcommand` is listed under its container. */
+/** Excludes internal commands, and `container|subcommand` names, which are listed under their container. */
 function isForClients(name: string): boolean {
   return !NOT_FOR_CLIENTS.has(name) && !name.includes('|')
 }

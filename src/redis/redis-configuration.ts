@@ -29,7 +29,7 @@ export interface RedisConfiguration extends ParserLimits {
   readonly isClustered: boolean
   /** The service name that SENTINEL reports. */
   readonly sentinelName: string
-  /** 0: only the table's memory is limited. */
+  /** The maximum number of keys in the client tracking table. If 0, only the table's memory is limited. */
   readonly trackingKeysMax: number
   /** `notify-keyspace-events`, with `A` expanded. */
   readonly notificationFlags: string
@@ -37,7 +37,7 @@ export interface RedisConfiguration extends ParserLimits {
   readonly names: readonly string[]
   /** The value as CONFIG GET shows it; null when there is no such parameter. */
   get(name: string): ByteString | null
-  /** Sets all parameters or none. Names are case-insensitive. The fault names the invalid parameter and the reason. */
+  /** Sets all parameters or none. Names are case-insensitive. On failure, returns the invalid parameter and the reason. */
   set(changes: readonly (readonly [name: string, value: ByteString])[]): ConfigurationFault | null
 }
 
@@ -63,7 +63,7 @@ const MAX_CLIENTS_LIMIT = 65_536
 const MIN_BULK_BYTES = 1024 * 1024
 const MAX_IDLE_TIMEOUT_SECONDS = 2_147_483_647
 
-/** As in Redis. */
+/** The default slow log threshold, as in Redis. */
 const SLOWER_THAN_US = 10_000
 const TRACKING_KEYS_MAX = 1_000_000
 const SLOW_ENTRIES = 128

@@ -44,7 +44,7 @@ describe('Redis connection: order of replies', () => {
     assert.deepEqual(calls[0]?.args, ['get', 'KEY'])
   })
 
-  test('late replies are sent in request order, in one write per event loop turn', () => {
+  test('asynchronous replies are sent in request order, in one write per event loop turn', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b') + request('PING') + request('GET', 'c'))
     assert.equal(client.connection.pendingReplies, 4)
@@ -68,7 +68,7 @@ describe('Redis connection: order of replies', () => {
     assert.match(client.take(), /^\$-1\r\n%7\r\n[^_]*_\r\n$/)
   })
 
-  test('two replies to one request are a bug that stops the process', () => {
+  test('a second reply to one request fails an assertion', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b'))
     calls[1]?.respond('B')
@@ -133,7 +133,7 @@ describe('Redis connection: fast-path reads', () => {
     return Object.assign(world, { client })
   }
 
-  test('one permit serves a chunk; each read is counted, and all are sent in one write', () => {
+  test('the reads of a chunk share one fast-path check and one socket write, and each is counted', () => {
     const world = connectKnowing({ a: 'A', b: null })
     world.client.receive(request('get', 'a') + request('PING') + request('GET', 'b'))
     assert.deepEqual(world.client.writes, ['$1\r\nA\r\n+PONG\r\n$-1\r\n'])

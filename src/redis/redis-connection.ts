@@ -58,21 +58,21 @@ export const MAX_PIPELINED = 10_000
 export const MAX_OUTPUT_BYTES = 16 * 1024 * 1024
 /** An unauthenticated client with more unread output than this is disconnected. */
 export const MAX_OUTPUT_BYTES_RESTRICTED = 1024
-/** Consecutive requests of one client: about a millisecond for the cheapest commands. */
+/** The maximum number of consecutive requests from one client before it yields: about a millisecond for the cheapest commands. */
 export const REQUESTS_PER_TURN = 512
-/** Lower, so that hundreds of unauthenticated clients do not delay the others. */
+/** The per-turn limit for unauthenticated clients. It is lower, so that hundreds of them do not delay the other clients. */
 const REQUESTS_PER_TURN_RESTRICTED = 16
 /** A subscriber with more unsent output than this is disconnected, as in Redis. */
 export const SUBSCRIBER_OUTPUT_BYTES_MAX = 32 * 1024 * 1024
-/** With more unsent output, reads go through `execute`, which holds back those with large replies. */
+/** Above this much unsent output, reads skip the fast path and go through `execute`, which delays reads with large replies. */
 const IMMEDIATE_OUTPUT_BYTES_MAX = 2 * 1024 * 1024
 /** A blocked connection keeps reading, to notice a disconnect, until this much input is waiting. */
 const BLOCKED_INPUT_BYTES_MAX = 1024 * 1024
 
-/** Names that browsers send when a web page makes them speak HTTP to a Redis port. */
+/** Command names that appear when a web page makes a browser send an HTTP request to a Redis port. */
 const CROSS_PROTOCOL_NAMES: ReadonlySet<string> = new Set(['post', 'host:'])
 
-/** The effect of these commands decides whether their own reply is sent. */
+/** Commands that change the reply mode. The new mode determines whether their own reply is sent. */
 const CHANGES_REPLIES: ReadonlySet<string> = new Set(['client|reply', 'reset'])
 
 class Connection implements RedisConnection {
@@ -154,7 +154,7 @@ class Connection implements RedisConnection {
     return this.pendingReplies === 0 && !this.#hadItsTurn && !this.#isWaiting
   }
 
-  /** A reply is due that has no place in the reply order yet. */
+  /** Whether a blocking command or a HOLDFAST.CALL is in progress. Their replies have no position in the reply order yet. */
   get #isWaiting(): boolean {
     return this.session.blocked !== null || this.#calls?.isIdle === false
   }
@@ -352,7 +352,7 @@ class Connection implements RedisConnection {
     void settle(late).then((reply) => {
       if (command !== null) this.#record(command, startedMs, reply)
       if (late.isBarrier) this.#isParsingSuspended = false
-      // A barrier may have changed the protocol.
+      // A barrier command, such as HELLO, may have changed the RESP version, so use the current one.
       this.#answerHere(request, reply, late.isBarrier ? this.#form : form)
     })
   }
@@ -374,7 +374,7 @@ class Connection implements RedisConnection {
     this.#destroy()
   }
 
-  /** The reply enters the reply order only once it is available, so that messages to a RESP3 subscriber can pass it. */
+  /** Starts a blocking command. Its reply is queued only when it is ready, so RESP3 push messages can be sent meanwhile. */
   #block(request: number, blocking: BlockingRequest): void {
     const form = this.#form
     this.#immediate.stop()
@@ -382,7 +382,7 @@ class Connection implements RedisConnection {
     const respond = (reply: Reply): void => {
       this.session.blocked = null
       if (this.#state === 'closed') return
-      // The wait is not latency.
+      // Time spent blocked is not recorded as latency.
       this.#record(blocking.command, this.#options.server.monotonicMs(), reply)
       const isAbandoned = !this.#mayBlock && isEmptyReply(reply)
       if (isAbandoned) this.#state = 'ending'
@@ -400,7 +400,7 @@ class Connection implements RedisConnection {
   #askMachine(request: number, entry: TableEntry, args: ByteString[]): void {
     const form = this.#form
     const { takesOldReads, transaction, tracker } = this.session
-    // A client that watches or caches keys relies on its later reads being current.
+    // Allow no stale reads for a client that watches or caches keys, because it relies on its later reads being current.
     const mayBeStale = takesOldReads && entry.isRead && transaction.watchedKeys === 0 && tracker === null
     const command = commandOf(entry, args, this.session.database, mayBeStale)
     const blocking = entry.mayBlock ? blockingRequestOf(command) : null
@@ -482,7 +482,8 @@ class Connection implements RedisConnection {
       finish([])
       return
     }
-    // They may change the meaning of the requests after EXEC, such as the client name or the protocol.
+    // Suspend parsing if the queue has connection commands: they may change state that later requests depend on, such as the
+    // client name or the protocol.
     this.#isParsingSuspended = commands.length < queue.length
     const respond = withReceivers(commands, this.#options.server, (reply) => {
       if (this.#state === 'closed') return
@@ -559,7 +560,8 @@ class Connection implements RedisConnection {
     this.#options.endOfTurn(this.#proceedAtEndOfTurn)
   }
 
-  // Hysteresis: full from the limit down to half of it, so that the socket is not paused and resumed for every reply.
+  // Hysteresis: the connection counts as full from reaching the limit until it falls to half of it, so that the socket is not
+  // paused and resumed for every reply.
   #isStillFull(): boolean {
     const { owed, waitingBytes } = this.#replies
     if (this.memory.mustPause) return true

@@ -19,7 +19,7 @@ export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber
   readonly remoteAddress: string
   readonly localAddress: string
   readonly connectedAtMs: number
-  /** On the monotonic clock, as `connectedAtMs`. */
+  /** The time of the last activity, on the monotonic clock like `connectedAtMs`. */
   lastActiveAtMs: number
   protocol: RespVersion
   /** Empty until CLIENT SETNAME or HELLO SETNAME. */
@@ -28,7 +28,7 @@ export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber
   libraryVersion: ByteString
   /** Null until the connection authenticates. */
   principal: Principal | null
-  /** When the principal was last found active. */
+  /** The time of the last check that found the principal still active. */
   confirmedAtMs: number
   database: number
   /** Null unless the client waits in a blocking command. */
@@ -52,7 +52,10 @@ export type RedisSessionSetup = {
   readonly remoteAddress: string
   readonly localAddress: string
   readonly nowMs: number
-  /** `default` if no password is set: such a connection stays valid if one is set later, as in Redis. */
+  /**
+   * The `default` user if no password is set, and null otherwise. As in Redis, such a connection stays authenticated if a
+   * password is set later.
+   */
   readonly principal: Principal | null
 }
 
@@ -85,7 +88,7 @@ export function createRedisSession<Entry extends CatalogEntry>(
   }
 }
 
-/** As CLIENT GETREDIR: -1 without tracking, 0 without redirection. */
+/** The redirection target, as CLIENT GETREDIR reports it: -1 without tracking, 0 without redirection. */
 export function redirectIdOf({ tracker }: RedisSession): number {
   return tracker === null ? -1 : (tracker.options.redirect?.id ?? 0)
 }

@@ -35,7 +35,7 @@ type HeldReply = { readonly reply: Reply; readonly form: ReplyForm; readonly byt
 
 export class ReplyQueue {
   readonly #options: ReplyQueueOptions
-  /** Number of the next request, and of the oldest one whose reply has not been appended. */
+  /** The sequence numbers of the next request (`#next`) and of the oldest request whose reply has not been appended (`#head`). */
   #next = 0
   #head = 0
   /** Replies that cannot be sent yet, by request number. */
@@ -64,7 +64,7 @@ export class ReplyQueue {
     return this.#output.length + this.#bufferedBytes + this.#heldBytes
   }
 
-  /** The number of the oldest request without a reply. */
+  /** The number of answered requests, which is also the sequence number of the oldest unanswered one. */
   get answered(): number {
     return this.#head
   }
@@ -76,8 +76,9 @@ export class ReplyQueue {
   }
 
   /**
-   * Whether more than `bytesMax` of replies are waiting, and that will change without a further command starting.
-   * `expectsReplies`: commands are in flight. Replies can also wait for an earlier request that has not started; it must not wait for them.
+   * Whether more than `bytesMax` of replies are waiting, and the backlog can shrink without another command starting.
+   * `expectsReplies` is true if commands are in flight. Replies that are held behind an earlier request that has not started
+   * do not count as a backlog, because delaying that request for them would deadlock.
    */
   isBacklogged(bytesMax: number, expectsReplies: boolean): boolean {
     if (this.#isClosed || this.memoryBytes <= bytesMax) return false
@@ -172,7 +173,7 @@ export class ReplyQueue {
       if (chunk.done === true) {
         this.#large = null
         this.#head++
-        // Continue in this turn: a turn can take long, and the next reply may be large too.
+        // Append the next replies in this event loop turn: the next turn may be far off, and the next reply may be large too.
         this.#appendHeld()
         continue
       }

@@ -176,7 +176,7 @@ function* nestedChunks(reply: Reply, protocol: RespVersion, depth: number): Gene
 
 type NestedReply = readonly Reply[] | MapReply | NestedMapReply | PairsReply | SetReply
 
-/** Whether each entry is an array of two. */
+/** Whether each entry of the reply is encoded as a two-element array. */
 function wrapsPairs(reply: NestedReply, protocol: RespVersion): boolean {
   return 'kind' in reply && reply.kind === (protocol === 3 ? 'pairs' : 'nestedMap')
 }
@@ -188,7 +188,7 @@ function headerOf(reply: NestedReply, protocol: RespVersion): ByteString {
   return protocol === 2 ? `*${reply.entries.length * 2}\r\n` : `%${reply.entries.length}\r\n`
 }
 
-/** Keys and values of entries alternate. */
+/** The elements of a nested reply. For a reply with entries, keys and values alternate. */
 function membersOf(reply: NestedReply): Iterable<Reply> {
   if (!('kind' in reply)) return reply
   return reply.kind === 'set' ? reply.members : alternating(reply.entries)
@@ -201,7 +201,7 @@ function* alternating(entries: readonly (readonly [Reply, Reply])[]): Generator<
   }
 }
 
-/** Counts one per element and one per kilobyte, and stops at about `enough`. */
+/** Estimates a reply's weight: one unit per element plus one per kilobyte. Stops counting at about `enough`. */
 function estimateBytes(reply: Reply, enough: number): number {
   if (typeof reply === 'string') return 1 + reply.length / 1_024
   if (reply === null || typeof reply !== 'object') return 1
@@ -216,7 +216,7 @@ function estimateBytes(reply: Reply, enough: number): number {
   return weight
 }
 
-// Errors quote client input, in which a line break would end the reply early.
+// Replaces line breaks with spaces. Errors quote client input, in which a line break would end the reply early.
 function errorLine(text: ByteString): ByteString {
   return /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, ' ') : text
 }

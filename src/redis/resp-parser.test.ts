@@ -161,7 +161,7 @@ describe('RESP parser', () => {
     assert.ok(process.memoryUsage().arrayBuffers - before < 1024 * 1024)
   })
 
-  test('a bulk of 64 MB in 64 KB chunks arrives whole, in linear time', () => {
+  test('a 64 MB bulk string sent in 64 KB chunks is parsed intact, in linear time', () => {
     const parser = createRespParser()
     const chunk = Buffer.alloc(65_536)
     for (let index = 0; index < chunk.length; index++) chunk[index] = (index * 31) & 0xff

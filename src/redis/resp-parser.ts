@@ -26,7 +26,10 @@ import { appendNameByte, KNOWN_NAME_BYTES_MAX, type KnownNames } from './known-n
 export const MAX_LINE_BYTES = 64 * 1024
 export const MAX_ARGUMENTS = 1024 * 1024
 export const MAX_BULK_BYTES = 64 * 1024 * 1024
-/** The total size of a request's arguments. Redis allows 1 GB (client-query-buffer-limit), which exceeds V8's string limit. */
+/**
+ * The maximum total size of a request's arguments. Redis allows 1 GB (client-query-buffer-limit), which exceeds V8's string
+ * limit.
+ */
 export const MAX_REQUEST_BYTES = 256 * 1024 * 1024
 
 /** Limits before AUTH, so that unauthenticated clients cannot make the server buffer much. */
@@ -34,7 +37,7 @@ export const MAX_ARGUMENTS_RESTRICTED = 10
 export const MAX_BULK_BYTES_RESTRICTED = 16 * 1024
 export const MAX_REQUEST_BYTES_RESTRICTED = 64 * 1024
 
-/** Reread for every request, because the owner may change it at any time. */
+/** The parser rereads these limits for every request, because its owner may change them at any time. */
 export type ParserLimits = { readonly maxBulkBytes: number }
 
 export interface RespParser {
@@ -59,9 +62,12 @@ const ASTERISK = 0x2a
 const ZERO = 0x30
 const NINE = 0x39
 
-/** Longer numbers take the slow path, which checks for overflow. */
+/** The maximum number of digits that the fast path parses. Longer numbers take the slow path, which checks for overflow. */
 const MAX_FAST_DIGITS = 10
-/** Requests up to this size get an array of their exact length. One that grows from empty reserves 17 elements. */
+/**
+ * Requests with up to this many arguments get an array of exactly that length, because V8 reserves 17 elements for an array
+ * that grows from empty.
+ */
 const PREALLOCATED_ARGUMENTS_MAX = 16
 const INCOMPLETE = -1
 const NO_CHUNK = Buffer.alloc(0)
@@ -91,7 +97,7 @@ class Parser implements RespParser {
   #argsWanted = 0
   #argsRead = 0
   #requestBytes = 0
-  /** Bytes of the current bulk still to come, with the two that end it; 0 when a header comes next. */
+  /** The remaining bytes of the current bulk string, including its CR LF; 0 when a header comes next. */
   #bulkRemaining = 0
   #bulkParts: ByteString[] = []
   #bulkPartBytes = 0

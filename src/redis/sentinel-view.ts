@@ -1,6 +1,6 @@
 /**
  * The cluster as one Sentinel service. Every node is a sentinel, and the master is the leader of the first data group.
- * Any node accepts any command, so nodes that briefly name different masters do no harm.
+ * Any node accepts any command, so nodes that briefly report different masters do no harm.
  */
 import type { ClusterNode, ClusterView } from './cluster-view.ts'
 import type { Message } from './subscriptions.ts'
@@ -10,7 +10,7 @@ export type SentinelView = {
   readonly self: string
   readonly nodes: readonly ClusterNode[]
   readonly master: ClusterNode
-  /** This node reaches no group's majority, so clients should ask another sentinel. */
+  /** True if this node cannot reach a majority of any group, so clients should ask another sentinel. */
   readonly isDown: boolean
   readonly epoch: number
 }
@@ -22,7 +22,8 @@ export function sentinelViewOf(cluster: ClusterView | null, name: string): Senti
   const shard = reachable ?? shards[0]
   if (cluster === null || shard === undefined) return null
   const nodes = cluster.nodes.filter(({ mayLackSentinel }) => !mayLackSentinel)
-  // Clients verify the master with ROLE. This node is always among the substitutes.
+  // Clients verify the master with ROLE, so if the leader may not support it, report a connected node that does. The local node
+  // always qualifies.
   const master = shard.leader.mayLackSentinel
     ? (nodes.find(({ isConnected }) => isConnected) as ClusterNode)
     : shard.leader

@@ -41,7 +41,7 @@ export interface ServerFacts {
   role(): 'master' | 'replica'
   /** True until the node has recovered its state; clients wait for INFO's `loading:0`. */
   isLoading(): boolean
-  /** By database, for the groups on this node. Null while a counter is not in memory. */
+  /** The key counts by database, for the groups on this node. Null while a counter is not in memory. */
   keyspace(): readonly DatabaseCounts[] | null
   usedMemoryBytes(): number
   /** The resident set size of the process; null if it is unavailable. */
@@ -51,7 +51,7 @@ export interface ServerFacts {
   /** The highest value sampled so far. */
   peakMemoryBytes(): number
   connectedReplicas(): number
-  /** The number of replicas, besides one, that are guaranteed to have every acknowledged write. */
+  /** The number of replicas that are guaranteed to have every acknowledged write: the size of a majority, minus one. */
   certainReplicas(): number
   /** Pauses the commands of all connections for this duration. */
   pauseClients(durationMs: number, mode: PauseMode): void
@@ -82,7 +82,7 @@ export interface ServerFacts {
 
 /** Pub/sub across the reachable nodes. No promise rejects. */
 export interface ClusterPubSub {
-  /** Resolves when the events of the groups on other nodes flow to this one. Null: they already do. */
+  /** Resolves once this node receives the events of the groups on other nodes. Returns null if it already does. */
   startListening(): Promise<void> | null
   /** The distinct subscribed names that match the glob. */
   names(kind: SubscriptionKind, glob: ByteString): Promise<readonly ByteString[]>
@@ -124,14 +124,14 @@ export type PlacementChange =
 /** Both methods reply with JSON or an error. */
 export interface PlacementControl {
   change(change: PlacementChange): Promise<Reply>
-  /** Null: the current configuration. */
+  /** Shows the placement configuration with this number, or the current one if `configuration` is null. */
   show(configuration: number | null): Promise<Reply>
 }
 
 export interface BackupControl {
   /** Returns the attempt number, or why no backup was started. `url: null`: the node's configured destination. */
   begin(url: string | null, isFull: boolean): number | ErrorReply
-  /** JSON. */
+  /** The backup status, as JSON. */
   status(): string
 }
 
@@ -152,7 +152,7 @@ export type RedisCounters = {
   commandsProcessed: number
   errorReplies: number
   slowSubscribersClosed: number
-  /** Counted by the replicas of this node. */
+  /** The number of keys that have expired on this node's replicas. */
   expiredKeys: number
   inputBytes: number
   outputBytes: number

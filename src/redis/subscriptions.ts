@@ -13,7 +13,7 @@ export type Message = {
   readonly isSharded: boolean
 }
 
-/** The receivers of channels on all nodes. */
+/** Counts the subscribers of channels across all nodes. */
 export interface Receivers {
   /** Resolves when `count` includes the subscriptions made before this call. Null: it already does. */
   refresh(): Promise<void> | null
@@ -33,7 +33,10 @@ type Audience = readonly [head: readonly ByteString[], ReadonlySet<Subscriber>]
 type Subscribed = Readonly<Record<SubscriptionKind, Set<ByteString>>> & { readonly sinceMs: number }
 
 const SENTINEL_CHANNELS: ReadonlySet<ByteString> = new Set(['+reboot', '+sentinel', '+switch-master'])
-/** rueidis adds the sentinel in such a message, `type id host port`, although it names no service. */
+/**
+ * Matches a `+sentinel` payload of the form `type id host port`. The rueidis client adds that sentinel even though the
+ * message contains no service name.
+ */
 const BARE_SENTINEL_EVENT = /^[^ ]* [^ ]* [^ ]* [^ ]+$/
 const FORGED_EVENT = error(
   "ERR this message would redirect the cluster's Sentinel clients and was not published; use another channel",
@@ -97,7 +100,10 @@ export class Subscriptions {
       for (const name of subscriber.subscribed?.[kind] ?? []) this.remove(subscriber, kind, name)
   }
 
-  /** Sentinel clients connect to the addresses in the events of their service, so only the node itself may publish those. */
+  /**
+   * Returns an error for a client's message that imitates a Sentinel event of this service. Sentinel clients connect to the
+   * addresses in those events, so only the node itself may publish them.
+   */
   refusalOf({ channel, payload, isSharded }: Message): ErrorReply | null {
     if (isSharded || !SENTINEL_CHANNELS.has(channel)) return null
     const namesService = ` ${payload} `.includes(` ${this.#sentinelName} `)
@@ -115,7 +121,8 @@ export class Subscriptions {
 
   /** Returns the number of deliveries. Clients that subscribed after `latestMs` are skipped. */
   deliver(message: Message, latestMs = Number.POSITIVE_INFINITY): number {
-    // Transactions and nodes of older releases do not filter their messages.
+    // Check for forged Sentinel events again, because messages from transactions and from nodes of older releases were not
+    // filtered.
     if (this.refusalOf(message) !== null) return 0
     const { channel, payload, isSharded } = message
     let count = 0
@@ -133,7 +140,10 @@ export class Subscriptions {
     return count
   }
 
-  /** Delivers an event of the node itself. Wildcard patterns, which applications use for their own channels, do not match. */
+  /**
+   * Delivers an event that the node itself publishes. It does not match wildcard patterns, which applications use for their
+   * own channels.
+   */
   announce({ channel, payload }: Message): void {
     for (const [head, subscribers] of this.#audiences(channel, false)) {
       if (/[*?]/.test(head[1] ?? '')) continue
@@ -141,7 +151,7 @@ export class Subscriptions {
     }
   }
 
-  /** Each set of subscribers, with the elements that precede the channel in their message. */
+  /** Yields each set of subscribers to the channel, with the message elements that precede the channel name. */
   *#audiences(channel: ByteString, isSharded: boolean): Iterable<Audience> {
     const direct = this.#byName[isSharded ? 'shard' : 'channel'].get(channel)
     if (direct !== undefined) yield [[isSharded ? 'smessage' : 'message'], direct]

@@ -31,7 +31,7 @@ export type AdmissionParts<Command, Reply> = {
   readonly sent: SentProposals<Command, Reply>
   readonly maxFollowLagEntries: number
   readonly reader: Reader<Command, Reply>
-  /** Null if the state machine has no such command. */
+  /** The command that only advances logical time. Null if the state machine has none. */
   readonly advanceTime: Command | null
   readonly makesStateGrow: (command: Command) => boolean
 }
@@ -82,7 +82,7 @@ export class Admission<Command, Reply> {
   query(command: Command, responder: Responder<Reply>): boolean {
     const { raft, reader } = this.#parts
     if (!this.#facts.servesReads()) return this.#refuse(responder, this.unhealthy())
-    // A follower does not apply entries that it cannot log, so it would never reach the read index.
+    // Redirect the read: a follower whose WAL has failed applies no new entries, so it would never reach the read index.
     if (this.#facts.logFailure() !== null && raft.role !== 'leader') {
       return this.#refuse(responder, { kind: 'notLeader', leader: raft.leader })
     }
@@ -100,7 +100,8 @@ export class Admission<Command, Reply> {
     const { raft, reader, advanceTime } = this.#parts
     const responder: Responder<Reply> = {
       reply: () => reader.timeAdvanced(),
-      // A retry would not help: logical time cannot advance while this replica rejects writes.
+      // If this replica is unhealthy, fail the waiting reads instead of retrying: logical time cannot advance while it rejects
+      // writes.
       fail: (failure) => reader.failUntilTime(failure.kind === 'unhealthy' ? failure : undefined),
     }
     if (advanceTime !== null) return this.propose(advanceTime, ADVANCE_TIME_BYTES, responder)

@@ -91,7 +91,7 @@ const log = fc.array(fc.array(command, { minLength: 1, maxLength: 4 }), { minLen
  * Checks the state machine contract: regardless of what is cached and how slow the engine is, the replies and the state
  * match those of a model that holds all data in memory.
  */
-test('cold data, fetched in rounds, gives the same replies and state as hot data', async () => {
+test('uncached data, fetched in rounds, gives the same replies and state as cached data', async () => {
   await fc.assert(
     fc.asyncProperty(log, fc.boolean(), async (entries, isLate) => {
       const model = createMachineHost(machine)
@@ -194,7 +194,7 @@ test('apply pauses while an entry waits for data, and reads see no partial comma
   assert.equal(world.applier.queuedEntries, 0)
 })
 
-test('yields to the event loop after each slice and resumes at the next command', async () => {
+test('apply yields to the event loop after each time slice and resumes at the next command', async () => {
   const world = makeWorld(await openEngine(), { flushRecords: 10_000 })
   world.clock.stepMs = 5
   const commands: TinyCommand[] = Array.from({ length: 100 }, () => ({ kind: 'time' as const }))
@@ -207,7 +207,7 @@ test('yields to the event loop after each slice and resumes at the next command'
   assert.deepEqual(world.applied, [1, 2])
 })
 
-test('a command with many writes ends its slice', async () => {
+test('apply yields to the event loop after a command with many writes', async () => {
   const world = makeWorld(await openEngine(), { flushRecords: 10_000 })
   const many: TinyCommand[] = Array.from({ length: 300 }, (_, at) => ({
     kind: 'set' as const,
@@ -255,7 +255,7 @@ test('empty, check, membership and version entries are applied; a check reports 
     rawEntry(4, EntryKind.membership, membership),
     rawEntry(5, EntryKind.command, version),
   ])
-  // The first write of a key needs its old value.
+  // Wait for a fetch: the first write of a key needs its old value.
   await settled()
   assert.deepEqual(world.failures, [])
   assert.deepEqual(world.applied, [1, 2, 3, 4, 5])
@@ -348,7 +348,7 @@ test('apply pauses while the store is full and resumes after a flush', async () 
   assert.deepEqual(world.applied, [1, 2, 3, 4, 5, 6, 7, 8, 9])
 })
 
-test('of queued state checks, only the last and about one in a hundred are computed', async () => {
+test('of the queued state checks, only the last and about one in a hundred compute a digest', async () => {
   const check = encodePayload(machine, { kind: 'check', timeMs: 20 })
   const checksAt = (from: number, to: number): Entry[] =>
     Array.from({ length: to - from + 1 }, (_, at) => rawEntry(from + at, EntryKind.command, check))

@@ -25,7 +25,7 @@ import { SteppedCommand, WRITES_PER_STEP } from './stepped-command.ts'
 
 /** How long apply may run before it yields to the event loop. */
 const SLICE_MS = 4
-/** Commands between two clock reads. A command with many writes counts as several. */
+/** The number of commands between two clock reads. A command with many writes counts as several. */
 const COMMANDS_PER_CLOCK_READ = 32
 const WRITES_PER_COMMAND_LOG2 = 3
 
@@ -56,7 +56,10 @@ export type EventListener = {
 export type ApplierCallbacks<Command, Reply> = {
   /** The entry at this position if it was proposed here, else null. Called once per applied entry, in order. */
   readonly takeLocal: (position: LogPosition) => LocalEntry<Command, Reply> | null
-  /** The local callers that wait for commands that the leader appended for this node's gateway. */
+  /**
+   * Returns the local callers that wait for this entry's commands, which this node's gateway forwarded to the leader.
+   * `marks` identifies those commands.
+   */
   readonly takeMarked: (position: LogPosition, marks: readonly ProposalMarker[]) => Waiters<Reply> | null
   /** Throws if this release does not support that state machine version. */
   readonly requireVersion: (machineVersion: number) => void
@@ -90,7 +93,7 @@ export class Applier<Command, Reply> {
   #work: Work<Command, Reply> | null = null
   /** The current command of `#work`, if it is large and partly executed. */
   #stepped: SteppedCommand<Reply> | null = null
-  /** Waiting for data or for the next slice. `#generation` detects callbacks that have become stale. */
+  /** True while apply waits for data or for the next time slice. `#generation` detects callbacks that have become stale. */
   #isBusy = false
   #generation = 0
   #isPaused = false
@@ -188,7 +191,8 @@ export class Applier<Command, Reply> {
       this.#work = null
       this.#finish(work)
     }
-    // A full store normally waits for the running flush. After a failure there is none, so apply would wait forever.
+    // Apply normally waits for the running flush when the store is full. After a store failure no flush runs, so throw instead of
+    // waiting forever.
     if (this.#store.failure !== null) throw this.#store.failure
   }
 
@@ -222,7 +226,7 @@ export class Applier<Command, Reply> {
     return this.#callbacks.takeMarked(position, payload.marks)
   }
 
-  /** Returns false if it must wait for data or for the next slice. */
+  /** Returns false if apply must wait for data or for the next time slice. */
   #runCommands(work: Work<Command, Reply>, sliceEndMs: number): boolean {
     if (work.payload === null || work.payload.kind !== 'commands') return true
     const { commands, seed } = work.payload
@@ -230,7 +234,8 @@ export class Applier<Command, Reply> {
     const wantsEvents = this.#callbacks.wantsEvents?.() === true
     while (work.nextOrdinal < commands.length) {
       const ordinal = work.nextOrdinal
-      // A new leader may have stamped this entry before it saw its predecessor's last timestamps.
+      // Keep logical time monotonic: a new leader may have timestamped this entry before it saw its predecessor's last
+      // timestamps.
       const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)
       const { scope } = this.#store
       const context = { timeMs, seed: commandSeed(seed, ordinal), machineVersion, scope, wantsEvents }
@@ -255,7 +260,7 @@ export class Applier<Command, Reply> {
     return true
   }
 
-  /** Returns the outcome once it is written, or null if the slice ended within the command. */
+  /** Returns the command's outcome once it is written, or null if the time slice ended within the command. */
   #runCommand(command: Command, context: Context, sliceEndMs: number): Done<Reply> | Need | null {
     if (this.#stepped !== null) return this.#runSteps(this.#stepped, sliceEndMs)
     const [machine, store, view] = [this.#machine, this.#store, this.#view]
@@ -302,7 +307,7 @@ export class Applier<Command, Reply> {
     const { entry, payload } = work
     const before = this.#store.applied
     const timeMs = Math.max(payload?.timeMs ?? 0, this.#store.timeMs)
-    // A new leader may propose a version before it has applied its predecessor's higher one.
+    // Never lower the version: a new leader may propose a version before it has applied its predecessor's higher one.
     const version = Math.max(before.machineVersion, payload?.kind === 'version' ? payload.machineVersion : 0)
     if (payload?.kind === 'version') this.#callbacks.requireVersion(version)
     const membership = entry.kind === EntryKind.membership ? entry.payload : before.membership
@@ -323,7 +328,7 @@ export class Applier<Command, Reply> {
   #waitFor(need: Need): void {
     this.#isBusy = true
     const generation = this.#generation
-    // Later commands cannot run on a partly written state.
+    // Skip look-ahead while a large command is partly written, because later commands cannot run on that state.
     const keys = this.#store.isPartlyWritten ? need.keys : this.#withKeysAhead(need.keys)
     this.#view.fulfil(keys, need.ranges).then(
       () => {
@@ -366,7 +371,7 @@ export class Applier<Command, Reply> {
       const queued = this.#queue[at] as Queued<Command>
       if (queued.entry.kind !== EntryKind.command) continue
       queued.payload ??= decodePayload(this.#machine, queued.entry.payload)
-      // Commands after a version entry may be valid only in the new version.
+      // Stop look-ahead at a version entry: the commands after it may be valid only in the new version.
       if (queued.payload.kind === 'version') return
       if (queued.payload.kind === 'commands')
         yield { index: queued.entry.index, payload: queued.payload, from: 0 }

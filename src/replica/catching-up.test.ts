@@ -12,7 +12,7 @@ import {
 const VALUE = 'v'.repeat(1_000)
 const KEYS = 4_000
 
-test('a replica that receives a snapshot under heavy writes catches up without a second one', () => {
+test('a replica that receives a snapshot under heavy writes catches up without a second snapshot', () => {
   const cluster = new ReplicaCluster(7, { logBytesMax: 100_000, logKeepBytes: 25_000 })
   return cluster.run(async () => {
     await cluster.found(3)

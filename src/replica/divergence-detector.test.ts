@@ -18,7 +18,7 @@ test('agreement is reported once all voters have sent their digest', () => {
   assert.deepEqual(record(detector, 3, 'x'), { kind: 'agreed', index: at })
 })
 
-test('the minority is reported as soon as a majority agrees, in any order', () => {
+test('diverged replicas are reported as soon as a majority agrees, in whatever order the digests arrive', () => {
   for (const order of [
     [1, 2, 3],
     [3, 1, 2],
@@ -39,7 +39,7 @@ test('a diverged learner is reported, but learners do not count towards a majori
   assert.deepEqual(record(detector, 2, 'right'), { kind: 'diverged', index: at, minority: [8, 9] })
 })
 
-test('without a majority the verdict is undecidable, once all voters have reported', () => {
+test('a check is undecidable if all voters have reported and no digest has a majority', () => {
   const detector = new DivergenceDetector()
   assert.equal(record(detector, 1, 'x'), null)
   assert.equal(record(detector, 2, 'y'), null)
@@ -50,7 +50,7 @@ test('without a majority the verdict is undecidable, once all voters have report
   assert.deepEqual(record(pair, 2, 'y', at, two), { kind: 'undecidable', index: at })
 })
 
-test('a replica that does not know the voters yet reaches no verdict', () => {
+test('a replica that does not know the voters yet reports no result', () => {
   assert.equal(record(new DivergenceDetector(), 1, 'x', at, []), null)
 })
 

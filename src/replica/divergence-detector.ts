@@ -12,13 +12,16 @@ export type Verdict =
   | { readonly kind: 'diverged'; readonly index: LogIndex; readonly minority: readonly ReplicaId[] }
   | { readonly kind: 'undecidable'; readonly index: LogIndex }
 
-/** The limit on concurrent checks. Older ones are dropped; a lagging replica reports late. */
+/** The maximum number of open checks. Older ones are dropped, so a lagging replica's late digest may be ignored. */
 const OPEN_CHECKS_MAX = 8
 
 export class DivergenceDetector {
   readonly #checks = new Map<LogIndex, Map<ReplicaId, string>>()
 
-  /** Returns null until there is a verdict: all voters agree, or digests differ and enough voters have reported. */
+  /**
+   * Records a replica's digest. Returns null until the check has a result: all voters agree, or digests differ and enough
+   * voters have reported.
+   */
   record(index: LogIndex, from: ReplicaId, digest: string, voters: readonly ReplicaId[]): Verdict | null {
     // A new replica that is still catching up does not know the voters yet.
     const digests = voters.length === 0 ? null : this.#open(index)

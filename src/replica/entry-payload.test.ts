@@ -29,7 +29,7 @@ const run = fc.record({
   stream: whole,
   first: whole,
 })
-/** Builds as many marks as fit within the commands. */
+/** Builds as many proposal markers as fit in an entry with this many commands. */
 function markersIn(
   commands: number,
   runs: readonly (typeof run extends fc.Arbitrary<infer Run> ? Run : never)[],
@@ -114,7 +114,7 @@ test('unknown kinds and impossible counts are rejected', () => {
   assert.throws(() => decodePayload(machine, Uint8Array.from(huge)), /commands in \d+ bytes/)
 })
 
-test('empty and out-of-range marks are rejected', () => {
+test('empty and out-of-range proposal markers are rejected', () => {
   const mark = { gateway: makeReplicaId(3), incarnation: 4, stream: 5, first: 6, ordinal: 1, count: 1 }
   const two = { kind: 'commands' as const, timeMs: 5, seed: 1, commands: [COUNT, COUNT], marks: [mark] }
   const good = encodePayload(machine, two)
@@ -133,7 +133,7 @@ test('empty and out-of-range marks are rejected', () => {
   assert.throws(corrupt(20, 0), MalformedBytes)
 })
 
-test('the layout matches the format page: kind, time, seed, count, commands', () => {
+test('the byte layout matches the format documentation: kind, time, seed, count, commands', () => {
   const bytes = encodePayload(machine, {
     kind: 'commands',
     timeMs: 0x0102_0304_0506,

@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes what command entries carry (docs/internals/formats/entry-payload.md).
+ * Encodes and decodes the payloads of command entries (docs/internals/formats/entry-payload.md).
  *
  * A payload that does not decode throws `MalformedBytes`: the replica must stop applying, since
  * skipping an entry that other replicas understand would make it diverge.
@@ -15,7 +15,7 @@ import { NO_MARKERS, type ProposalMarker, readMarkers, writeMarkers } from './fo
 const KIND_COMMANDS = 1
 const KIND_CHECK = 2
 const KIND_VERSION = 3
-/** Commands of which some came from gateways on other nodes. */
+/** The payload kind for a batch in which some commands were forwarded by gateways on other nodes. */
 const KIND_MARKED = 4
 const HEADER_BYTES_MAX = 32
 const COMMAND_BYTES_GUESS = 64
@@ -26,7 +26,7 @@ export type EntryPayload<Command> =
       readonly timeMs: number
       readonly seed: number
       readonly commands: readonly Command[]
-      /** Identifies the commands that gateways on other nodes sent and are waiting for. */
+      /** Identifies the commands that gateways on other nodes forwarded and whose replies they are waiting for. */
       readonly marks: readonly ProposalMarker[]
     }
   | { readonly kind: 'check'; readonly timeMs: number }

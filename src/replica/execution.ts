@@ -88,7 +88,8 @@ export class ExecutionView implements MachineView {
       this.#rounds <= NEED_ROUNDS_MAX,
       `the state machine fetched data ${this.#rounds} times for one command`,
     )
-    // The next large command could begin during a fetch, so the reader tries again at once.
+    // A reader waits until the large command is fully written and then retries without fetching, because the next large command
+    // could begin during a fetch.
     if (this.#store.isPartlyWritten && !this.#isForApplier) return this.#store.untilWholeCommand()
     const more = await this.#store.fetch(keys, ranges)
     const before = this.#fetched
@@ -101,7 +102,7 @@ export class ExecutionView implements MachineView {
       this.#fetchedBytes += (value?.length ?? 0) - (values.get(key)?.length ?? 0)
       values.set(key, value)
     }
-    // Newest first: an older range with the same bounds was no longer sufficient.
+    // Put the newest ranges first, so that they take precedence over an older range with the same bounds that was insufficient.
     if (more.ranges.length > 0) this.#fetched = { ...before, ranges: [...more.ranges, ...before.ranges] }
   }
 

@@ -62,7 +62,8 @@ export class FailureHandler<Command, Reply> {
       error,
     })
     parts.proposer.failPending(parts.admission.unhealthy())
-    // They may still commit, here once the WAL recovers or under another leader.
+    // The outcome of in-flight proposals is unknown: they may still commit, on this replica once the WAL recovers, or under
+    // another leader.
     parts.proposer.failInflight({ kind: 'unknown' })
     if (!isSoleVoter) {
       raft.resign()

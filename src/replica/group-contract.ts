@@ -34,7 +34,7 @@ export type GroupWorld = {
   readonly shortage: () => StorageError | null
   readonly space?: SpaceGate
   readonly retention?: LogRetention
-  /** A leader raises its group to this version before its next command. Absent: 1. */
+  /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
   readonly events?: EventListener
@@ -49,7 +49,10 @@ export type GroupHealth =
   | { readonly kind: 'unfit'; readonly reason: string; readonly fault: ReplicaFault }
   /** Closed and about to be reopened. Callers wait. */
   | { readonly kind: 'renewing'; readonly reason: string }
-  /** With an `error`, reopening has failed so far. Without one, recovery would not help. */
+  /**
+   * The replica has stopped. If `error` is set, the attempts to reopen it have failed so far. If it is null, recovery would
+   * not help.
+   */
   | { readonly kind: 'failed'; readonly reason: string; readonly error: StorageError | null }
 
 /** The error to report to clients. Null if the replica is healthy or needs an operator. */
@@ -80,7 +83,7 @@ export type OpenedGroup<Command, Reply> = {
   readonly engine: Engine
   /** Set if the replica has no usable engine: see recovery/recovered-state.ts. */
   readonly fault?: ReplicaFault
-  /** See replica-tombstone.ts. */
+  /** True if the replica has moved back to a node that hosted it before: see replica-tombstone.ts. */
   readonly isReturning?: boolean
   /** Creates the store over the engine, with the group's callbacks. */
   readonly makeStore: (callbacks: {

@@ -41,7 +41,7 @@ export type GroupFactoryWorld = {
   readonly makeRaft?: MakeRaft
   readonly space?: SpaceGate
   readonly retention?: LogRetention
-  /** A leader raises its group to this version before its next command. Absent: 1. */
+  /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
   readonly events?: EventListener

@@ -259,7 +259,7 @@ test('the leader keeps its leadership if all disks are equally slow (seed 549978
   })
 })
 
-test('a disk stall is detected at any phase, even if the quorum check has the same period', async () => {
+test('a disk stall is detected whichever tick of the election timeout it starts on', async () => {
   const tickMs = 50
   const electionTicks = 20
   for (let phase = 0; phase < electionTicks; phase++) {
@@ -312,7 +312,7 @@ test('repeated restarts do not accumulate WAL segments', () => {
   return cluster.run(async () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
-    // More than is copied to free a segment, but below the log's size limit.
+    // Make the log too large to be copied out of an old WAL segment, but keep it below the size that triggers compaction.
     await append(cluster, 200)
     for (let round = 0; round < 12; round++) {
       cluster.crash(node)
@@ -438,7 +438,7 @@ test('logical time is advanced for a read that waits for it', () => {
   })
 })
 
-test('a stop answers all callers and flushes the state, which a restart recovers', () => {
+test('a clean stop answers all pending callers and flushes the state, and a restart recovers that state', () => {
   const cluster = new ReplicaCluster(21)
   return cluster.run(async () => {
     await cluster.found(1)

@@ -47,7 +47,10 @@ const HANDOVER_POLL_MS = 2
 const IDLE_TICK_MS = 250
 /** After an event loop stall, skip most of the missed ticks, or every timeout would fire at once. */
 const TICKS_CAUGHT_UP_MAX = 3
-/** Every start and every WAL failure opens a new segment, so segments accumulate even with few entries. */
+/**
+ * The number of WAL segments above which the host tries to free some. Every start and every WAL failure opens a new segment,
+ * so segments accumulate even with few entries.
+ */
 const LOG_SEGMENTS_MAX = 4
 
 export type GroupHostWorld = GroupFactoryWorld & {
@@ -79,7 +82,7 @@ export class GroupHost {
   readonly #groups = new Map<GroupId, AnyGroup>()
   /** The groups that are being opened or dropped. */
   readonly #busy = new Map<GroupId, Promise<unknown>>()
-  /** Late messages must not recreate these groups. Group numbers are never reused. */
+  /** The groups that the cluster has removed, which late messages must not recreate. Group numbers are never reused. */
   readonly #dropped = new Set<GroupId>()
   /** Snapshot transfers into new engines, for replicas whose engine is corrupt. */
   readonly #refills = new Map<GroupId, StateTransfer>()
@@ -117,7 +120,7 @@ export class GroupHost {
       onLogHealth: callbacks.onLogHealth,
       onReopened: (corruptionOf) => {
         for (const [id, group] of this.#groups) group.resumeLog(corruptionOf(id))
-        // Replicas under recovery could not read the WAL until now.
+        // Retry replica recovery now, because it could not read the WAL until the WAL was reopened.
         void this.#recoveryScheduler.tryNow()
       },
     })
@@ -177,7 +180,7 @@ export class GroupHost {
     const known = new Set(recovered.map((found) => found.group))
     this.expectDataGroups(recovered.length - 1)
     const { losses } = this.#world.log
-    // Every member is in the control group.
+    // Every member hosts a replica of the control group, so if that group is missing, the WAL has lost it.
     if (losses.length > 0 && !known.has(CONTROL_GROUP)) throw lostGroup(CONTROL_GROUP, losses)
     const dropped = await endDroppedGroups(this.#world)
     for (const group of dropped)
@@ -204,7 +207,10 @@ export class GroupHost {
     return recovered
   }
 
-  /** Checks the version first, because recovery modifies the engine. */
+  /**
+   * Checks that this release supports the state machine version before it recovers the state, because recovery modifies the
+   * engine.
+   */
   async #recoverState(engine: Engine, found: RecoveredGroup): Promise<OpenedState> {
     const applied = await readApplied(engine)
     if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)
@@ -226,7 +232,10 @@ export class GroupHost {
     return this.#factory.openStateless(found, fault)
   }
 
-  /** Reports a shortage of disk or memory, or its end (null). Offers leadership now, and repeatedly while it lasts. */
+  /**
+   * Reports a shortage of disk space or memory, or its end (null). This node tries to transfer its leaderships when the
+   * shortage begins, and again periodically while it lasts.
+   */
   setShortage(fault: StorageError | null): void {
     const hasBegun = fault !== null && this.#shortage === null
     this.#shortage = fault
@@ -236,9 +245,9 @@ export class GroupHost {
   }
 
   /**
-   * Transfers all leaderships before a stop. Retries, because a transfer may fail and the best successor may change.
-   * Waits while another voter responds, even one that must finish a repair first, and until the new leader is known,
-   * because its election may need this node's vote.
+   * Transfers all leaderships before a stop, for at most `withinMs`. Retries, because a transfer may fail and the best
+   * successor may change. Keeps trying as long as another voter responds, even one that must finish a repair first. Then
+   * waits until the new leader is known, because its election may need this node's vote.
    */
   async handOver(withinMs: number): Promise<void> {
     const { clock } = this.#world
@@ -255,7 +264,7 @@ export class GroupHost {
 
   /** Runs the pending WAL and replica recovery attempts now, and resolves when they have ended. */
   async resume(): Promise<void> {
-    // An operator may have put the file back.
+    // Retry the engines that could not be copied too, because an operator may have restored the unreadable file.
     this.#unreadable = new WeakSet()
     await this.#reopener.tryNow()
     await this.#recoveryScheduler.tryNow()
@@ -274,7 +283,10 @@ export class GroupHost {
     return this.#world.log.losses.length > 0
   }
 
-  /** Clears `hasLosses` once all of `groups` are present, as no other can have been lost. Call until it is cleared. */
+  /**
+   * Clears `hasLosses` once the WAL has all of `groups`, because the WAL cannot have lost any other group. Call it
+   * repeatedly until `hasLosses` is false.
+   */
   settleLosses(groups: readonly GroupId[]): void {
     if (this.#isSettling) return
     this.#isSettling = true
@@ -316,7 +328,10 @@ export class GroupHost {
     logger.info('deleted a removed group', { group: id })
   }
 
-  /** Deletes a replica that has moved to another node, if it is here. False: try again later. */
+  /**
+   * Deletes the local replica of a group, if any, after it has moved to another node. Returns false if the caller must try
+   * again later.
+   */
   async retire(id: GroupId): Promise<boolean> {
     if (this.#isStopped || this.#busy.has(id) || this.#dropped.has(id)) return false
     if (!this.#groups.has(id) && !this.hasLosses) return true
@@ -388,7 +403,10 @@ export class GroupHost {
     group?.recordDigest(index, from, body.byteString())
   }
 
-  /** A large message from the peer is arriving. Its heartbeats queue behind it, so both sides note that the other is alive. */
+  /**
+   * Call while a large message from the peer is arriving. The peer's heartbeats are queued behind it, so this node marks the
+   * peer as active and sends it a notice to do the same.
+   */
   onReceiving(peer: ReplicaId): void {
     this.#onPeerActive(peer)
     this.#world.transport.notify(NoticeKind.receiving, peer, () => {})
@@ -454,7 +472,10 @@ export class GroupHost {
     return opening
   }
 
-  /** `missed`: what the WAL has lost since the replica was read from it. The replica must not append after that gap. */
+  /**
+   * Registers an opened replica. `missed` reports WAL corruption found since the replica's log was read. The replica is
+   * notified of it, so that it does not append after the lost records.
+   */
   #add(group: AnyGroup, missed: CorruptionOf): void {
     this.#groups.set(group.id, group)
     const corruption = missed(group.id)
@@ -512,7 +533,7 @@ export class GroupHost {
   #tick(): void {
     if (this.#isStopped) return
     const nowMs = this.#world.clock.monotonicMs()
-    // If all replicas are idle, none of them notices a WAL failure.
+    // Check the WAL status here, because idle replicas append nothing and so do not notice a WAL failure.
     const { status } = this.#world.log
     if (status.kind === 'failed') this.#reopener.onFailure(status.error)
     const { tickMs, checkIntervalMs } = this.#options

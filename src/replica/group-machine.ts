@@ -9,6 +9,6 @@ export type GroupMachine<Command = any, Reply = any> = {
   readonly advanceTime: Command | null
   /** Whether the command may add data. Such commands are rejected while disk space is low. */
   readonly makesStateGrow: (command: Command) => boolean
-  /** Absent: commands are logged as they are. */
+  /** Rewrites commands on the leader before they are logged. If it is absent, commands are logged unchanged. */
   readonly preparer?: Preparer<Command>
 }

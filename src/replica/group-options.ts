@@ -14,7 +14,10 @@ export type GroupOptions = {
   readonly maxUncommittedBytes: number
   readonly maxApplyBytes: number
   readonly maxCampaignLagBytes: number
-  /** The apply lag, in entries, up to which a follower still reports write results to its own gateway. */
+  /**
+   * The maximum apply lag, in entries, at which a follower's gateway still takes the results of forwarded writes from the
+   * local log.
+   */
   readonly maxFollowLagEntries: number
   readonly proposer: ProposerLimits
   readonly store: StateStoreLimits
@@ -22,7 +25,7 @@ export type GroupOptions = {
   readonly readsMax: number
   /** Once the log holds more than this in memory, it is compacted down to `logKeepBytes`. */
   readonly logBytesMax: number
-  /** Retained so that slightly lagging followers need no snapshot. */
+  /** The size of the log tail that compaction retains, so that slightly lagging followers need no snapshot. */
   readonly logKeepBytes: number
   readonly renewal: RecoveryLimits
   /** The interval between state checks. A check is skipped if nothing was applied since the last one. */

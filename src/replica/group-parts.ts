@@ -33,7 +33,7 @@ export type GroupHooks = {
   readonly isStopped: () => boolean
   /** The replica may send snapshots to other members. */
   readonly maySendState: () => boolean
-  /** The Raft core may have output to process. */
+  /** Schedules a run of the Raft core, which may have output to process. */
   readonly schedule: () => void
   readonly onApplied: (index: LogIndex) => void
   /** A snapshot has replaced the state. */
@@ -45,7 +45,10 @@ export type GroupHooks = {
   readonly onDigest: (index: LogIndex, digest: string) => void
   readonly onLogFailure: (error: Error) => void
   readonly requireVersion: (machineVersion: number) => void
-  /** An engine fault, or an error that would recur after recovery. `hasStopped`: apply has stopped. */
+  /**
+   * Reports an engine fault, or another error that would recur after recovery. `hasStopped` is true if the replica has
+   * stopped applying entries.
+   */
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
   /** The replicas' states differ. `isOurs`: this replica is in the minority. */
   readonly onDivergence: (reason: string, isOurs: boolean) => void
@@ -77,7 +80,7 @@ export function makeGroupParts<Command, Reply>(
     onFlushed: hooks.onFlushed,
     onFailure: (error) => {
       hooks.onError('the engine failed', error, false)
-      // The applier may be waiting for the flush that failed.
+      // Wake the applier, which may be waiting for the flush that failed.
       applier.run()
     },
   })

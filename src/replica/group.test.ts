@@ -78,7 +78,7 @@ function makeCore(isRepairing: boolean) {
       return { kind: 'accepted', position: { term: core.term, index: makeLogIndex(8) } }
     },
     compactionPoint: (_upTo: number, keepBytes: number) => {
-      // A compaction that frees nothing calls this a second time, with no tail to keep.
+      // Count each compaction once: one that frees nothing calls this a second time, with `keepBytes` set to 0.
       if (keepBytes > 0) core.compactions += 1
       return null
     },
@@ -177,7 +177,7 @@ test('a log whose rewrite waits for a snapshot install is not marked repaired me
   assert.deepEqual(logged, ['whole', 'damaged', 'repaired'])
 })
 
-test('proposals refused during a leadership transfer are retried by the tick that ends it', async () => {
+test('proposals refused during a leadership transfer are retried when a tick ends the transfer', async () => {
   const { group, core, clock } = await makeGroup()
   core.takesProposals = false
   group.propose({ kind: 'set', key: 'a', value: '1' }, 10, {
@@ -250,7 +250,7 @@ test('a stale read needs neither a Raft step nor a quorum round', async () => {
   assert.deepEqual(answers.at(-1), 'unhealthy')
 })
 
-test('a stalled engine holds writes and triggers a transfer; stepping down fails the writes', async () => {
+test('a stalled engine blocks writes and starts a leadership transfer; stepping down fails the writes', async () => {
   const { group, core, clock } = await makeGroup(false, () => new Promise(() => undefined))
   core.logBytes = 3_000
   group.schedule()

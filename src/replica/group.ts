@@ -56,7 +56,10 @@ import type { StateCheck } from './state-check.ts'
 
 /** Once its leader is silent, an unfit follower ticks slower by this factor, so that others campaign first. */
 const DEGRADED_TICKS = 4
-/** A larger log is compacted before it is rewritten, if possible, because the rewrite delays all groups' writes. */
+/**
+ * A log above this size is compacted before it is rewritten, if possible, because the rewrite delays the writes of all
+ * groups.
+ */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
 export class Group<Command, Reply> {
@@ -108,7 +111,7 @@ export class Group<Command, Reply> {
     this.#engine = opened.engine
     this.#world = world
     this.#callbacks = callbacks
-    // An earlier instance of this replica may have acknowledged any entry up to here.
+    // Before it was reopened, this replica may have acknowledged any entry up to this index.
     const before = raft.lastIndex
     const isNewest = (): boolean => isOnlyMember(raft) && this.store.applied.position.index >= before
     this.#replicaHealth = new ReplicaHealth(opened.fault ?? null, isNewest)
@@ -202,7 +205,7 @@ export class Group<Command, Reply> {
     return this.raft.appliedIndex + this.#applier.progress
   }
 
-  /** Accepted writes that have not reached the engine. */
+  /** The size of the accepted writes that have not reached the engine. */
   get backlogBytes(): number {
     if (!this.#isFit) return 0
     return this.#proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
@@ -240,7 +243,8 @@ export class Group<Command, Reply> {
   /** Whether this replica's own log will soon show the outcome of proposals sent to that leader. */
   follows(leader: ReplicaId, term: number): boolean {
     const isFit = this.#isFit && this.isStaying && !this.#persister.hasFailed && !this.#runner.isInstalling
-    // A replica on a full disk may pause before the entry arrives.
+    // Exclude a replica that is short of disk space or memory: it may stop accepting entries before the entry with the proposal
+    // arrives.
     return isFit && this.#world.shortage() === null && this.pace.isCloseTo(leader, term)
   }
 
@@ -277,14 +281,14 @@ export class Group<Command, Reply> {
     return this.isLeader || this.pace.isCloseTo(raft.leader, raft.term)
   }
 
-  /** Like `query`, but reads the local state, which may be stale. Needs no quorum round. */
+  /** Like `query`, but reads the local state, which may be stale. Needs no ReadIndex round. */
   peek(command: Command, responder: Responder<Reply>): void {
     this.#admission.peek(command, responder)
   }
 
   step(message: Message): void {
     if (!this.isRunning) return
-    // This replica cannot take over: it could not persist its vote, or could not serve as leader.
+    // Ignore a leadership transfer to this replica if it could not persist its vote or could not serve as leader.
     if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
     if (message.kind === 'append' && message.entries.length > 0 && this.#isPaused) return
@@ -320,10 +324,10 @@ export class Group<Command, Reply> {
   #hasWork(): boolean {
     return (
       this.raft.hasReady() ||
-      // Proposals may have been refused during a leadership transfer, which a tick ends.
+      // Retry pending proposals: Raft refuses them during a leadership transfer, and this tick may have ended the transfer.
       this.#proposer.pendingCommands > 0 ||
       this.#leadership.hasChanged ||
-      // No event signals the end of the pause between compactions.
+      // Poll for a due compaction, because no event signals the end of the pause between compactions.
       this.#compactor.isDue
     )
   }
@@ -400,7 +404,10 @@ export class Group<Command, Reply> {
     return true
   }
 
-  /** No election can succeed without the voters under repair, and this leader can repair them. */
+  /**
+   * Whether this replica must stay leader: no election can succeed without the voters that are under repair, and it is
+   * healthy enough to repair them.
+   */
   get #isIrreplaceable(): boolean {
     return this.#isFit && !canElect(this.raft)
   }
@@ -419,15 +426,15 @@ export class Group<Command, Reply> {
   }
 
   /**
-   * Rewrites the group's whole log as one WAL record, which makes all its earlier records obsolete. Returns false if
-   * that is not possible now. Also works for a failed replica that has not been replaced; for a retired one, use
-   * `logRepair`.
+   * Rewrites the group's whole log as one WAL record, which makes all its earlier records obsolete. Returns false if that is
+   * not possible now. Also works for a failed replica that has not been replaced. After `retire`, use `logRepair` instead.
    */
   async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
     if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.compactNow()
     if (this.isRunning) this.#runner.run()
-    // A replacement replica may have read the WAL meanwhile and continued from there.
+    // The replica stopped during the compaction. Do not rewrite, because its replacement may already have read the WAL and
+    // appended to it.
     else if (wasRunning) return false
     const written = this.raft.written()
     return written !== null && this.#persister.rewrite(written)
@@ -435,7 +442,7 @@ export class Group<Command, Reply> {
 
   /** Copies the whole engine, durably. Fails if any part is unreadable. */
   async copyState(to: Engine): Promise<void> {
-    // An empty copy would replace the only existing state.
+    // A replica without a state must not be copied: the empty copy would replace the only existing state.
     if (this.#replicaHealth.isStateless)
       throw new EngineFault('corruption', `group-${this.id}`, 'it cannot be opened')
     await copyEngine(this.#engine, to)
@@ -518,7 +525,7 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
-    // Only a leader holds proposals back for compaction or clock doubt. A former leader must fail them at once.
+    // Only a leader delays proposals, while its log is full or its clock is uncertain. A former leader must fail them at once.
     const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeUncertain)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
@@ -540,7 +547,8 @@ export class Group<Command, Reply> {
   #offerLeadership(what: string): void {
     const { logger } = this.#world
     if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
-      // This leader cannot send a snapshot, and its heartbeats keep the follower from voting for a replica that can.
+      // Step down: this leader cannot send the snapshot that a follower needs, and its heartbeats keep that follower from voting
+      // for a replica that can.
       this.resign()
       logger.warning(`${what} for too long; stepping down`, { group: this.id })
     } else if (this.handOver()) {

@@ -32,7 +32,10 @@ export class LeadershipWatch {
   }
 }
 
-/** Chooses the target of a leadership transfer. Moves on if a target does not take over, for example if it is unfit. */
+/**
+ * Chooses the target of a leadership transfer. Tries the next candidate if a target does not take over in time, for example
+ * because its engine is faulty.
+ */
 export class LeadershipTransfer {
   readonly #raft: Raft
   readonly #timeoutTicks: number
@@ -72,7 +75,10 @@ export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaI
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
 }
 
-/** Leader only. Whether a quorum is active and may vote. A voter under repair may not, and only a leader repairs it. */
+/**
+ * Leader only. Whether the active voters that may vote form a quorum. A voter under repair may not vote, and its repair
+ * needs a leader.
+ */
 export function canElect(raft: Raft): boolean {
   const { progress, membership } = raft.status()
   const mayVote = (voter: ReplicaId): boolean => {

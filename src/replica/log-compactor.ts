@@ -18,12 +18,18 @@ import type { StateStore } from './state/state-store.ts'
  * would free little and cost an engine sync.
  */
 const PAUSE_MS = 1_000
-/** During a compaction, a log at this multiple of its limit accepts no proposals: the disk cannot keep up. */
+/**
+ * While a compaction runs, proposals wait once the log reaches this multiple of its size limit, because the disk cannot keep
+ * up.
+ */
 const FULL_FACTOR = 3
 /** The log's limit is multiplied by this during a snapshot transfer, because the recipient needs the later entries. */
 const NEEDED_FACTOR = 8
 
-/** Holds entries for a reader outside Raft. They are never compacted, and do not count towards the log's limit. */
+/**
+ * Retains log entries for a reader outside Raft. Retained entries are never compacted, and do not count towards the log's
+ * size limit.
+ */
 export interface LogRetention {
   /** The entries after this index must stay in the log. Null: none. */
   heldAfter(group: GroupId): LogIndex | null
@@ -75,7 +81,10 @@ export class LogCompactor {
     return this.#raft.logBytes > this.#options.logBytesMax && this.#unheldBytes > this.#bytesMax
   }
 
-  /** Proposals must wait for the running compaction. Never true without one, so an uncompactable log blocks nothing. */
+  /**
+   * Whether proposals must wait for the running compaction. Always false if none is running, so a log that cannot be
+   * compacted does not block writes.
+   */
   get isFull(): boolean {
     return (
       this.#compaction !== null &&
@@ -108,8 +117,9 @@ export class LogCompactor {
   }
 
   /**
-   * Compacts the log down to the tail that is kept for slow followers. With `pinsWal`, a log that is only that tail is
-   * dropped too: an idle group must not retain the segments that other groups have filled since.
+   * Compacts the log down to the tail that is kept for slow followers. If `pinsWal` is set and only that tail remains, the
+   * tail is dropped too, so that an idle group does not prevent the deletion of WAL segments that other groups have filled
+   * since.
    */
   shorten(pinsWal = false): void {
     if (this.#unheldBytes === 0) return
@@ -151,7 +161,10 @@ export class LogCompactor {
     this.#raft.compact(base.position.index)
   }
 
-  /** An entry that alone exceeds the log's limit is not retained for followers: compaction would stay due for ever. */
+  /**
+   * Returns a compaction point past an entry that alone exceeds the log's size limit. If that entry were retained for
+   * followers, compaction would stay due for ever.
+   */
   #pastOversizedEntry(upTo: LogIndex): RaftSnapshotPosition | null {
     if (!this.isDue) return null
     return this.#raft.compactionPoint(Math.min(upTo, this.#raft.status().firstIndex) as LogIndex, 0)

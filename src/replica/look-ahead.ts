@@ -20,7 +20,10 @@ const AHEAD_KEYS_MAX = 512
 /** The target size limit of one fetch. A single large value can exceed it. */
 const IO_BATCH_BYTES_MAX = 4 * 1024 * 1024
 
-/** Exceeds the number of commands in an entry, and its product with a log index is still a safe integer. */
+/**
+ * The multiplier that packs a log index and a command's ordinal into one number. It exceeds the number of commands in an
+ * entry, and its product with a log index is still a safe integer.
+ */
 const PLACES_PER_ENTRY = 2 ** 20
 
 /** The commands of an entry, starting at ordinal `from`. */

@@ -180,7 +180,7 @@ test("engine at the log's base, or empty under an uncompacted log: all entries a
   assert.equal(fresh.raft.mayVoteFrom, null)
 })
 
-test('engine ahead of the log after an interrupted snapshot install: the log restarts there', async () => {
+test('engine ahead of the log after an interrupted snapshot install: the log restarts at the applied index', async () => {
   const state = await recover(await engineWith(appliedAt(30, 6), true), found(at(10), entriesOf(11, 20)))
   const [base] = state.logRepair
   assert(base?.kind === 'base' && base.discardsTail)
@@ -218,7 +218,7 @@ for (const [what, applied] of [
   ['ends before the applied index', appliedAt(30, 6)],
   ['has an entry that differs from the applied one', appliedAt(15, 6)],
 ] as const) {
-  test(`an intact log that ${what} has lost its tail, and perhaps a vote`, async () => {
+  test(`an uncorrupted log that ${what} is treated as having lost its tail, and perhaps a vote`, async () => {
     const state = await recover(await engineWith(applied), found(at(10), entriesOf(11, 20)))
     assert.equal(state.raft.mayVoteFrom, Math.max(20, applied.position.index))
     assert.equal(state.raft.isVoteLost, true)
@@ -272,14 +272,14 @@ test('a sole voter whose engine is behind its log fails to open and deletes noth
   assert.deepEqual((await recordsOf(engine)).includes('current'), true)
 })
 
-test('the last membership in the log decides on peers; a new learner counts as a peer', async () => {
+test('the last membership in the log determines whether a replica has peers, and a new learner counts', async () => {
   const endingWith = (membership: Membership): RecoveredGroup =>
     found(at(10), [{ ...at(11), kind: EntryKind.membership, payload: encodeMembership(membership) }])
   await assert.rejects(recover(await engineWith(appliedAt(5)), endingWith(ALONE)), /only one/)
   await recover(await engineWith(appliedAt(5)), endingWith({ ...ALONE, learners: [makeReplicaId(2)] }))
 })
 
-test("a partly applied entry is abandoned only if the state's membership has no peer either", async () => {
+test('a partly applied entry is abandoned only if neither the log nor the applied state lists a peer', async () => {
   const aheadWith = async (membership: Membership): Promise<number> => {
     const applied = { ...appliedAt(30), commandsAhead: 2, membership: encodeMembership(membership) }
     const early = found(at(10), entriesOf(11, 20), { corruption: {}, membership: encodeMembership(ALONE) })

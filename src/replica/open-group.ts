@@ -50,7 +50,10 @@ export type OpenedState = {
   readonly hash: StoredHash
   /** Records that correct the recovered log. They must be appended before any other record of this group. */
   readonly logRepair: readonly LogRecord[]
-  /** It is catching up after it moved back to this node, which is a repair but no corruption (replica-tombstone.ts). */
+  /**
+   * True if the replica is catching up after it moved back to this node. It is under repair, but its log is not corrupt
+   * (replica-tombstone.ts).
+   */
   readonly isReturning?: boolean
 }
 
@@ -80,14 +83,16 @@ export async function createGroupState(
     mayVoteFrom: null,
     isVoteLost: false,
   }
-  // Record the absence of a vote too. Otherwise, earlier WAL corruption would suggest a lost vote.
+  // Write a hard state record even though there is no vote. Without one, earlier WAL corruption would suggest that a vote was
+  // lost.
   const logRepair: readonly LogRecord[] = [restart(group, raft), { kind: 'hardState', group, hardState }]
   return { raft, applied, hash: new StoredHash(), logRepair }
 }
 
 /**
- * Like `createGroupState`, for a node whose WAL has lost records of unknown groups. This group may have existed and
- * voted here, with no sign left if its engine was moved away. The replica consults its peers before it votes.
+ * Like `createGroupState`, for a node whose WAL has lost records of unknown groups. This node may have hosted a replica of
+ * the group that voted, and no trace of it remains if its engine was moved away. The new replica therefore consults its
+ * peers before it votes.
  */
 export async function createUnverifiedState(
   engine: Engine,
@@ -166,7 +171,10 @@ function lostTail(found: RecoveredGroup, applied: LogPosition): LogCorruption {
   return { ...UNKNOWN_PLACE, lastSyncedIndex: applied.index, isVoteLost: true, detail }
 }
 
-/** Written in one append, so a crash cannot leave a restarted log without its corruption record. */
+/**
+ * Returns the records that restart a log that is behind the state. They are written in one append, so a crash cannot leave a
+ * restarted log without its corruption record.
+ */
 function restartBehindState(
   { group, corruption: known }: RecoveredGroup,
   raft: RaftState,
@@ -210,7 +218,10 @@ function reconcile(
   }
 }
 
-/** Lost entries may have been acknowledged, so the replica counts towards no quorum until its log reaches this index. */
+/**
+ * Returns the index that the log must reach before the replica counts towards a quorum again, because it may have
+ * acknowledged the lost entries. Null if the log is intact.
+ */
 function voteBarrier(found: RecoveredGroup, applied: LogIndex): LogIndex | null {
   if (found.corruption === null) return null
   const last = (found.base.index + found.entries.length) as LogIndex
@@ -264,7 +275,7 @@ export function hasNoPeers(found: RecoveredGroup, self: ReplicaId): boolean {
   const encoded = lastMembership(found)
   if (encoded.length === 0) return false
   const last = decodeMembership(encoded)
-  // The entry that promoted these learners may be among the lost ones.
+  // Count these learners as peers, because the entry that promoted them may have been lost.
   if (encoded !== found.membership && last.learners.length > 0) return false
   const voters = allVoters(last)
   return voters.length === 1 && voters[0] === self

@@ -3,20 +3,23 @@ import type { StorageError } from '../base/errors/errors.ts'
 import type { ReplicaId } from '../base/ids.ts'
 
 export type Failure =
-  /** Not executed. The caller can retry at the leader, if one is known. */
+  /** The command was not executed. The caller can retry at the leader, if one is known. */
   | { readonly kind: 'notLeader'; readonly leader: ReplicaId | null }
-  /** Another leader's entry replaced it in the log. It was not executed and never will be. */
+  /** Another leader's entry replaced the command in the log. The command was not executed and never will be. */
   | { readonly kind: 'notCommitted' }
-  /** It may have been executed, or may still be. A retry is safe only within a session. */
+  /** The command may have been executed, or may still be. A retry is safe only within a session that deduplicates writes. */
   | { readonly kind: 'unknown' }
   /** The queue is full. Not executed. */
   | { readonly kind: 'overloaded' }
-  /** The replica can no longer apply or log. Not executed, unless it was already logged. */
+  /** The replica can no longer apply entries or write its log. The command was not executed, unless it was already logged. */
   | {
       readonly kind: 'unhealthy'
       readonly reason: string
       readonly error?: StorageError
-      /** On a full disk: true if no retry would help, false if one soon will. Absent: only another leader may accept it. */
+      /**
+       * Set for disk space errors: true if no retry would help, false if a retry will soon succeed. If it is absent, only
+       * another leader may accept the command.
+       */
       readonly isFinal?: boolean
     }
 

@@ -22,7 +22,7 @@ export class Persister {
   readonly #group: GroupId
   readonly #log: SharedLog
   readonly #onFailure: (error: Error) => void
-  /** In order. The head is the oldest step that is not yet durable or not yet reported. */
+  /** The pending appends, in order. The first is the oldest that is not yet durable or not yet reported as durable. */
   #steps: Step[] = []
   #lastNumber = 0
   #generation = 0
@@ -68,7 +68,7 @@ export class Persister {
     this.#add([{ kind: 'base', group: this.#group, position, membership, discardsTail: false }], () => {})
   }
 
-  /** Records that the log again holds everything that this replica is responsible for. */
+  /** Records that the log repair is complete: the log again holds every entry that this replica may have acknowledged. */
   markRepaired(onDurable: () => void): void {
     this.#add([{ kind: 'repaired', group: this.#group }], onDurable)
   }
@@ -89,9 +89,9 @@ export class Persister {
   }
 
   /**
-   * Like `resume`, for a WAL that lost durable records. `written`, the state in memory, holds everything that this
-   * replica ever acknowledged, and replaces all earlier appends. `corruption`: an earlier gap that peers have yet to
-   * repair, whose record may be lost too.
+   * Like `resume`, for a WAL that lost durable records. `written` is the log in memory. It holds everything that this
+   * replica ever acknowledged, and replaces all earlier appends. `corruption` is earlier corruption that peers have yet to
+   * repair. It is recorded again, because its WAL record may have been lost too.
    */
   restore(written: WrittenState, corruption: LogCorruption | null): void {
     this.#failure = null
@@ -108,8 +108,9 @@ export class Persister {
   }
 
   /**
-   * Like `rewrite`, for a stopped replica, which is not notified when the WAL is reopened. The failure that it saw may
-   * be over, and the WAL may have recorded corruption of its group since. `corruption`: as for `restore`.
+   * Like `rewrite`, for a stopped replica, which is not notified when the WAL is reopened. The WAL failure that the replica
+   * saw may be over, and the WAL may since have recorded corruption of its group. `corruption` is earlier corruption that
+   * peers have yet to repair.
    */
   rewriteStopped(written: WrittenState, corruption: LogCorruption | null): Promise<boolean> {
     return this.#appendOnce([wholeOf(this.#group, written), verdictOf(this.#group, corruption)])

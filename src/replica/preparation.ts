@@ -13,10 +13,10 @@ import type { StateStore } from './state/state-store.ts'
 
 export type PreparationBatch<Command> = {
   readonly commands: readonly Command[]
-  /** Does not change until the batch is cancelled. */
+  /** The state does not change unless the batch is cancelled. */
   readonly store: StateStore
   readonly contextOf: (ordinal: number) => Context
-  /** The result will be discarded. Check it after every wait, before reading the store. */
+  /** Whether the result will be discarded. The preparer must check this after every wait, before it reads the store. */
   readonly isCancelled: () => boolean
   /** Charges a write that adds data to the space budget, or returns why it is rejected. */
   readonly admitGrowth: (bytes: number) => StorageError | null
@@ -24,7 +24,10 @@ export type PreparationBatch<Command> = {
 
 export interface Preparer<Command> {
   isNeeded(command: Command): boolean
-  /** Resolves with what to log for the first commands of the batch: at least one, unless it is cancelled. */
+  /**
+   * Resolves with the commands to log in place of a prefix of the batch. The prefix has at least one command, unless the
+   * batch is cancelled.
+   */
   prepare(batch: PreparationBatch<Command>): Promise<readonly Command[]>
 }
 
@@ -45,7 +48,7 @@ export class Preparation<Command> {
   /** Null while the preparer works. */
   result: readonly Command[] | null = null
 
-  /** `isUnchanged`: the proposer still wants this batch. */
+  /** `isUnchanged` returns whether the proposer still wants this batch. */
   constructor(
     host: PreparationHost<Command>,
     raft: Raft,

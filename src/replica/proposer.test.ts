@@ -194,7 +194,7 @@ test('after re-election with a shorter log, old proposals wait until their outco
   assert.equal(world.proposer.inflightEntries, 0)
 })
 
-test('a displaced entry that another leader commits gets its replies (Raft, figure 8)', () => {
+test('a locally overwritten entry that another leader commits gets its replies (Raft, figure 8)', () => {
   const world = makeWorld()
   for (const name of ['old 1', 'old 2']) {
     world.add(name)
@@ -259,7 +259,7 @@ test('stopping fails both pending and in-flight proposals', () => {
   assert.equal(world.proposer.inflightEntries, 0)
 })
 
-test('a version entry precedes the first command that requires it, again in each term until it is applied', () => {
+test('a version entry precedes the first command that needs it, and is proposed again each term until it is applied', () => {
   const world = makeWorld()
   const logged = (key: string): readonly string[] => {
     world.add(key)
@@ -287,7 +287,7 @@ test('timestamps never decrease, nor fall behind the applied time', () => {
   assert.deepEqual(stamps(), [1000, 1000, 2000, 3000])
 })
 
-test('a remote proposal is appended with a mark, and only in the term that it was sent for', () => {
+test('a forwarded proposal is appended with a proposal mark, and only in the term that it was sent for', () => {
   const world = makeWorld()
   const add = (key: string, term: number, place: number) => {
     const from = { gateway: makeReplicaId(2), incarnation: 5, term, stream: term }

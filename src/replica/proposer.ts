@@ -26,11 +26,14 @@ export type ProposerLimits = {
   readonly entryBytesMax: number
   /** The limit on commands waiting to be appended. Further commands are rejected. */
   readonly pendingCommandsMax: number
-  /** The same limit in bytes. A single command always fits. */
+  /** The limit on the total size of the commands waiting to be appended. A single command is accepted whatever its size. */
   readonly pendingBytesMax: number
 }
 
-/** A prepared entry takes a whole quorum round, so it has its own limits. The preparer may end it earlier. */
+/**
+ * The limits of a prepared entry. They are separate from those of other entries, because each prepared entry takes a full
+ * replication round trip. The preparer may end the entry earlier.
+ */
 const PREPARED_COMMANDS_MAX = 4_096
 const PREPARED_BYTES_MAX = 1024 * 1024
 
@@ -66,7 +69,7 @@ export class Proposer<Command, Reply> {
   #pendingBytes = 0
   /** The term that the pending remote commands were sent for: the current term or an earlier one. */
   #foreignTerm: number | null = null
-  /** Ascending by index and by term. */
+  /** The entries proposed here that await their outcome, in ascending order of index and term. */
   #inflight: Inflight<Command, Reply>[] = []
   #inflightHead = 0
   /**
@@ -75,9 +78,9 @@ export class Proposer<Command, Reply> {
    */
   #displaced: Inflight<Command, Reply>[] = []
   #lastStampMs = 0
-  /** Null: the machine's commands are logged as they are. */
+  /** Null if the state machine has no preparer, so its commands are logged unchanged. */
   readonly #preparationHost: PreparationHost<Command> | null
-  /** The running preparation of the first pending commands. No other commands are proposed meanwhile. */
+  /** The batch at the head of the queue, while it is prepared for the log. No other commands are proposed meanwhile. */
   #preparing: {
     readonly work: Preparation<Command>
     readonly batch: readonly Pending<Command, Reply>[]
@@ -184,14 +187,17 @@ export class Proposer<Command, Reply> {
     if (unprepared !== null) this.#prepare(unprepared)
   }
 
-  /** False on a non-leader: Raft then rejects the batch, which fails its callers. */
+  /**
+   * Whether the batch must be prepared before it is logged. Always false on a non-leader, where Raft rejects the batch and
+   * its callers fail.
+   */
   #needsPreparation(batch: readonly Pending<Command, Reply>[]): boolean {
     const preparer = this.#preparationHost?.preparer
     if (preparer === undefined || this.#raft.role !== 'leader') return false
     return batch.some(({ command }) => preparer.isNeeded(command))
   }
 
-  /** Starts once the whole log is applied. Until then the batch stays pending and grows. */
+  /** Starts preparing the batch if the whole log is applied. Until then the batch stays pending and grows. */
   #prepare(batch: readonly Pending<Command, Reply>[]): void {
     const host = this.#preparationHost as PreparationHost<Command>
     if (!host.isHealthy() || !this.proposeVersion(this.#requiredVersion(batch))) return
@@ -204,7 +210,7 @@ export class Proposer<Command, Reply> {
     this.#preparing = { work: new Preparation(host, this.#raft, commands, stamp, isUnchanged), batch }
   }
 
-  /** False while the preparation runs, or the log does not take its entry. */
+  /** Appends the prepared entry. Returns false if the preparation is still running or Raft refuses the entry. */
   #proposePrepared(): boolean {
     const { work, batch } = this.#preparing ?? assert.fail('nothing is being prepared')
     if (!work.isCancelled) {
@@ -213,7 +219,8 @@ export class Proposer<Command, Reply> {
         ...(batch[at] as Pending<Command, Reply>),
         command,
       }))
-      // A withdrawn command invalidates the results behind it.
+      // Discard the result if one of its commands was withdrawn, because the later commands were prepared on that command's
+      // effects.
       if (prepared.every((_, at) => batch[at] === this.#pending[at])) {
         if (!this.#appendEntry(prepared, work.stamp)) return false
         this.#pending = this.#pending.slice(prepared.length)
@@ -238,7 +245,10 @@ export class Proposer<Command, Reply> {
     this.#raft.propose(encodePayload(this.#machine, { kind: 'check', timeMs: this.#stamp() }))
   }
 
-  /** Ensures that later proposals are applied at this version or above. False: the log accepts no entries now. */
+  /**
+   * Ensures that later proposals are applied at this state machine version or above. Returns false if the log accepts no
+   * entries now.
+   */
   proposeVersion(machineVersion: number): boolean {
     if (machineVersion <= this.#loggedVersion()) return true
     const payload = { kind: 'version', timeMs: this.#stamp(), machineVersion } as const
@@ -253,7 +263,10 @@ export class Proposer<Command, Reply> {
     return Math.max(this.#applied().machineVersion, term === this.#raft.term ? version : 1)
   }
 
-  /** A gateway sends a command only once the cluster version allows it, and may learn that before this leader does. */
+  /**
+   * Returns the state machine version that the batch needs. It can exceed the cluster version known here: a gateway sends a
+   * command only once the cluster version allows it, but may learn of a new version before this leader does.
+   */
   #requiredVersion(batch: readonly Pending<Command, Reply>[]): number {
     const { minimumVersion } = this.#machine
     let required = this.#clusterVersion()
@@ -336,7 +349,8 @@ export class Proposer<Command, Reply> {
   }
 
   #stamp(): number {
-    // An entry with a later time would change the time at which the prepared entry is applied.
+    // During a preparation, reuse its timestamp. An entry with a later one would change the time at which the prepared entry is
+    // applied.
     if (this.#preparing?.work.isCancelled === false) return this.#preparing.work.stamp.timeMs
     this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, this.#clock.wallMs())
     return this.#lastStampMs

@@ -114,7 +114,7 @@ export class ReadyRunner<Command, Reply> {
 
   #install(ready: Ready, snapshot: RaftSnapshotPosition): void {
     this.#isInstalling = true
-    // Pause before the store changes. The snapshot covers every entry that the applier has queued.
+    // Pause the applier before the store changes. The snapshot covers every entry that the applier has queued.
     this.#applier.pause()
     const received = this.#receiver.take(snapshot.position)
     this.#store.install(received.applied, received.hash).then(

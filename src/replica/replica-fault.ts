@@ -19,7 +19,7 @@ export function isWorse(fault: ReplicaFault, than: ReplicaFault): boolean {
   return SEVERITY[fault.kind] > SEVERITY[than.kind]
 }
 
-/** Returns null if `error` is not an engine fault, so it would recur after recovery. */
+/** Classifies an engine fault. Returns null for any other error, which would recur after recovery. */
 export function toReplicaFault(what: string, error: unknown): ReplicaFault | null {
   if (!(error instanceof EngineFault)) return null
   const context = { path: error.path }

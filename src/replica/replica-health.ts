@@ -60,7 +60,10 @@ export class ReplicaHealth {
     return !this.#hasStoppedApplying || (!this.isStateless && this.#isNewest())
   }
 
-  /** Records a fault. Returns null if it changes nothing, and otherwise whether it stops apply. */
+  /**
+   * Records a fault. Returns null if the replica's health does not change. Otherwise the result says whether the replica
+   * must stop applying entries.
+   */
   recordFault(fault: ReplicaFault, hasStopped: boolean): { readonly stopsApplying: boolean } | null {
     const known = this.#fault
     const stopsApplying = hasStopped && !this.#hasStoppedApplying
@@ -72,7 +75,7 @@ export class ReplicaHealth {
     return { stopsApplying }
   }
 
-  /** With an `error`, replica recovery may help. */
+  /** Marks the replica as failed. Pass an `error` if replica recovery may help, and null if it would not. */
   fail(reason: string, error: StorageError | null): void {
     this.#health = { kind: 'failed', reason, error }
   }

@@ -1,5 +1,5 @@
 /**
- * What a node remembers of a replica that moved away, so that it can host the group again under the same replica ID
+ * The record that a node keeps of a replica that moved away, so that the node can host the group again under the same replica ID
  * (docs/internals/design/replica-placement.md).
  *
  * A returning replica starts one term above its tombstone, so none of its earlier votes and acknowledgements counts in a term

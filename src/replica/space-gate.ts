@@ -9,7 +9,7 @@ export interface SpaceGate {
   admit(group: GroupId, bytes: number): StorageError | null
   /** Returns why a command that rewrites values must wait for a compaction; null for any other command. */
   admitRewrite(group: GroupId, command: unknown): StorageError | null
-  /** On this node or a peer. */
+  /** Whether the disk of this node or of any peer is full. */
   readonly isAnyDiskFull: boolean
   /** No majority of the group has space, so another leader would reject writes too. */
   isQuorumFull(group: GroupId): boolean
@@ -44,7 +44,10 @@ export function spaceFacts(world: SpaceWorld, group: GroupId): SpaceFacts {
   }
 }
 
-/** A paused follower would drop these entries, and Raft would resend them with every heartbeat. */
+/**
+ * Removes appends that carry entries to a follower that is paused for lack of disk space. The follower would drop them, and
+ * Raft would resend them with every heartbeat.
+ */
 export function withoutPausedAppends(
   space: SpaceGate | undefined,
   group: GroupId,

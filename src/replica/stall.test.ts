@@ -38,7 +38,7 @@ test('a leader reports a stall once for every second without progress', () => {
   assert.equal(world.stalls, 2, 'progress resets the stall timer')
 })
 
-test('a new leader gets a full second, however long it was stalled as a follower', () => {
+test('the stall timer restarts when a replica becomes leader, however long it was stalled as a follower', () => {
   const { world, stall, tick } = watch()
   world.waiting = 1
   tick(3 * TICKS, false)

@@ -8,13 +8,16 @@ import type { Persister } from './persister.ts'
 
 const STALL_MS = 1_000
 /**
- * A large entry is synced, applied and flushed in single long steps, on every replica alike, so a leadership
- * transfer would not help. Each `GRACE_BYTES` of it allow another `STALL_MS`, until the replica has run for
- * `GRACE_MS_MAX` without waiting.
+ * Large entries extend the stall timeout. Every replica syncs, applies and flushes such an entry in single long steps, so a
+ * leadership transfer would not help. Each `GRACE_BYTES` of the entry add another `STALL_MS`. The extension ends once the
+ * replica has run for `GRACE_MS_MAX` without waiting.
  */
 const GRACE_BYTES = 512 * 1024
 const GRACE_MS_MAX = 9_000
-/** A longer interval, because no leader is better than another if every node's disk is nearly full. */
+/**
+ * The interval between leadership transfers while disk space or memory is low. It is longer than `STALL_MS`, because a
+ * transfer does not help if every node's disk is nearly full.
+ */
 const SHORTAGE_MS = 10_000
 
 /** Returns a number that changes whenever the awaited work progresses, or null if nothing is awaited. */
@@ -23,7 +26,7 @@ export type Waiting = () => number | null
 export class StallWatch {
   readonly #waiting: Waiting
   readonly #onStall: () => void
-  /** Measured in ticks, so that a paused process does not mistake its pause for a disk stall. */
+  /** The stall timeout. It is measured in ticks, so that a paused process does not mistake its pause for a disk stall. */
   readonly #ticksMax: number
   #watched: number | null = null
   #ticks = 0
@@ -91,7 +94,8 @@ export class Stalls {
       new StallWatch(waiting, tickMs, () => onStall(what), stallMs)
     this.#tickMs = tickMs
     this.#persister = persister
-    // If all disks are equally slow, leadership would rotate forever, and each election costs more syncs.
+    // Report a WAL stall only if a follower has persisted more than the leader. If all disks are equally slow, leadership would
+    // otherwise rotate forever, and each election costs more syncs.
     this.#log = new StallWatch(
       () => persister.oldestWaiting,
       tickMs,

@@ -1,5 +1,6 @@
 /**
- * A replica's side of the state check: decides when one is due, publishes its digest and acts on the verdict.
+ * A replica's part in the state check: decides when a check is due, publishes the replica's digest, and acts on the result
+ * of comparing the digests.
  *
  * Failure model: a state that a majority contradicts is rebuilt from a snapshot. If no majority agrees, the replica
  * stops.

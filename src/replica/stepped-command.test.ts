@@ -1,4 +1,4 @@
-/** A large command in the applier, with a clock that ends a slice after every step. */
+/** Tests a large command in the applier, with a clock that ends the time slice after every step. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { settled } from '../../test/support/gated-engine.ts'
@@ -15,7 +15,7 @@ const KEYS = Array.from({ length: 3 * WRITES_PER_STEP }, (_, at) => `k${at}`)
 const ENDS = [KEYS[0], KEYS.at(-1)] as string[]
 const STEPS = 5
 
-/** Its `set` takes several steps and then sets all of `KEYS`. */
+/** A state machine whose `set` command takes several steps and then sets all of `KEYS`. */
 function createLargeMachine(undividedWrites: number): Machine<TinyCommand, string> {
   const tiny = createTinyMachine()
   function* setAll(value: string): Steps<Done<string>> {
@@ -110,7 +110,7 @@ for (const cacheBytes of [0, 16 * 1024 * 1024])
     assert.match((await values).join(), cacheBytes === 0 ? /^(v1,v1|v2,v2)$/ : /^v1,v1$/)
   })
 
-test('a watcher receives the undivided writes in one batch', async () => {
+test("a watcher receives a command's first undividedWrites writes in one batch", async () => {
   const { store, setAll, runUntil } = await createWorld(0, 10, WRITES_PER_STEP + 5)
   const batches: number[] = []
   store.watch({ onWrites: ({ length }) => void batches.push(length) })

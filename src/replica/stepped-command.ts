@@ -14,7 +14,7 @@ export class SteppedCommand<Reply> {
   readonly #steps: Steps<Done<Reply>>
   readonly #store: StateStore
   readonly #view: ExecutionView
-  /** A step has completed since the last fetch, so the view may drop what it holds. */
+  /** A step has completed since the last fetch, so the view may drop the data that it has fetched. */
   #hasAdvanced = false
 
   /** `execution`: the machine's steps, or its outcome if only the writes are left. */
@@ -29,7 +29,10 @@ export class SteppedCommand<Reply> {
     this.#steps = this.#run(execution, timeMs)
   }
 
-  /** Null after a step, and the outcome once it is written. */
+  /**
+   * Runs one step. Returns null if more steps remain, a `Need` if data must be fetched first, and the outcome once all
+   * writes are in the store.
+   */
   step(): Done<Reply> | Need | null {
     this.#view.refresh()
     const { value } = this.#steps.next()

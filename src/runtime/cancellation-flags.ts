@@ -14,7 +14,10 @@ export class CancellationFlags {
     this.#used = new Uint8Array(count)
   }
 
-  /** The lowest free flag, because only the first ones have a search slot. Null: all flags are in use. */
+  /**
+   * Returns the lowest free flag, because only the lowest-numbered flags have a shared-memory search slot. Returns null if
+   * all flags are in use.
+   */
   acquire(): number | null {
     const flag = this.#used.indexOf(0)
     if (flag < 0) return null

@@ -23,7 +23,7 @@ import type { ShardDefinition, ViewReply, ViewRequest } from '../server/vector/c
 import { CancellationFlags } from './cancellation-flags.ts'
 import { SearchSlots } from './search-slots.ts'
 
-/** Reads that the worker has at a time. Further ones wait; the limits on connections and calls bound their number. */
+/** The limit on reads in flight to the worker. Further reads wait, and the limits on connections and calls bound their number. */
 const QUESTIONS_MAX = 4_096
 
 export type CollectionsThreadData = {
@@ -34,7 +34,10 @@ export type CollectionsThreadData = {
   readonly diskAvailable: BigInt64Array
 }
 
-/** A number is a search in the slot of that number, which is also its cancellation flag. */
+/**
+ * A message to the worker. A bare number identifies the shared-memory slot that holds a search, and is also that search's
+ * cancellation flag.
+ */
 export type ToCollectionsThread =
   | number
   | { readonly call: 'open' | 'change'; readonly shard: ByteString; readonly definition: ShardDefinition }
@@ -46,7 +49,7 @@ export type ToCollectionsThread =
   | { readonly call: 'close'; readonly shard: ByteString }
   | { readonly call: 'stop' }
   | Question
-/** The worker's reply repeats the `number`. That of a read is its cancellation flag. */
+/** A request that the worker replies to. The reply repeats `number`, which for a read is also its cancellation flag. */
 type Question =
   | {
       readonly call: 'ask'
@@ -56,7 +59,10 @@ type Question =
       readonly sinceSeconds: number
     }
   | { readonly call: 'status' | 'settled'; readonly number: number }
-/** A number is a slot that holds hits. If `error` is set, there is no value. */
+/**
+ * A reply from the worker. A bare number identifies the shared-memory slot that holds the hits. If `error` is set, there is
+ * no value.
+ */
 export type FromCollectionsThread =
   | number
   | {
@@ -208,7 +214,7 @@ export class ThreadViews implements CollectionViews {
     guardExit()
     const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), { workerData: this.#data })
     worker.on('message', (answers: readonly FromCollectionsThread[]) => {
-      // Requests that shutdown cancels fail with a temporary error when the worker exits.
+      // Ignore replies during shutdown. The pending requests fail with a temporary error when the worker exits.
       if (this.#isClosing) return
       for (const answer of answers) {
         const number = typeof answer === 'number' ? answer : answer.number
@@ -221,7 +227,7 @@ export class ThreadViews implements CollectionViews {
     })
     worker.on('error', (error) => this.#logger.error('the search thread died; restarting it', { error }))
     worker.on('exit', () => this.#onExit())
-    // It never keeps the process alive.
+    // The worker must not keep the process alive.
     worker.unref()
     return worker
   }

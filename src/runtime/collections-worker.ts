@@ -36,14 +36,17 @@ const POLL_MS = 250
 const WRITE_RETRY_MS = 5_000
 /** The longest time that a reply waits to be batched with others. */
 const ANSWER_MS_MAX = 1
-/** Including this thread. Beyond this many, the serial parts of a search dominate. */
+/** The number of search threads, including this one. It is capped because the serial parts of a search dominate beyond that. */
 const THREADS = Math.min(availableParallelism(), 8)
-/** Above this load average, more threads only add overhead. It counts the whole host, also in a container. */
+/** Above this load average, more threads only add overhead. The load average covers the whole host, even inside a container. */
 const LOAD_MAX = 1.5 * Math.max(cpus().length, THREADS)
 const LOAD_SAMPLE_MS = 1_000
-/** Bounds how long the first read of a batch waits for the lookups of the others. */
+/**
+ * The limit on queries per batch. It bounds how long the first read of a batch waits for the index lookups of the other
+ * reads.
+ */
 const BATCH_QUERIES = 4 * THREADS
-/** Bounds how long timers and index builds wait. */
+/** The limit on queued messages handled at once. It bounds how long timers and index builds wait. */
 const DRAINED_MESSAGES_MAX = 64
 
 type Question = Extract<ToCollectionsThread, number | { readonly call: 'ask' }>

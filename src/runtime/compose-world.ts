@@ -32,7 +32,7 @@ export type ComposedWorld = {
 
 export type WorldParts = {
   readonly directory: string
-  /** Counts errors into `measurements`. */
+  /** A logger that also counts errors in `measurements`. */
   readonly logger: Logger
   readonly measurements: Measurements
   readonly limits: ListenerLimits

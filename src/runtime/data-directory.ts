@@ -18,7 +18,7 @@ export async function acquireDataDirectory(
   await makeDirectory(directory, 0o700)
   const lock = await lockDataDirectory(directory, processId, isEmbedded)
   try {
-    // The endpoints file of a killed process would point clients to closed ports.
+    // Remove any endpoints file left by a killed process, because it would point clients to closed ports.
     await removeEndpoints(directory)
   } catch (error) {
     lock.release()

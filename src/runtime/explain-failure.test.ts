@@ -17,7 +17,7 @@ function resolved(flags: Partial<Record<OptionName, string>> = {}): ResolvedOpti
   return options
 }
 
-test('a port in use names the option and its source', () => {
+test('the error for a port in use reports the option and where it was set', () => {
   const byFlag = explainFailure(
     new NetworkFault('listen on 127.0.0.1:7500', 'EADDRINUSE'),
     resolved({ 'peer-port': '7500' }),
@@ -46,7 +46,7 @@ test('a permission error on a port is distinguished from one on a file', () => {
   assert.match(file.message, /open log\/1: EACCES/)
 })
 
-test('a data directory error names the directory and the source of the option', () => {
+test('a data directory error reports the directory and where the option was set', () => {
   const options = resolved({ 'data-dir': '/d' })
   for (const errno of ['EACCES', 'EPERM', 'EROFS', 'EEXIST', 'ENOTDIR']) {
     const error = explainDirectory(new DiskFault('makeDirectory', '', errno), options)

@@ -18,7 +18,7 @@ const PROTOCOL = {
   metadata: {},
 }
 
-test('a disconnect cancels a running call, and shutdown answers a running write as unknown', async (t) => {
+test('a disconnect cancels a running call, and shutdown reports an unknown outcome for a running write', async (t) => {
   const calls = new EventEmitter()
   const service: MilvusService = {
     ...createMilvusService(() => null, createMemoryAccess()),

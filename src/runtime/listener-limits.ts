@@ -9,10 +9,13 @@ import type { OptionValues } from './options/option-table.ts'
 
 const MEMORY_SHARE = 1 / 4
 const DEFAULT_MEMORY_BYTES_MAX = 2 * 1024 ** 3
-/** The rest stays for authenticated clients, peers, the WAL and RocksDB. */
+/**
+ * The share of the file descriptor limit that unauthenticated connections may use. The rest is reserved for authenticated
+ * clients, peers, the WAL and RocksDB.
+ */
 const FILE_DESCRIPTOR_SHARE = 1 / 4
 const HTTP_CONNECTIONS_MAX = 1_024
-/** A low `max-connections` must not lock out peers. */
+/** Extra connections allowed on the peer port, so that a low `max-connections` does not lock out peers. */
 const PEER_CONNECTIONS_HEADROOM = 1_000
 const LOG_INTERVAL_MS = 60_000
 

@@ -17,7 +17,7 @@ export function findOwnHost(members: readonly Address[], local?: LocalHost): str
   return own !== undefined && other === undefined ? own : name
 }
 
-/** The same after a disk loss, so that the node replaces its former replica. */
+/** Derives a node ID from an address. The ID stays the same after a disk loss, so that the node replaces its former replica. */
 export function nodeIdOfAddress({ host, port }: Address): NodeId {
   const name = `${host}-${port}`.replaceAll(/[^\w-]/g, '-').replace(/^-/, '_')
   if (name.length <= NODE_ID_LENGTH_MAX) return makeNodeId(name)

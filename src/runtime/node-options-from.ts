@@ -13,9 +13,12 @@ import { findOwnHost, nodeIdOfAddress } from './member-defaults.ts'
 import type { OptionValues } from './options/option-table.ts'
 import { isLoopback } from './options/validate-options.ts'
 
-/** Peers redial a member at least every 500 ms. */
+/** How long a starting node waits for former peers to connect. Peers redial a member at least every 500 ms. */
 const REDIAL_WAIT_MS = 600
-/** A connection attempt that began while this host was down arrives with TCP's next SYN. */
+/**
+ * The additional wait on a non-loopback address: a connection attempt that began while this host was down arrives only with
+ * the next SYN retransmission.
+ */
 const SYN_RETRANSMISSION_MS = 1_000
 
 export type Bound = {
@@ -119,7 +122,7 @@ function clusterOptionsFrom(values: OptionValues): Partial<NodeOptions> {
 }
 
 function formerPeerWaitMs(values: OptionValues): number {
-  // No peer knows a port that the operating system has just picked.
+  // Do not wait: no peer knows a port that the operating system has just picked.
   if (values['peer-port'] === 0) return 0
   return REDIAL_WAIT_MS + (isLoopback(values.host) ? 0 : SYN_RETRANSMISSION_MS)
 }

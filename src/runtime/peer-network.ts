@@ -5,7 +5,7 @@ import type { PortLimiter } from '../env-node/limits/client-limits.ts'
 import { createNodeNetwork } from '../env-node/node-network.ts'
 import { PeerCertificates } from '../env-node/peer-certificates.ts'
 
-/** A refused peer reconnects many times a second. */
+/** The minimum interval between log lines about refused peers, which reconnect many times a second. */
 const LOG_INTERVAL_MS = 60_000
 
 /** Throws if the certificates are invalid. */

@@ -6,7 +6,7 @@ export type Host = {
   readonly arch: string
   /** Throws if the RocksDB addon cannot be loaded. */
   loadEngine(): void
-  /** Undefined with another C library. */
+  /** Returns undefined if the system's C library is not glibc. */
   glibcVersion(): string | undefined
 }
 

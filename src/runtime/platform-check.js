@@ -33,7 +33,10 @@ function findSystemProblem({ platform, arch }) {
   return `Holdfast needs Linux or macOS on x64 or arm64, but this is ${platform} on ${arch}.`
 }
 
-/** The dynamic linker decides. Library versions only explain a failure, so a host that works is never rejected. */
+/**
+ * Tries to load the RocksDB addon. Library versions are checked only to explain a failure, so a host on which the addon
+ * loads is never rejected.
+ */
 function findEngineProblem(host) {
   try {
     host.loadEngine()

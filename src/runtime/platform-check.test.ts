@@ -30,12 +30,12 @@ test('Node.js 22.15, 24 and later are accepted', () => {
   }
 })
 
-test('an unsupported operating system or architecture is named', () => {
+test('an unsupported operating system or architecture is reported in the message', () => {
   assert.match(problemOf('', { platform: 'win32' }), /WSL 2/)
   assert.match(problemOf('', { arch: 'arm' }), /this is linux on arm/)
 })
 
-test('an addon that fails to load is explained by the missing library', () => {
+test('if the addon fails to load, the message reports the missing library', () => {
   assert.match(problemOf('', { glibcVersion: () => undefined }), /needs glibc 2.34.*musl/)
   assert.match(problemOf('', { glibcVersion: () => '2.31' }), /needs glibc 2.34.*has glibc 2.31/)
   assert.match(problemOf("version `GLIBCXX_3.4.30' not found"), /needs libstdc\+\+ with GLIBCXX 3.4.30/)

@@ -1,6 +1,7 @@
 /**
- * The kernel calls of a parallel scan, in shared memory. The view worker publishes them, and it and the scan workers claim them one
- * by one. A thread reads a call only after claiming it, and no call is overwritten until all have finished.
+ * The kernel calls of a parallel scan, in shared memory. The view worker publishes the calls. The view worker and the scan
+ * workers then claim them one by one. A thread reads a call only after claiming it, and no call is overwritten until all
+ * have finished.
  *
  * Failure model: a call that throws, or that does not finish in time, fails the scan.
  */
@@ -13,9 +14,12 @@ const UNCLAIMED = 0
 const UNFINISHED = 1
 const FAILED = 2
 const HEADER_BYTES = 16
-/** The number of a region, and the kernel's arguments. */
+/** The count of numbers stored per call: the memory region's number, followed by the kernel's arguments. */
 const CALL_NUMBERS = 13
-/** A call takes less than a millisecond. This only keeps a dead thread from blocking the view worker for ever. */
+/**
+ * The timeout for the claimed calls to finish. A call takes less than a millisecond, so this only keeps a dead thread from
+ * blocking the view worker for ever.
+ */
 const FINISH_TIMEOUT_MS = 60_000
 
 export class ScanQueue {

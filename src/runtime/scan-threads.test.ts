@@ -16,13 +16,13 @@ const CASES = [
   [DataType.int8Vector, 1_000, 'COSINE'],
   [DataType.binaryVector, 8_000, 'HAMMING'],
 ] as const
-/** More than one wave of kernel calls. */
+/** Enough rows that the scan needs more than one batch of kernel calls. */
 const ROWS = 10_000
 const DISTINCT_ROWS = 500
 
 test('a parallel scan returns the hits of a serial one, whichever threads run it', (t) => {
   const random = createSimRandom(1)
-  // Small bytes are finite numbers in every vector type.
+  // Byte values in this range encode finite numbers in every vector type.
   const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, () => 56 + random.below(8))
   const pool = new ScanThreads(2, createSimLog(createScheduler()).logger('node'))
   t.after(() => pool.stop())

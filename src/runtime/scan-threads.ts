@@ -22,7 +22,7 @@ export class ScanThreads implements ScanPool {
   #running: Running | null = null
   #usedMs = 0
 
-  /** `count`: threads besides the caller's. */
+  /** `count` is the number of threads in addition to the calling thread. */
   constructor(count: number, logger: Logger) {
     this.#count = count
     this.#logger = logger
@@ -47,7 +47,7 @@ export class ScanThreads implements ScanPool {
     queue.awaitFinish()
   }
 
-  /** Call periodically. */
+  /** Stops the threads if they are idle or hold the memory of a freed region. Call it periodically. */
   trim(): void {
     const holdsFreedMemory = this.#running?.regions.some(({ usedBytes }) => usedBytes === 0) === true
     if (holdsFreedMemory || performance.now() - this.#usedMs > IDLE_MS) this.stop()

@@ -17,7 +17,7 @@ const PLAIN: ViewRequest = {
   ...sizes,
 }
 
-test('a plain search arrives unchanged, and any other is left to a message', () => {
+test('a plain search round-trips through a slot, and any other request is rejected', () => {
   const slots = new SearchSlots()
   assert(slots.writeSearch(5, 'shard\xff', PLAIN, -Infinity))
   const checkCancelled = (): void => {}
@@ -42,7 +42,7 @@ test('a plain search arrives unchanged, and any other is left to a message', () 
   assert.equal(slots.writeSearch(4_000, 'shard', PLAIN, 0), false)
 })
 
-test('hits arrive unchanged and survive the reuse of their slot, and large results are left to a message', () => {
+test('hits round-trip through a slot and stay valid after its reuse, and oversized results are rejected', () => {
   const slots = new SearchSlots()
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const replyOf = (count: number): ViewReply => {

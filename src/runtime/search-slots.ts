@@ -1,8 +1,10 @@
 /**
- * Shared memory in which plain searches and their hits cross to and from the view worker. A message then carries only slot
- * numbers: structured cloning pays for every object, property name and buffer. Other requests and large results travel as messages.
+ * Shared memory that carries plain searches to the view worker, and their hits back. A message then carries only slot
+ * numbers, which avoids the cost of structured cloning for every object, property name and buffer. Other requests and large
+ * results travel as messages.
  *
- * A slot belongs to one thread at a time. The message that names it hands it over, and orders the accesses.
+ * A slot belongs to one thread at a time. The message with its number transfers ownership, and orders the memory accesses of
+ * the two threads.
  *
  *   search   f64 × 9: see `writeSearch`; the query vectors; u32 field IDs; the shard (Latin-1); the filter (UTF-16)
  *   hits     f64: length of the rest; rows (vector/rows-codec.ts); f32 scores
@@ -14,7 +16,7 @@ import type { ViewReply, ViewRequest } from '../server/vector/collections/view-m
 import { METRICS, type Metric } from '../vector/distance/metric.ts'
 import { decodeRows, rowsBytes, writeRows } from '../vector/rows-codec.ts'
 
-/** Only the pages that searches have used are resident. */
+/** The number of slots. Unused slots cost no memory, because only the pages that searches have used are resident. */
 const SLOT_COUNT = 64
 const SLOT_BYTES = 64 * 1024
 const HEADER_NUMBERS = 9
@@ -32,7 +34,7 @@ export class SearchSlots {
     this.#numbers = new Float64Array(buffer)
   }
 
-  /** False: the request has no flat form, or does not fit. */
+  /** Returns false if the request is not a plain search or does not fit in the slot. */
   writeSearch(slot: number, shard: ByteString, request: ViewRequest, sinceSeconds: number): boolean {
     if (slot >= SLOT_COUNT || !isPlain(request)) return false
     const {
@@ -98,7 +100,7 @@ export class SearchSlots {
     return { shard, request, sinceSeconds, checkCancelled }
   }
 
-  /** False: the reply has no flat form, or does not fit. */
+  /** Returns false if the reply is not a plain list of hits or does not fit in the slot. */
   writeHits(slot: number, reply: ViewReply): boolean {
     if (reply.kind !== 'hits') return false
     const { rows, scores } = reply
@@ -116,7 +118,7 @@ export class SearchSlots {
   readHits(slot: number): ViewReply {
     const length = this.#numbers[(slot * SLOT_BYTES) / Float64Array.BYTES_PER_ELEMENT] as number
     const start = slot * SLOT_BYTES + HEADER_BYTES
-    // Pooled, and aligned to 8 bytes.
+    // `allocUnsafe` uses the buffer pool, whose allocations are aligned to 8 bytes.
     const copy = Buffer.allocUnsafe(length)
     this.#bytes.copy(copy, 0, start, start + length)
     const rows = decodeRows(copy)

@@ -2,7 +2,7 @@
  * Starts and stops a real node: locks the data directory, opens the listeners (HTTP first, so that probes are
  * answered during recovery), starts the node and publishes its endpoints. Signals and exit codes belong to the caller.
  *
- * Failure model: a failed start releases everything that it acquired, and names the option to change.
+ * Failure model: a failed start releases everything that it acquired, and its error reports the option to change.
  */
 
 import { resolve } from 'node:path'
@@ -52,7 +52,7 @@ export type RuntimeHost = {
   readonly isPretty: boolean
   /** Default: all. A node without a peer listener is standalone, and runs no watchdog. */
   readonly listeners?: Listeners
-  /** A single node fails on corruption that it cannot repair, so that the caller can restore a backup. */
+  /** If set, a single node fails on corruption that it cannot repair, so that the caller can restore a backup. */
   readonly failsOnCorruption?: boolean
 }
 
@@ -139,7 +139,7 @@ async function start(
   node.serveCalls(serveCalls(node, toStoreUrl))
   defer(() => node.stop())
   defer(() => diagnostics.stop())
-  // The gRPC listeners drain while the node can still answer their calls.
+  // Cleanups run in reverse order, so the gRPC listeners drain before the node stops, while it can still answer their calls.
   for (const close of [closeMilvus, closeEraft]) defer(close)
   defer(() => removeEndpoints(directory))
   const endpoints = { ...endpointsOf(node, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
@@ -147,7 +147,7 @@ async function start(
   return { node, endpoints }
 }
 
-/** Until the node serves, the configured password decides. */
+/** Whether clients must log in. Until the node is serving, that depends only on whether a password is configured. */
 function requiresLogin(node: RunningNode | null, password: string | null): boolean {
   return node === null ? password !== null : node.access.anonymous === null
 }

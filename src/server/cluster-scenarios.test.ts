@@ -67,7 +67,7 @@ test('while there is no leader a command waits, and is answered as soon as there
   assert.ok(tookMs > 50 && tookMs < 1_500, `${tookMs} ms`)
 })
 
-test('a partitioned follower reports at the deadline that nothing was changed', async () => {
+test('a write through a partitioned follower times out with an error that says nothing was changed', async () => {
   const scenario = await beginScenario(3)
   const [alone] = scenario.followers() as [SimNode]
   const client = await scenario.client(alone)
@@ -179,7 +179,7 @@ test('pipelined writes through a gateway keep their order when the leader crashe
   }
 })
 
-test('a stopping leader hands over at once, and no client of another node notices', async () => {
+test('a stopping leader transfers leadership at once, without errors for clients of other nodes', async () => {
   const scenario = await beginScenario(3)
   const leader = scenario.leader()
   const [gateway] = scenario.followers() as [SimNode]
@@ -320,7 +320,7 @@ test('a node that was replaced under its name stops with a reason, also after a 
   assertRemoved(third.startFailure ?? third.failure)
 })
 
-test('a node replaced before its replica had any data learns of it at its next start', async () => {
+test('a node replaced before its replica had any data learns of its removal at its next start', async () => {
   const scenario = await beginScenario(3)
   const [first, second, third] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
   third.crash('reset', true)
@@ -370,7 +370,7 @@ test('a client that is idle beyond CONFIG timeout is closed, and an active one i
   assert.deepEqual([silent.isConnected, liveClient.isConnected], [false, true])
 })
 
-test('INFO names the port, and counts the keys', async () => {
+test('INFO reports the port and the key count', async () => {
   const scenario = await beginScenario(1)
   const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
   for (const key of ['a', 'b', 'c']) await scenario.settle('SET', client.call('SET', key, 'v'))

@@ -24,7 +24,10 @@ const TASKS: readonly MaintenanceTask[] = [
 ]
 /** While there is no work, the poll interval backs off to this, because each poll reads from the engine. */
 const IDLE_PAUSE_MS = 400
-/** A command that processes 1 / `WORK_SHARE` of its limit may leave more work: the state machine does not use all of it. */
+/**
+ * Another round follows if each command processed at least 1 / `WORK_SHARE` of its limit. The state machine may stop short
+ * of the limit even if more work is due.
+ */
 const WORK_SHARE = 8
 /** The limit on commands per round, which is one log entry. The count doubles while there is more work. */
 const ROUND_COMMANDS_MAX = 32
@@ -37,9 +40,9 @@ export class Maintenance {
   readonly #groups: () => Iterable<Group<KvCommand, Reply>>
   readonly #timers = new Set<Timer>()
   readonly #busy = new Set<string>()
-  /** Duties that have no work until `untilMs`, unless an entry is applied before then. */
+  /** Tasks that have no work until `untilMs`, unless an entry is applied before then. */
   readonly #quiet = new Map<string, { readonly applied: number; readonly untilMs: number }>()
-  /** The delay before each duty's next poll. */
+  /** The delay before each task's next poll. */
   readonly #pausesMs = new Map<MaintenanceTask, number>()
   #isStopped = false
 

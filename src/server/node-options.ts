@@ -79,7 +79,7 @@ export type NodeOptions = {
   readonly nodeId: NodeId | null
   /** Every listener binds here. */
   readonly host: string
-  /** The host other nodes and clients are told to use; differs from `host` behind NAT or when that is 0.0.0.0. */
+  /** The host that other nodes and clients are told to use. It differs from `host` behind NAT or when `host` is 0.0.0.0. */
   readonly advertiseHost: string
   /** 0: any free port. */
   readonly redisPort: number
@@ -111,7 +111,10 @@ export type NodeOptions = {
   readonly alertThresholds?: AlertThresholds
   /** Peer addresses of the cluster to join at the first start. Empty: bootstrap a cluster, or resume the one on disk. */
   readonly join: readonly Address[]
-  /** Instead of `join`: peer addresses that all nodes share. An empty node joins them, unless all are empty. */
+  /**
+   * An alternative to `join`: a list of peer addresses that is the same on all nodes. An empty node joins the listed
+   * members, or they bootstrap a cluster if all are empty.
+   */
   readonly members?: readonly Address[]
   /** How long an empty node listens for former peers before it bootstraps; absent: not at all. */
   readonly formerPeerWaitMs?: number
@@ -145,7 +148,7 @@ export type NodeOptions = {
   readonly maxValueBytes: number
   /** Overrides the recorded limit for version-1 WAL entries (upgrade/v1-value-limit.ts). */
   readonly v1MaxValueBytes?: number | null
-  /** The cluster version does not rise above this while this node is a member. Absent or null: no hold. */
+  /** The cluster version does not rise above this while this node is a member. Absent or null: no limit. */
   readonly holdClusterVersion?: number | null
   /** The memory limit for caches and unflushed writes. */
   readonly maxMemoryBytes: number
@@ -176,7 +179,7 @@ export type NodeOptions = {
   readonly snapshots?: Partial<SnapshotOptions>
   /** Overrides the derived group options, so that tests can use small limits and reach them often. */
   readonly groupOptions?: Partial<GroupOptions>
-  /** How long `stop` hands over leadership and drains before it closes what is left. */
+  /** How long `stop` waits for leadership transfers and in-flight requests before it closes everything. */
   readonly drainTimeoutMs: number
 }
 
@@ -206,6 +209,6 @@ export interface RunningNode extends NodeStatusSource {
    * `drainTimeoutMs`. A second call waits for the first.
    */
   stop(): Promise<void>
-  /** Resolves with the reason if the node cannot go on; the caller then ends the process. Otherwise never settles. */
+  /** Resolves with the reason if the node fails fatally; the caller then ends the process. Otherwise never settles. */
   readonly failed: Promise<Error>
 }

@@ -208,7 +208,7 @@ export class NodeParts implements RunningNode {
     return this.#node.identity
   }
 
-  /** Only before `begin`. */
+  /** Must be called before `begin`. */
   replaceIdentity(identity: Identity): void {
     this.#node.identity = identity
     this.#node.clusterId = identity.clusterId

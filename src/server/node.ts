@@ -84,7 +84,10 @@ async function enterCluster(parts: NodeParts, world: World, options: NodeOptions
   return joined === null ? bootstrap(parts, world, options) : join(parts, world, joined)
 }
 
-/** The groups are in the WAL before the replica ID is in the identity: after a crash in between, bootstrap resumes. */
+/**
+ * Writes the groups to the WAL before it writes the replica ID to the identity, so that bootstrap resumes after a crash in
+ * between.
+ */
 async function bootstrap(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {
   const { identity } = parts
   assert(identity.clusterId !== null)
@@ -94,7 +97,10 @@ async function bootstrap(parts: NodeParts, world: World, options: NodeOptions): 
   await assignReplica(world.disk, identity, { clusterId: identity.clusterId, replicaId: FIRST_REPLICA })
 }
 
-/** The control group is in the WAL before the replica ID is in the identity, so a member without it has lost its WAL. */
+/**
+ * Writes the control group to the WAL before it writes the replica ID to the identity. A member whose WAL lacks that group
+ * has therefore lost its WAL.
+ */
 async function join(parts: NodeParts, world: World, joined: Joined): Promise<void> {
   const { identity } = parts
   const { replicaId, catalog, ...inherited } = joined
@@ -105,7 +111,7 @@ async function join(parts: NodeParts, world: World, joined: Joined): Promise<voi
   await assignReplica(world.disk, identity, { clusterId: catalog.clusterId, replicaId })
 }
 
-/** Serving: the catalog is known, so every command finds its group (which may still be electing). */
+/** Waits until the catalog is known, so that every command can be routed to its group (which may still be electing a leader). */
 async function untilServing(parts: NodeParts, world: World): Promise<void> {
   let warnAtMs = world.clock.monotonicMs() + WAITING_WARNING_MS
   while (!parts.isServing) {

@@ -47,7 +47,7 @@ for (const [name, read, bytes] of CASES) {
   })
 }
 
-test('a ticket whose renewal interval no timer can hold is malformed', () => {
+test("a blocked client's ticket is malformed if its renewal interval exceeds the timer limit", () => {
   const handlers = new Map<string, Parameters<GatewayPeers['handle']>[1]>()
   const peers = { handle: (method, handler) => void handlers.set(method, handler) } as GatewayPeers
   const queues = new WaitQueues(createNodeClock(), peers)

@@ -84,7 +84,10 @@ export async function openIdentity(disk: Disk, random: Random, request: Identity
   return next
 }
 
-/** The ID of a node that was restored without one. Deriving it from the directory ID marks it as replaceable. */
+/**
+ * The provisional ID of a node that was restored without one. It is derived from the directory ID, so that startup can
+ * recognise and replace it.
+ */
 export function provisionalNodeId(directoryId: string): NodeId {
   return makeNodeId(`node-${directoryId.slice(0, 12)}`)
 }

@@ -11,11 +11,14 @@ import type { Random } from '../env/random.ts'
 const FOLDER = 'probe'
 const PROBE_BYTES = 64 * 1024
 /**
- * Reopening an engine needs about this much. With less, the reopen would fail and leave the engine
- * unreadable.
+ * The free space that a probe requires, which is about what reopening an engine needs. With less, the reopen would fail and
+ * leave the engine unreadable.
  */
 const FREE_BYTES_MIN = 16 * 1024 * 1024
-/** Engines use smaller buffers on a small filesystem. */
+/**
+ * The required free space is capped at this fraction of the filesystem, because engines use smaller buffers on a small
+ * filesystem.
+ */
 const FREE_SHARE_MAX = 1 / 64
 
 type ProbedDisk = Pick<Disk, 'open' | 'makeDirectory' | 'freeSpace' | 'removeDirectory'>

@@ -59,10 +59,10 @@ export function rowsOfBits(bits: Uint8Array, count: number): Uint32Array {
 }
 
 const NO_WORDS = new Int32Array(0)
-/** A view of a smaller bitmap costs more than it saves. */
+/** The minimum number of rows for which a 32-bit view of the bitmap is created. For fewer, the view costs more than it saves. */
 const WORD_VIEW_ROWS_MIN = 1_024
 
-/** The whole 32-bit words of the first `count` rows, in place. Empty for a small or unaligned bitmap. */
+/** A view of the complete 32-bit words that cover the first `count` rows. Empty for a small or unaligned bitmap. */
 function wordsOf(bits: Uint8Array, count: number): Int32Array {
   if (count < WORD_VIEW_ROWS_MIN || bits.byteOffset % 4 !== 0) return NO_WORDS
   return new Int32Array(bits.buffer, bits.byteOffset, Math.min(count >>> 5, bits.length >>> 2))

@@ -31,16 +31,16 @@ export type StoredBatch = {
 }
 
 const Kind = { rows: 1, deletion: 2, droppedPartition: 3, several: 4, expiry: 5 } as const
-/** The kind and one numeric argument. */
+/** The size of a batch header, which holds the kind and one numeric argument. */
 const HEADER_BYTES = 16
-/** The prefix of a batch outside its shard: its sequence and timestamp. */
+/** The size of the sequence number and timestamp that precede a batch once it is extracted from its shard. */
 const PREFIX_BYTES = 16
 /** The length prefix of each nested batch. */
 const LENGTH_BYTES = 8
 export const BATCH_BYTES: number = 256 * 1024
 /**
- * Compacted rows have an extra column with the Unix time in seconds at which each was written, as an unsigned
- * integer. Other rows have the timestamp of their record. Collection fields have higher ids.
+ * The id of an extra column of compacted rows, which holds the Unix time in seconds at which each row was written, as an
+ * unsigned integer. Other rows use the timestamp of their record. Collection fields have higher ids.
  */
 export const SECONDS_FIELD = 1
 const EMPTY_ROWS: Rows = { count: 0, columns: new Map() }
@@ -102,7 +102,7 @@ function split(rows: Rows): readonly Rows[] {
   return splits
 }
 
-/** Copies the sequence and the record into a new buffer that can be transferred to another thread. */
+/** Copies the sequence number and the record into a new buffer that can be transferred to another thread. */
 export function extractBatch(sequence: number, record: ByteString): Uint8Array<ArrayBuffer> {
   const bytes = Buffer.from(new ArrayBuffer(8 + record.length))
   bytes.writeBigUInt64BE(BigInt(sequence))

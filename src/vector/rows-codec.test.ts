@@ -31,7 +31,7 @@ test('truncated rows are rejected', () => {
   )
 })
 
-test('a record batch round-trips with its sequence and timestamp', () => {
+test('a record batch round-trips with its sequence number and timestamp', () => {
   fc.assert(
     fc.property(rows, (before) => {
       const [batch] = batchesOf(before, 7)
@@ -86,7 +86,7 @@ test('a column buffer holds all appended rows, and earlier views of it stay vali
   )
 })
 
-test('rows are gathered in any order, and more than once', () => {
+test('gathering rows supports any order and repeated rows', () => {
   fc.assert(
     fc.property(rows, fc.array(fc.nat()), (before, picks) => {
       const wanted = before.count === 0 ? [] : picks.map((pick) => pick % before.count)

@@ -50,7 +50,7 @@ export type Field = {
   readonly isAutoId: boolean
   readonly isPartitionKey: boolean
   readonly isNullable: boolean
-  /** Stored for DescribeCollection; neither affects a result. */
+  /** `isClusteringKey` and `hints` are stored only for DescribeCollection; neither affects a result. */
   readonly isClusteringKey?: true
   readonly hints?: Readonly<Record<string, string>>
   /** Marks the JSON field that holds all values not declared in the schema. */
@@ -77,7 +77,7 @@ export const DYNAMIC_FIELD_NAME = '$meta'
 /** The cluster version that introduced analyzers, BM25 functions and sparse vector search. */
 export const FULL_TEXT_VERSION = 3
 
-/** A BM25 function always comes with an analyzed field. */
+/** Whether any field has an analyzer. This also covers BM25 functions, whose input field always has one. */
 export function hasAnalyzer(fields: readonly Field[]): boolean {
   return fields.some(({ analyzerParams }) => analyzerParams !== undefined)
 }
@@ -110,7 +110,7 @@ export function fieldNamed({ fields }: Schema, name: string): Field | null {
   return fields.find((field) => field.name === name) ?? null
 }
 
-/** Without the outputs of BM25 functions, which clients neither write nor read. */
+/** The schema without the output fields of BM25 functions, which clients neither write nor read. */
 export function storedSchema({ fields }: Schema): Schema {
   return { fields: fields.filter(({ bm25 }) => bm25 === undefined) }
 }

@@ -11,7 +11,7 @@ const PASSWORD = 'root-secret'
 const ADD_USER = ['SETUSER', 'app', 'on', '>app-secret']
 const MISSING = /has users but no password/
 
-test('a server audits at any log level, and reports users without a password', async (t) => {
+test('a server logs audit events at any log level, and warns if it has users but no password', async (t) => {
   const directory = join(await temporaryDirectory(t), 'node')
   const doctor = async (environment = {}): Promise<string> =>
     (await runHoldfast(t, ['doctor', '--data-dir', directory], { environment })).out
@@ -35,7 +35,7 @@ test('a server audits at any log level, and reports users without a password', a
   await exposed.waitForOutput(/alert resolved: The node has users but no password/, 'err')
 })
 
-test('the library audits at its default log level, and warns of a missing password only if it listens', async (t) => {
+test('the library logs audit events by default, and warns of a missing password only if it has a listener', async (t) => {
   const dataDir = join(await temporaryDirectory(t), 'node')
   const entries: LogEntry[] = []
   const options = { dataDir, onLog: (entry: LogEntry) => void entries.push(entry) }

@@ -46,7 +46,7 @@ async function backUp(t: TestContext, data: string): Promise<void> {
   }
 }
 
-/** Kills the node and flips a bit of an acknowledged WAL entry that others follow. */
+/** Kills the node and flips a bit in an acknowledged WAL entry that is not the last one. */
 async function corruptWal(data: string, node: HoldfastProcess): Promise<void> {
   await call(data, 'SET', 'k', 'the value to corrupt')
   for (let at = 0; at < 5; at++) await call(data, 'SET', 'later', String(at))
@@ -59,7 +59,10 @@ async function corruptWal(data: string, node: HoldfastProcess): Promise<void> {
   }
 }
 
-/** The node may serve for a moment before it finds the corruption. */
+/**
+ * Waits until the node has logged `pattern` and serves again. Both are checked, because the node may serve briefly before it
+ * detects the corruption.
+ */
 async function untilServingAfter(node: HoldfastProcess, data: string, pattern: RegExp): Promise<void> {
   while (!pattern.test(node.err()) || !existsSync(join(data, 'endpoints.json'))) await setTimeout(50)
 }
@@ -67,7 +70,7 @@ async function untilServingAfter(node: HoldfastProcess, data: string, pattern: R
 const OPTIONS = { timeout: 120_000 }
 
 test(
-  'a corrupt WAL: the node restores its newest intact backup, quarantines the old data and names the lost period',
+  'after WAL corruption, the node restores its newest intact backup, quarantines the old data and reports the data loss',
   OPTIONS,
   async (t) => {
     const { data, store, start } = await prepare(t)
@@ -98,7 +101,7 @@ test(
     )
     assert.equal(globSync(join(data, 'evidence', '*', 'identity')).length, 1)
 
-    // A lost engine fails the start itself, and the new cluster may have no backup of its own yet.
+    // A missing engine makes the startup itself fail. The restore must work even if the new cluster has no backup of its own yet.
     node.kill('SIGKILL')
     await node.exited
     await rm(join(data, 'engines', 'group-1'), { recursive: true })

@@ -135,7 +135,7 @@ test('the process survives random bytes on every port with bounded memory', asyn
   assert.ok(grownBytes < 128 * MIB, `the process grew by ${grownBytes} bytes`)
 })
 
-test('the peer port closes on oversized frames, wrong checksums and silence', async (t) => {
+test('the peer port closes a connection after an oversized frame, a wrong checksum or a silent client', async (t) => {
   const { peer, http, assertAlive } = await startTarget(t)
   const helloTimeouts = async (): Promise<string | undefined> => {
     const metrics = await (await fetch(`http://${http.host}:${http.port}/metrics`)).text()

@@ -77,7 +77,7 @@ test('four groups on three nodes spread onto five, and are re-replicated after a
   )
   const [writing, reading] = connections as [TestConnection, TestConnection]
   const names = Array.from({ length: VALUES }, (_, at) => `value:${at}`)
-  // More than the snapshot threshold, so that new replicas need a snapshot.
+  // Write more than the snapshot threshold, so that new replicas need a snapshot.
   await Promise.all(names.map((name) => writing.call('SET', name, VALUE)))
   let isFinished = false
   const counting = Promise.all(

@@ -15,10 +15,10 @@ import {
 } from './holdfast-process.ts'
 
 const ROUNDS = Number(process.env['SOAK_ROUNDS'] ?? 1)
-/** Wide enough that a busy test host does not delay the keepalive thread past it. */
+/** Long enough that a busy test host does not delay the keepalive thread beyond it. */
 const ELECTION_TIMEOUT_MS = 500
 const STALL_MS = 3 * ELECTION_TIMEOUT_MS
-/** Longer than leader balancing waits. */
+/** Longer than the delay before leader balancing starts. */
 const SETTLE_MS = 4_000
 
 test('CPU and garbage collection stalls of three election timeouts cause no election and no failed write', async (t) => {

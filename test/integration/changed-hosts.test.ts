@@ -12,7 +12,7 @@ import { runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 const POLL_MS = 50
 const WRITES = 10
-/** Leaders must stay: a new one would not remember what a follower acknowledged. */
+/** These flags prevent leader changes, because a new leader would not know which entries a follower had acknowledged. */
 const FLAGS = ['--balancing=off', '--election-timeout=1s', '--milvus-port=0']
 
 async function increment(node: NodeProcess): Promise<unknown> {
@@ -53,7 +53,10 @@ async function rollBack(node: NodeProcess, copy: string): Promise<void> {
   await rename(copy, node.directory)
 }
 
-/** The node has started again since the copy, so its peers recognise the copy by its incarnation. */
+/**
+ * Rolls the node back to a copy taken while it was stopped. The node has restarted since the copy, so its peers detect the
+ * rollback by the old incarnation number.
+ */
 async function restoreStoppedCopy(hosts: Hosts, node: NodeProcess): Promise<void> {
   const copy = join(hosts.cluster.directory, 'copy')
   await node.kill()
@@ -64,7 +67,10 @@ async function restoreStoppedCopy(hosts: Hosts, node: NodeProcess): Promise<void
   await start(hosts, node)
 }
 
-/** A snapshot of a running follower has a valid incarnation, so only its missing entries reveal it. */
+/**
+ * Rolls the node back to a disk snapshot taken while it was running. The incarnation number is still valid, so only the
+ * missing log entries reveal the rollback.
+ */
 async function restoreSnapshot(hosts: Hosts, node: NodeProcess): Promise<void> {
   const copy = join(hosts.cluster.directory, 'copy')
   node.signal('SIGSTOP')
@@ -85,7 +91,7 @@ async function untilRebuilt(t: TestContext, { cluster }: Hosts, node: NodeProces
   assert.match(listed.out, /evidence\/data-\w+ .*the data directory is an old copy/)
 }
 
-test('nodes find each other on new addresses, and old copies are rebuilt', {
+test('nodes find each other on new addresses, and a node started from an old copy of its directory is rebuilt', {
   timeout: 240_000,
 }, async (t) => {
   const directory = await temporaryDirectory(t)

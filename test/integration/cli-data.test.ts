@@ -64,7 +64,10 @@ test('the data of a demo', async (t) => {
   await t.test('keys of every type are listed and shown', () => checkKeys(cli))
   await t.test('cursors visit each key and element once', () => checkCursors(cli, db))
   await t.test('stored control characters never reach the terminal', () => checkEscapes(cli, db))
-  await t.test('other web sites cannot read it without a password', () => checkSites(http.port))
+  await t.test('without a password, other sites cannot read data', () => checkSites(http.port))
+  // Stop the demo with SIGTERM: after SIGKILL, its node would still write to the directory while the test removes it.
+  demo.kill('SIGTERM')
+  await demo.exited
 })
 
 async function checkCollections(cli: Cli): Promise<void> {
@@ -238,7 +241,7 @@ async function checkSites(port: number): Promise<void> {
     )
 }
 
-test('a node with a password shows data by the privileges of the login, under any host name', async (t) => {
+test("with a password, the data shown follows the user's privileges, and any host name is accepted", async (t) => {
   const node = await startRbacNode(t)
   for (const collection_name of ['mine', 'theirs'])
     await succeeded(node.root.createCollection({ collection_name, dimension: 2 }))

@@ -35,7 +35,7 @@ async function stopDemo(demo: HoldfastProcess, pids: readonly number[]): Promise
   assert.deepEqual(pids.filter(isRunning), [])
 }
 
-test('a demo runs three nodes, shows them, survives on its directory and keeps its ports', async (t) => {
+test('a demo runs three nodes, lists them, and restarts from its directory on the same ports', async (t) => {
   const directory = await temporaryDirectory(t)
   const demo = await startDemo(t, directory)
   const first = await allEndpoints(directory)
@@ -97,7 +97,7 @@ test('a node that is killed is reported, and started again only with --restart',
   )
 })
 
-test('a demo that is killed leaves no node behind', async (t) => {
+test('killing a demo stops all of its nodes', async (t) => {
   const directory = await temporaryDirectory(t)
   const demo = await startDemo(t, directory, ['--nodes', '3'])
   const pids = (await allEndpoints(directory)).map(({ pid }) => pid)

@@ -68,7 +68,7 @@ test('profiles show the code that a loaded node runs, in the main and search thr
   }
 })
 
-test('a profile needs the password, overwrites no file, runs alone and ends at shutdown', async (t) => {
+test('a profile requires the password, overwrites no file, excludes concurrent profiles and ends at shutdown', async (t) => {
   const { node, cwd, redis, cli } = await setUp(t)
   await writeFile(join(cwd, 'taken'), 'mine')
   assert.match((await cli('profile cpu', 'wrong')).err, /rejected the password/)
@@ -84,7 +84,7 @@ test('a profile needs the password, overwrites no file, runs alone and ends at s
   assert.equal((await node.process.exited).code, 0)
 })
 
-test('a support bundle has no secrets or data, and is written although a node is down', async (t) => {
+test('a support bundle contains no secrets or user data, and is written even if a node is down', async (t) => {
   const webhook = `http://127.0.0.1:${await occupyPort(t)}/hook-token-9d2e`
   const secrets = ['--backup-key', BACKUP_KEY, '--alert-webhook', webhook]
   const { node, cwd, redis, cli } = await setUp(t, secrets)

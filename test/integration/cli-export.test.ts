@@ -1,4 +1,4 @@
-/** `holdfast export collection` with a real node, a real client, and Arrow's own library on the other side. */
+/** `holdfast export collection` with a real node and a real client. The exported files are read with the Arrow library. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'

@@ -29,11 +29,13 @@ test('holdfast import', async (t) => {
   await t.test('a killed autoID import into an existing collection adds each row once', async (sub) =>
     resumeAutoId(await setup(sub)),
   )
-  await t.test('a bad row leaves no collection, and a corrected file leaves no duplicate', async (sub) =>
-    badRows(await setup(sub)),
+  await t.test(
+    'a bad row creates no collection, and importing the corrected file creates no duplicates',
+    async (sub) => badRows(await setup(sub)),
   )
-  await t.test('an export and a running server are copied with their definition', async (sub) =>
-    copies(await setup(sub)),
+  await t.test(
+    'importing from an export or a running server also copies the collection definition',
+    async (sub) => copies(await setup(sub)),
   )
   await t.test('functions, every vector type and collection properties survive a copy', async (sub) =>
     copiesFullText(await setup(sub)),
@@ -84,7 +86,7 @@ async function countOf({ client }: Setup, collection_name: string, expr = ''): P
   return (await succeeded(client.count({ collection_name, expr }))).data
 }
 
-/** As many rows as the file has, and as many in each slice of it. */
+/** Checks the total row count and the count in each of 100 ranges, to detect missing and duplicate rows. */
 async function assertEachRowOnce(setup: Setup, collection: string): Promise<void> {
   assert.equal(await countOf(setup, collection), ROWS)
   for (let first = 0; first < ROWS; first += ROWS / 100)
@@ -177,7 +179,8 @@ async function copyBothWays(setup: Setup, origin: string): Promise<string[]> {
     const { data } = await succeeded(
       client.query({ collection_name, filter: 'n >= 0', output_fields: ['*'] }),
     )
-    // A copy omits hidden dynamic values, and numbers its fields without regard to when they were added.
+    // Ignore two expected differences: a copy omits dynamic values that a later schema field hides, and assigns field ids
+    // regardless of when the fields were added.
     if (collection_name === origin) for (const row of data) delete row['$meta']?.late
     return {
       schema: { ...schema, name: '', fields: schema.fields.map((field) => ({ ...field, fieldID: 0 })) },

@@ -33,7 +33,7 @@ async function setUp(t: TestContext): Promise<{ run: Run; at: (name: string) => 
   return { run, at }
 }
 
-test('rows go into a closed directory and come out filtered', async (t) => {
+test('rows are imported into a closed data directory and exported with a filter', async (t) => {
   const { run, at } = await setUp(t)
   const rows = Array.from({ length: 400 }, (_, id) => `${id},word ${id}\n`).join('')
   await writeFile(at('in.csv'), `id,text\n${rows}7,again\n`)
@@ -62,7 +62,7 @@ test('rows go into a closed directory and come out filtered', async (t) => {
   )
 })
 
-test('an import says that it is not archived, and an unknown extension names a directory', async (t) => {
+test('an import warns that it is not archived; an export to an unknown extension creates a directory', async (t) => {
   const { run, at } = await setUp(t)
   await writeFile(at('node.yaml'), `backup-to: ${at('backups')}\narchive-interval: 5s\n`)
   await writeFile(at('in.csv'), 'id,vector\n1,"[0.5,2]"\n')

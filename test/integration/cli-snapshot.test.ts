@@ -109,7 +109,7 @@ test('each collection of a backup restores into a running cluster, and none is s
   )
 })
 
-test('a demo cluster brings a dropped collection back, with encrypted snapshots', async (t) => {
+test('a demo cluster restores a dropped collection from an encrypted snapshot', async (t) => {
   const directory = await temporaryDirectory(t)
   const demo = startHoldfast(t, ['demo', '--random-ports', '--data-dir', directory], {
     environment: { HOLDFAST_BACKUP_KEY: 'ab'.repeat(32) },

@@ -101,7 +101,7 @@ test('a corrupt identity file is reported, and a missing one is not recreated', 
   assert.ok(!(await readdir(lost)).includes('identity'))
 })
 
-test('a corrupt engine is refused with a remedy, after which the node starts', async (t) => {
+test('a corrupt engine fails the start with a remedy, and the node starts once the remedy is applied', async (t) => {
   const directory = await temporaryDirectory(t)
   const first = await startNodeProcess(t, directory)
   first.kill('SIGTERM')

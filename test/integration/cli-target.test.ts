@@ -48,7 +48,7 @@ async function untilStatus(flags: readonly string[], expected: RegExp): Promise<
 }
 
 test(
-  'configuration file, data directory, environment and any one address name the same node',
+  'a configuration file, a data directory, the environment or any one address each selects the same node',
   TIMEOUT,
   async (t) => {
     const node = await startMilvusNode(t, ['--password', 'secret'])
@@ -62,7 +62,8 @@ test(
     const common = `password-file: ${path('password')}\nhttp-port: ${http.port}\n`
     await writeFile(path('local.yaml'), `${common}data-dir: ${node.directory}\n`)
     await writeFile(path('remote.yaml'), `${common}data-dir: ${path('absent')}\n`)
-    // The port keeps a regression from falling back to whatever serves the default port on this host.
+    // Set the HTTP port to 0, so that after a regression the command cannot fall back to another process on this host's default
+    // port.
     const secret = { HOLDFAST_PASSWORD_FILE: path('password'), HOLDFAST_HTTP_PORT: '0' }
     const ways: readonly (readonly [readonly string[], Record<string, string>])[] = [
       [['--config', path('local.yaml')], {}],

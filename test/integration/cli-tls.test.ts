@@ -31,7 +31,7 @@ const identity = (name: string): string[] => [
   certificatePath(`${name}.key`),
 ]
 
-/** In this process, which saves a start of Node.js per command. */
+/** Runs the command in this process, which avoids starting Node.js for each command. */
 async function run(
   words: readonly string[],
   variables: Environment = {},
@@ -127,31 +127,34 @@ test('admin commands speak mutual TLS to nodes whose certificate does not list t
   const tls = [...TRUST, ...NAME, ...identity('client')]
   const remote = ['--address', redis, ...tls]
 
-  await t.test('by flags, variables, the data directory or the configuration', async () => {
-    await writeFile(
-      at('node.yaml'),
-      `client-tls-dir: ${at('tls')}\nclient-ca-file: ${CA_FILE}\nhttp-port: ${node.http}\n`,
-    )
-    for (const flags of [
-      local,
-      remote,
-      ['--address', `https://${http}`, ...tls],
-      ['--config', at('node.yaml')],
-    ]) {
-      await succeeds(['status', ...flags], /n1/)
-      await succeeds(['resume', ...flags], /healthy/)
-    }
-    await succeeds(['status', '--address', http, ...tls], /n1/, { HOLDFAST_CONFIG: at('missing.yaml') })
-    await succeeds(['resume'], /healthy/, {
-      HOLDFAST_ADDRESS: `rediss://${redis}`,
-      HOLDFAST_TLS_CA_FILE: CA_FILE,
-      HOLDFAST_TLS_CERT_FILE: certificatePath('client.crt'),
-      HOLDFAST_TLS_KEY_FILE: certificatePath('client.key'),
-      HOLDFAST_TLS_SERVER_NAME: 'db.example',
-    })
-  })
+  await t.test(
+    'TLS settings come from flags, the environment, the data directory or the configuration file',
+    async () => {
+      await writeFile(
+        at('node.yaml'),
+        `client-tls-dir: ${at('tls')}\nclient-ca-file: ${CA_FILE}\nhttp-port: ${node.http}\n`,
+      )
+      for (const flags of [
+        local,
+        remote,
+        ['--address', `https://${http}`, ...tls],
+        ['--config', at('node.yaml')],
+      ]) {
+        await succeeds(['status', ...flags], /n1/)
+        await succeeds(['resume', ...flags], /healthy/)
+      }
+      await succeeds(['status', '--address', http, ...tls], /n1/, { HOLDFAST_CONFIG: at('missing.yaml') })
+      await succeeds(['resume'], /healthy/, {
+        HOLDFAST_ADDRESS: `rediss://${redis}`,
+        HOLDFAST_TLS_CA_FILE: CA_FILE,
+        HOLDFAST_TLS_CERT_FILE: certificatePath('client.crt'),
+        HOLDFAST_TLS_KEY_FILE: certificatePath('client.key'),
+        HOLDFAST_TLS_SERVER_NAME: 'db.example',
+      })
+    },
+  )
 
-  await t.test('commands with their own connections', () => checkTransfers(node, tls))
+  await t.test('commands that open their own connections use TLS', () => checkTransfers(node, tls))
   await t.test('each misconfiguration is reported', () => checkMistakes(t, node))
 
   await t.test('peers stay plaintext, and commands reach the other nodes with TLS', async () => {

@@ -54,7 +54,10 @@ async function openMilvus(t: TestContext, port: number, tls: ClientConfig['tls']
   return milvus
 }
 
-/** The failover client retries until its deadline, so this extends the deadline until a handshake has failed within it. */
+/**
+ * Returns the connection error. The failover client retries until its deadline, so this doubles the deadline until a
+ * handshake has failed within it.
+ */
 async function failureOf(connecting: (deadlineMs: number) => Promise<unknown>): Promise<string> {
   for (let deadlineMs = 250; ; deadlineMs *= 2) {
     const message = await connecting(deadlineMs).then(
@@ -146,7 +149,7 @@ test('every client port speaks TLS', async (t) => {
     await succeeded(milvus.createCollection({ collection_name, dimension: 2, consistency_level: 'Strong' }))
     await succeeded(milvus.insert({ collection_name, data: [{ id: 0, vector: [1, 2] }] }))
     assert.equal((await milvus.search({ collection_name, data: [1, 2] })).results[0]?.id, '0')
-    // As curl and browsers do.
+    // Offer both protocols through ALPN, as curl and browsers do.
     assert.match((await https(node.milvus, LIST, { ALPNProtocols: ['h2', 'http/1.1'] }, {})).body, /"docs"/)
     const eraft = connectGrpc({
       address: { host, port: node.eraft },
@@ -166,7 +169,9 @@ test('every client port speaks TLS', async (t) => {
     await assert.rejects(https(node.milvus, LIST, { ca: WRONG_CA }, {}), message)
   })
 
-  await t.test('rotation under load drops no request', () => rotateUnderLoad(t, node, redis, milvus))
+  await t.test('certificate rotation under load drops no request', () =>
+    rotateUnderLoad(t, node, redis, milvus),
+  )
 
   await t.test('the node stops cleanly with open connections and a pending handshake', async () => {
     for (const port of [node.redis, node.milvus, node.http, node.eraft]) {

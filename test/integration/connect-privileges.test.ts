@@ -20,7 +20,7 @@ type Fixture = {
   readonly user: (name: string, rules: string, grants?: readonly GrantSpec[]) => Promise<string>
 }
 
-/** These need no privilege on a key or collection, and return only what the user may see. */
+/** Listing operations need no privilege on a key or collection, and return only what the user may see. */
 const LISTINGS = ['browse.databases', 'browse.keys', 'list']
 const ALL_COMMANDS = '+@all'
 const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'default', collection]]
@@ -72,14 +72,14 @@ test('restricted users', async (t) => {
     await t.test('every operation needs its privilege on the keys and collections that it names', () =>
       checkTable(fixture),
     )
-    await t.test('every command gets the verdict of the Redis port', () => checkCommands(fixture))
-    await t.test('transactions, scripts, channels and databases obey the rules', (inner) =>
+    await t.test('every command is allowed or denied as on the Redis port', () => checkCommands(fixture))
+    await t.test('ACL rules apply to transactions, scripts, channels and databases', (inner) =>
       checkIndirect(inner, fixture),
     )
-    await t.test('a commit needs the permission for each of its parts', (inner) =>
+    await t.test('an atomic commit requires permission for each of its operations', (inner) =>
       checkCommits(inner, fixture),
     )
-    await t.test('a change of the rules ends waits and subscriptions', (inner) =>
+    await t.test('an ACL rule change ends blocking commands and subscriptions', (inner) =>
       checkChanges(inner, fixture),
     )
   } finally {
@@ -105,7 +105,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   assert.equal(await root.keys.has('secret'), false)
   await withRawCalls(app, async (call) => assert.deepEqual(await call('list', []), ['mine']))
 
-  // Rules grant no rows, and grants no keys.
+  // Redis ACL rules give no access to collections, and Milvus grants give no access to keys.
   assert.deepEqual(
     await allowedOperations(app, 'app:q', 'theirs'),
     operationsWhere((privilege) => privilege !== 'admin' && privilege.methods === undefined),
@@ -126,7 +126,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   )
 }
 
-/** Compares a plain connection with both paths of `connect()`: a command as it is, and inside HOLDFAST.CALL. */
+/** Compares a plain connection with both paths of `connect()`: a command sent directly, and one wrapped in HOLDFAST.CALL. */
 async function checkCommands({ port, user }: Fixture): Promise<void> {
   const url = await user('limited', '+@read +@list +@transaction +publish -keys %R~1 ~2 &2')
   const plain = new Redis({ port, username: 'limited', password: 'limited-secret', enableReadyCheck: false })
@@ -176,7 +176,7 @@ async function checkIndirect(t: TestContext, { root, user }: Fixture): Promise<v
   await assert.rejects(db.subscribe('*', { pattern: true }), { code: 'NOPERM' })
   await assert.rejects(connect(url, { redisDatabase: 1 }), { code: 'NOPERM' })
   await withRawCalls(url, async (call) => {
-    // Number() reads this key count, and the ACL's parser does not.
+    // Number() accepts the key count `0x1` but the ACL parser does not, so the call must be rejected.
     await assert.rejects(call('wait', [['blmpop', '0', '0x1', 'secret', 'left'], true]), {
       code: 'parameterInvalid',
     })

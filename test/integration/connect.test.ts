@@ -106,7 +106,7 @@ test('one node', async (t) => {
     checkFootprint(url),
   )
   await t.test('a malformed call gets an error and leaves the connection usable', () => checkMalformed(port))
-  await t.test('odd values in any argument of any operation are refused cleanly', () =>
+  await t.test('unusual values in any argument of any operation cause no internal error', () =>
     checkOddArguments(url),
   )
 })
@@ -222,7 +222,7 @@ async function checkOddArguments(url: string): Promise<void> {
   await withUncheckedCalls(url, async (call) => {
     for (const [name, args] of Object.entries(sampleCalls('odd', 'odd'))) {
       const calls = ODD_VALUES.flatMap((odd) => replacements(args, odd))
-      // A wait that is not brief would never end.
+      // Skip `wait` calls whose second argument is not true, because they would block forever.
       const isEndless = (given: unknown[]): boolean =>
         name === 'wait' && given.length > 0 && given[1] !== true
       for (const given of ([args, [], ...calls] as unknown[][]).filter((one) => !isEndless(one)))

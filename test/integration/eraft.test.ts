@@ -109,7 +109,7 @@ test('the controller moves shards, removes groups, and rejects invalid requests'
   assert.match(await ask({ gids: [3 - to], op: 'LEAVE' }), /no other group can take its keys/)
 })
 
-test('a join picks its group ID, status shows the keys per group, and the unsharded service works', async (t) => {
+test("a join creates the requested group ID, status shows each group's keys, and the unsharded service works", async (t) => {
   const { data } = await startOne(t, 'n1', null, 1, PORT)
   const { eraft } = await readEndpointsJson(data)
   const server = `${eraft?.host}:${eraft?.port}`
@@ -134,7 +134,7 @@ test('a join picks its group ID, status shows the keys per group, and the unshar
     const serving = status?.shards.filter((shard) => shard.status === 'Serving') ?? []
     return `${status?.gid}: ${serving.map(({ keys }) => keys).join()}`
   }
-  // A count that takes long appears in a later status.
+  // Poll, because the result of a slow key count appears only in a later status reply.
   let rows: readonly string[] = []
   const expected = ['100: 1,1,1,1,1', '1: 1,1,1,1,1']
   for (let attempt = 0; attempt < 20 && rows.join() !== expected.join(); attempt++)

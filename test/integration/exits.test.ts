@@ -11,7 +11,7 @@ import { type SpawnOptions, startNodeProcess, temporaryDirectory } from './holdf
 
 test('an application that ends abruptly keeps its exit code and every acknowledged row', () => {
   const script = fileURLToPath(new URL('../faults/library-exit/exits.ts', import.meta.url))
-  // Without busy cores, which would disturb the tests that run beside this one.
+  // Pass --idle, because busy cores would disturb the tests that run concurrently.
   const { status, stdout, stderr } = spawnSync(process.execPath, [script, '--count', '5', '--idle'], {
     encoding: 'utf8',
   })
@@ -19,7 +19,7 @@ test('an application that ends abruptly keeps its exit code and every acknowledg
   assert.match(stdout, /^5 of 5 exits/m)
 })
 
-test('a second signal while an index is being checked ends a server with its own exit code', async (t) => {
+test('a second signal during an index check makes the server exit with code 130 instead of crashing', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const db = await open({ dataDir })
   await (await db.collections.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))

@@ -13,7 +13,7 @@ import {
 } from '../faults/nemesis/power-loss/power-loss-cluster.ts'
 import { type RealCluster, startCluster } from '../faults/nemesis/real-cluster.ts'
 
-/** The longest allowed, so that a node that waits for this timeout cannot be mistaken for a slow one. */
+/** The maximum allowed drain timeout, so that a node that waits for it cannot be mistaken for a slow one. */
 const DRAIN_TIMEOUT_MS = 60_000
 const CLUSTER = { nodes: 3, flags: [`--drain-timeout=${DRAIN_TIMEOUT_MS}ms`] }
 

@@ -68,7 +68,7 @@ test('a node starts with 0 bytes free and no reserve file', { skip }, async (t) 
   await run.verify()
 })
 
-test('SIGTERM exits with 0 when the last flush meets ENOSPC', { skip }, async (t) => {
+test('SIGTERM exits with 0 when the last flush fails with ENOSPC', { skip }, async (t) => {
   const { node, run, start } = await begin(t, { items: 5 })
   // Without the reserve, the node cannot make space for the flush.
   rmSync(join(node.directory, RESERVE_FILE))
@@ -79,7 +79,9 @@ test('SIGTERM exits with 0 when the last flush meets ENOSPC', { skip }, async (t
   await run.verify()
 })
 
-test('a log file that fills drops lines, and reports them when it is writable again', { skip }, async (t) => {
+test('the logger drops lines on a full disk, and reports the count once it can write again', {
+  skip,
+}, async (t) => {
   const disk = new SmallNode(1)
   const path = join(disk.directory, '..', 'node.log')
   const target = openSync(path, 'a')

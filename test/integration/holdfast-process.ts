@@ -10,7 +10,7 @@ import type { TestContext } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
 const MAIN = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
-/** Far longer than any step takes on a busy host: it only ends a test that hangs. */
+/** The wait timeout. It is far longer than any step takes on a busy host, so only a hung test reaches it. */
 const WAIT_TIMEOUT_MS = 60_000
 
 export const ANY_PORTS: readonly string[] = ['redis-port', 'milvus-port', 'http-port', 'peer-port'].flatMap(
@@ -36,7 +36,7 @@ export type SpawnOptions = {
   readonly userId?: number
   /** The entry point of another release. */
   readonly main?: string
-  /** A command that replaces itself with the rest of the command line. */
+  /** A command prefix that runs the rest of the command line with exec, so the process id stays the same. */
   readonly launcher?: readonly string[]
 }
 

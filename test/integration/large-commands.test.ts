@@ -20,7 +20,7 @@ import { readEndpointsJson } from './holdfast-process.ts'
 const BUSY_CORES = process.env['BUSY_CORES']
 const COUNT = 100_000
 const ENTRIES = 260_000
-/** Longer than leader balancing waits. */
+/** Longer than the delay before leader balancing starts. */
 const SETTLE_MS = 4_000
 
 function many(length: number, wordsOf: (at: number) => readonly string[]): string[] {
@@ -62,7 +62,10 @@ async function startCluster(t: TestContext) {
   return { addresses: endpoints.map(({ redis }) => redis), leadership, settled }
 }
 
-/** `send` encodes its request before it returns, so the PINGs do not measure this process. */
+/**
+ * Measures a command's duration and the longest PING latency during it. `send` encodes its request before it returns, so the
+ * PING latency excludes this process's encoding time.
+ */
 async function measure(
   t: TestContext,
   pinger: TestConnection,

@@ -145,7 +145,7 @@ test('a temporary database is private, and is deleted by close() or by the exit 
   assert.deepEqual([readdirSync(temporary), existsSync(join(root, ':memory:'))], [[], false])
 })
 
-test('other processes are told that an application has the directory open, and its own backup restores', async (t) => {
+test('other processes get an error while an application has the directory open, and db.backup() is restorable', async (t) => {
   const [dataDir, to, restored] = ['backed-up', 'backups', 'restored'].map((name) => join(root, name)) as [
     string,
     string,

@@ -98,7 +98,7 @@ test('a collection stores, filters, searches and deletes rows', async () => {
   await assert.rejects(points.count(), { code: 'collectionNotFound' })
 })
 
-test('text and hybrid searches choose their fields by the form of the query', async () => {
+test("text and hybrid searches choose the field by the query's type, string or vector", async () => {
   const notes = await collections.create('notes', { dimension: 2, analyzer: 'english' })
   await notes.insert([
     { id: 1, vector: [0, 1], text: 'Raft elects a leader' },

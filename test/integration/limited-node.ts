@@ -27,7 +27,7 @@ export const GRPC_LOGIN = { authorization: btoa(`root:${PASSWORD}`) }
 export const HTTP_LOGIN = { authorization: `Basic ${btoa(`root:${PASSWORD}`)}` }
 
 const host = '127.0.0.1'
-/** Only ends a test that hangs. */
+/** A generous timeout that only a hung test reaches. */
 const TIMEOUT_MS = 60_000
 const secureContext = createSecureContext({ ca: CA })
 
@@ -133,7 +133,10 @@ export class LimitedNode {
     return this.untilMetric(key, (value) => value === count)
   }
 
-  /** Waits until every slot and all of the budget are free, except for the connection that asks. */
+  /**
+   * Waits until the node has released all connection slots and client memory, except for the connection that polls the
+   * metrics.
+   */
   async untilReleased(): Promise<void> {
     for (const port of ['redis', 'milvus', 'eraft', 'http', 'peer'] as const) {
       await this.untilConnections(port, 'authenticated', 0)

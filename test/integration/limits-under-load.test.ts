@@ -39,7 +39,7 @@ async function createClients(t: TestContext, node: LimitedNode): Promise<readonl
       const fresh = node.redis()
       assert.equal(await fresh.incr('new').finally(() => fresh.disconnect()), count)
     }),
-    // Each new client parses the protocol files, which takes far more CPU time than its requests.
+    // Use a long interval, because each new client parses the protocol files, which takes far more CPU time than its requests.
     client('new Milvus SDK', 1_500, async () => {
       const fresh = node.milvus()
       try {

@@ -1,4 +1,7 @@
-/** Every row of docs/operations/limits.md against real nodes: what the client is told, what is counted, and that nothing stays allocated. */
+/**
+ * Tests every limit in docs/operations/limits.md against real nodes: the client's error, the metrics, and that all resources
+ * are released.
+ */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'
@@ -83,7 +86,10 @@ function restHead(bytes: number): string {
   return httpHead('POST', REST_PATH, { ...REST_LOGIN, 'content-length': String(bytes), connection: 'close' })
 }
 
-/** A node loads each server with its first connection, which on a busy host can outlast a short authentication timeout. */
+/**
+ * Opens one connection per port in advance. A node loads each server on its first connection, which on a busy host can
+ * outlast a short authentication timeout.
+ */
 async function loadServers(node: LimitedNode): Promise<void> {
   for (const [port, sent] of [
     ['milvus', httpHead('GET', '/')],
@@ -172,7 +178,7 @@ async function checkUnauthenticatedBytes(node: LimitedNode): Promise<void> {
   rest.on('data', () => rest.write(padded))
   await readUntilClosed(rest, padded)
   assert.equal(await node.refusals('milvus', 'unauthenticated-bytes'), 1)
-  // A login covers the requests that are pipelined behind it.
+  // Requests that are pipelined after AUTH count as authenticated.
   const set = `${AUTH}*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${4 * MIB}\r\n${'v'.repeat(4 * MIB)}\r\nQUIT\r\n`
   assert.equal(await readUntilClosed(node.socket('redis'), set), '+OK\r\n'.repeat(3))
   assert.equal((await node.fetch('milvus', REST_PATH, REST_LOGIN, '{}'.padEnd(4 * MIB))).status, 200)
@@ -188,7 +194,7 @@ async function checkPipeline(node: LimitedNode): Promise<void> {
   }
 }
 
-/** A call, and a frame that closes it or its connection, in the first packet. */
+/** Sends a call, together with a frame that closes the call or its connection, in the first packet. */
 async function checkEarlyClose(node: LimitedNode): Promise<void> {
   const byte = String.fromCharCode
   const frame = (type: number, flags: number, stream: number, body: string): string =>
@@ -255,7 +261,7 @@ async function checkRequestMemory(node: LimitedNode): Promise<void> {
   assert.match(await declare(session, 9 * MIB), /^14 limit max-client-memory reached/)
   const refused = /^HTTP\/1.1 503 .*limit max-client-memory reached/s
   assert.match(await readUntilClosed(node.socket('milvus'), restHead(9 * MIB)), refused)
-  // The largest buffer gives way to a smaller request on another port.
+  // The connection with the largest buffer is closed to admit a smaller request on another port.
   const queued = `*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${6 * MIB}\r\n${'v'.repeat(6 * MIB)}\r\n`
   const transaction = readUntilClosed(node.socket('redis'), `${AUTH}MULTI\r\n${queued}`)
   await node.untilMetric(MEMORY, (bytes) => bytes > 6 * MIB)
@@ -265,7 +271,7 @@ async function checkRequestMemory(node: LimitedNode): Promise<void> {
     await readUntilClosed(node.socket('redis'), `${AUTH}EXISTS k\r\nQUIT\r\n`),
     '+OK\r\n:0\r\n+OK\r\n',
   )
-  // A client that disconnects in the middle of a request returns its share.
+  // The memory of a client that disconnects in the middle of a request is released.
   const rest = node.socket('milvus')
   rest.write(restHead(3 * MIB))
   void declare(session, 3 * MIB)
@@ -283,7 +289,7 @@ async function checkReplyMemory(node: LimitedNode): Promise<void> {
   const cut = await readUntilClosed(node.socket('redis'), `${AUTH}MGET${' large'.repeat(64)}\r\n`)
   assert.ok(cut.length < 64 * MIB)
   assert.equal(await node.refusals('redis', 'max-client-memory'), before + 1)
-  // A pipeline that exceeds the budget is slowed down instead.
+  // A pipeline that exceeds the memory budget gets backpressure instead of an error.
   const writes = Array.from({ length: 24 }, () => redis.set('large', 'v'.repeat(MIB)))
   assert.deepEqual(new Set(await Promise.all(writes)), new Set(['OK']))
   await Promise.all([redis.rpush('list', 'item'), redis.publish('news', 'text')])
@@ -324,7 +330,7 @@ async function checkMilvusReplyMemory(node: LimitedNode): Promise<void> {
 }
 
 describe('limits of the listeners', { concurrency: 2, timeout: 180_000 }, () => {
-  test('handshakes time out, and without a password idle clients stay', async (t) => {
+  test('handshakes time out, and idle clients stay connected if no password is set', async (t) => {
     const flags = ['--authentication-timeout=500ms', '--eraft-port=0']
     const node = await startLimitedNode(t, flags, { hasTls: true, hasPassword: false })
     const [redis, session] = [node.socket('redis'), await openSession(node)]
@@ -375,12 +381,12 @@ describe('limits of the listeners', { concurrency: 2, timeout: 180_000 }, () => 
     await node.untilReleased()
     await t.test('Redis replies', () => checkReplyMemory(node))
     await node.untilReleased()
-    // Last, because the SDK opens an idle connection when it is closed.
+    // This subtest runs last, because the SDK opens an idle connection when it is closed.
     await t.test('gRPC and REST replies', () => checkMilvusReplyMemory(node))
     await node.untilMetric(MEMORY, (bytes) => bytes < MIB)
   })
 
-  test('authentication-timeout spares users and probes, and an idle gRPC channel reconnects', async (t) => {
+  test('authentication-timeout does not affect logged-in clients or probes; an idle gRPC channel reconnects', async (t) => {
     const node = await startLimitedNode(t, ['--authentication-timeout=4s', '--eraft-port=0'])
     await loadServers(node)
     const [user, probe, dashboard] = [node.socket('redis'), node.socket('http'), node.socket('http')]

@@ -345,7 +345,7 @@ const orders: Case = async (client, collection_name) => {
   const sample = async (): Promise<number[]> =>
     idsOf(await rowsOf(client, collection_name, 'id < 1000 and random_sample(0.2)'))
   const [first, second] = [await sample(), await sample()]
-  // Eight standard deviations.
+  // The bounds are eight standard deviations from the expected 200 rows.
   assert(first.length > 100 && first.length < 300 && first.every((id) => id < 1_000), `${first.length} rows`)
   assert.notDeepEqual(first, second)
 }
@@ -511,7 +511,7 @@ function rawCalls(client: MilvusClient): Raw {
     )
 }
 
-test('answers', { timeout: 180_000 }, async (t: TestContext) => {
+test('request options that change the result', { timeout: 180_000 }, async (t: TestContext) => {
   const client = await connectMilvus(t, await startMilvusNode(t))
   for (const [title, run] of Object.entries(CASES))
     await t.test(title, () => run(client, run.name, rawCalls(client)))

@@ -11,7 +11,7 @@ before(async (t) => {
   address = (await startMilvusNode(t as TestContext)).address
 })
 
-test('the quick start, twice in a row', async () => {
+test('the quick start runs twice in a row', async () => {
   const lines: string[] = []
   for (let run = 0; run < 2; run++) await quickStart(address, (line) => void lines.push(line))
   const once = [
@@ -22,7 +22,7 @@ test('the quick start, twice in a row', async () => {
   assert.deepEqual(lines, [...once, ...once])
 })
 
-test('each filter finds its books', async () => {
+test('each example filter returns the expected books', async () => {
   const lines: string[] = []
   await showFilters(address, (line) => void lines.push(line.replace(/ {2,}/, ' → ')))
   assert.deepEqual(lines, [

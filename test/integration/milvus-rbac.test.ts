@@ -199,7 +199,8 @@ async function grantsFollowObjects(t: TestContext, node: RbacNode): Promise<void
   assert.equal((await rest(node, tokenOf('tenant'), 'databases/describe', { dbName: 'leased' })).status, 403)
   assert.deepEqual((await node.root.listGrants({ roleName: 'tenant', db_name: '*' })).entities, [])
 
-  // The snapshot of the former database is still retained, but not for the tenant of the new one.
+  // The snapshot from the dropped database is still retained, but the tenant of the recreated database must not be able to
+  // restore it.
   await leaseDatabase()
   const restore = {
     source_db_name: 'leased',
@@ -306,10 +307,11 @@ test('users, roles and grants', async (t) => {
   await t.test('aliases, IDs, databases, listings and renames do not bypass a grant', (t) =>
     noBypass(t, node),
   )
-  await t.test('a grant follows its collection, and ends with its collection or database', (t) =>
-    grantsFollowObjects(t, node),
+  await t.test(
+    'a grant follows a collection rename, and is removed when its collection or database is dropped',
+    (t) => grantsFollowObjects(t, node),
   )
-  await t.test('a delegate cannot escalate', (t) => noEscalation(t, node))
+  await t.test('a user who manages roles cannot escalate privileges', (t) => noEscalation(t, node))
   await t.test('BackupRBAC and RestoreRBAC', () => backupAndRestore(node))
   await t.test('the CLI and holdfast/client log in as a user', (t) => otherClients(t, node))
   assert.match(

@@ -231,7 +231,7 @@ test('invalid names and sizes are refused', async () => {
   await succeeded(client.createPartition({ collection_name, partition_name: '2026-01-31' }))
 })
 
-test('an unsupported method is reported by name', async () => {
+test('the error for an unsupported method names the method', async () => {
   const reason = (method: string) => new RegExp(`^${method} is not supported.*milvus\\.md`)
   await refuses({
     group: [

@@ -59,7 +59,7 @@ test('the HTTP side of the Milvus port', async (t) => {
   const open = (): Socket => connect(listener.address).setNoDelay()
   const nextSignal = async (): Promise<AbortSignal> => (await once(calls, 'call'))[0] as AbortSignal
 
-  await t.test('refuses before it reads the body', () => earlyRefusals(post))
+  await t.test('rejects a request before reading its body', () => earlyRefusals(post))
 
   await t.test('limits the body, whether or not its length is announced', async () => {
     const head = `POST /v2/vectordb/entities/insert HTTP/1.1\r\nHost: a\r\nAuthorization: ${AUTHORIZED.authorization}\r\nConnection: close\r\n`

@@ -141,7 +141,7 @@ async function scalars({ ok, refused }: Client): Promise<void> {
   assert.deepEqual(await ok('entities/search', { ...named, data: [[1, 1]], outputFields: ['*'] }), [])
 }
 
-/** One name for all collections, so that each request after the first meets a stale cached schema. */
+/** All collections reuse one name, so that each request after the first finds a stale cached schema. */
 async function vectorTypes({ ok }: Client): Promise<void> {
   const named = { collectionName: 'vectors' }
   const cases = [

@@ -106,9 +106,9 @@ async function prepare(client: MilvusClient): Promise<readonly object[]> {
 test('snapshots through the Milvus SDK', async (t) => {
   const client = await connectMilvus(t, await startMilvusNode(t))
   const rows = await prepare(client)
-  await t.test('bad requests are refused and leave nothing', () => badRequests(client))
-  await t.test('exactly one of racing creates or restores wins', () => races(client))
-  await t.test('describe shows the collection as it was', async () => {
+  await t.test('invalid requests are refused and create nothing', () => badRequests(client))
+  await t.test('exactly one of several concurrent creates or restores succeeds', () => races(client))
+  await t.test('describe shows the collection as of the snapshot', async () => {
     const found = await succeeded(client.describeSnapshot({ ...SNAPSHOT, collection_name: 'alias' }))
     assert.partialDeepStrictEqual(found, {
       ...BOOKS,
@@ -118,7 +118,7 @@ test('snapshots through the Milvus SDK', async (t) => {
     })
     assert(Number(found.create_ts) > 0 && found.s3_location.startsWith('file:///'))
   })
-  await t.test('a restore crosses databases with its rows, partitions and index', async () => {
+  await t.test('a restore into another database keeps the rows, partitions and index', async () => {
     await succeeded(client.createDatabase({ db_name: 'other' }))
     await completed(
       client,
@@ -152,7 +152,7 @@ test('snapshots through the Milvus SDK', async (t) => {
     await succeeded(client.dropSnapshot(empty))
     await refused(client.describeSnapshot(empty), /not found/)
   })
-  await t.test('a dropped collection comes back under its name', async () => {
+  await t.test('a dropped collection is restored under its original name', async () => {
     await succeeded(client.dropAlias({ alias: 'alias' }))
     await succeeded(client.dropCollection(BOOKS))
     await refused(client.listSnapshots(BOOKS), /^100 .*collection not found/)

@@ -79,7 +79,7 @@ for (const [shards, channelOptions] of [
     await createPairs(client, collection_name, { shards, autoID: true })
     const insert = (): Promise<MutationResult> =>
       succeeded(client.insert({ collection_name, data: range(10).map(pairRow) }))
-    // With a frozen clock all inserts carry the same headers.
+    // Freeze the clock, so that all inserts carry the same headers.
     const nowMs = Date.now()
     const clock = t.mock.method(Date, 'now', () => nowMs)
     const answered = await Promise.all([insert(), insert()])
@@ -94,7 +94,7 @@ for (const [shards, channelOptions] of [
     assert.deepEqual(stored.toSorted(), reported.toSorted())
   })
 
-test('a request id applies a write once through any node, and a trace id does not', async (t) => {
+test('a request id deduplicates a write through any node, but a trace id does not', async (t) => {
   const [first, second] = [await via(t, 0), await via(t, 1)]
   const collection_name = 'identified'
   await createPairs(first, collection_name, { shards: 2, autoID: true })
@@ -114,7 +114,7 @@ test('a request id applies a write once through any node, and a trace id does no
   assert.deepEqual(await values(), [1, 2, 3])
 })
 
-test('an oversized search is refused by the name of its limit, and one in batches keeps its order', async (t) => {
+test('an oversized search fails with the result size limit, and a batched search keeps its query order', async (t) => {
   const client = await via(t, 0)
   const collection_name = 'searched'
   await createPairs(client, collection_name, { shards: 2 })

@@ -22,7 +22,7 @@ before(async (t) => {
 const KEY: FieldType = { name: 'id', data_type: DataType.Int64, is_primary_key: true }
 const vector = (dim = 2): FieldType => ({ name: 'vector', data_type: DataType.FloatVector, dim })
 
-/** Creates a collection that is ready for searches. The SDK's own wait for that takes 400 ms. */
+/** Creates a collection that is ready for searches, without the SDK's own wait for loading, which takes 400 ms. */
 async function make(collection_name: string, fields: readonly FieldType[], more: object = {}): Promise<void> {
   await succeeded(client.createCollection({ collection_name, fields: [...fields], ...more }))
   await succeeded(client.createIndex({ collection_name, field_name: 'vector', metric_type: 'L2' }))

@@ -63,7 +63,7 @@ export function sampleCalls(
 
 export type RawCall = (operation: string, args: readonly unknown[]) => Promise<unknown>
 
-/** Sends operations without the checks of the handles. */
+/** Sends operations directly, bypassing the argument validation of the library's public API. */
 export async function withRawCalls(url: string, use: (call: RawCall) => Promise<void>): Promise<void> {
   const transport = new RemoteTransport(resolveSettings(url, {}))
   try {

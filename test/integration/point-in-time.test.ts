@@ -188,7 +188,7 @@ test(
 )
 
 test(
-  'a restore names what it replays, and a restored cluster leaves the old archive alone',
+  "a restore reports what it replays, and the restored cluster does not delete the old cluster's archive",
   OPTIONS,
   async (t) => {
     const { path, data, store } = await prepare(t)
@@ -218,7 +218,7 @@ test(
     const next = await open({ dataDir: path('latest'), settings: { ...settings, 'backup-keep': '1s' } })
     t.after(() => next.close())
     assert.equal(await next.keys.get('k'), null)
-    // This can precede the control group's election, and must be archived all the same.
+    // This write can precede the control group's election, and must still be archived.
     await next.keys.set('k', 'in the new cluster')
     await next.close()
     const after = new Set(stored())
@@ -305,44 +305,48 @@ test(
   },
 )
 
-test('a standby follows the archive until it is promoted, even with the store gone', OPTIONS, async (t) => {
-  const { path, data, store, flags } = await prepare(t)
-  const promote = ['backup', 'promote', '--data-dir', path('standby')]
-  assert.match((await runHoldfast(t, promote)).err, /no standby is running/)
-  const node = await startNodeProcess(t, data, flags)
-  await untilArchived(data)
-  const standby = startHoldfast(t, [
-    'backup',
-    'restore',
-    '--follow',
-    '--from',
-    store,
-    '--data-dir',
-    path('standby'),
-  ])
-  await standby.waitForOutput(/current to/, 'err')
-  await withRedis(data, {}, async (redis) => void (await redis.set('k', 'followed')))
-  const writtenMs = Date.now()
-  await untilArchived(data)
-  // The restore point of this write certainly has a later time.
-  await withRedis(data, {}, async (redis) => void (await redis.set('later', '')))
-  await untilArchived(data)
-  node.kill('SIGKILL')
-  await node.exited
-  // While the store is away, the standby reports how far it has come.
-  const reachedMs = (): number =>
-    Date.parse([...standby.err().matchAll(/current to ([^\s;]+)/g)].at(-1)?.[1] ?? '')
-  for (let outages = 1; ; outages++) {
-    await sleep(1_200)
-    await rename(store, path('away'))
-    while (standby.err().split('cannot follow').length <= outages) await sleep(50)
-    if (reachedMs() >= writtenMs) break
-    await rename(path('away'), store)
-  }
-  assert.match(await holdfast(t, ...promote), /promoted the standby/)
-  assert.equal((await standby.exited).code, 0)
-  assert.equal(await readKey(path('standby'), 'k'), 'followed')
-})
+test(
+  'a standby follows the archive, and can be promoted even if the store is unavailable',
+  OPTIONS,
+  async (t) => {
+    const { path, data, store, flags } = await prepare(t)
+    const promote = ['backup', 'promote', '--data-dir', path('standby')]
+    assert.match((await runHoldfast(t, promote)).err, /no standby is running/)
+    const node = await startNodeProcess(t, data, flags)
+    await untilArchived(data)
+    const standby = startHoldfast(t, [
+      'backup',
+      'restore',
+      '--follow',
+      '--from',
+      store,
+      '--data-dir',
+      path('standby'),
+    ])
+    await standby.waitForOutput(/current to/, 'err')
+    await withRedis(data, {}, async (redis) => void (await redis.set('k', 'followed')))
+    const writtenMs = Date.now()
+    await untilArchived(data)
+    // Make a second write, whose restore point is guaranteed to be later than `writtenMs`.
+    await withRedis(data, {}, async (redis) => void (await redis.set('later', '')))
+    await untilArchived(data)
+    node.kill('SIGKILL')
+    await node.exited
+    // While the object store is unavailable, the standby logs the time up to which it has replayed the archive.
+    const reachedMs = (): number =>
+      Date.parse([...standby.err().matchAll(/current to ([^\s;]+)/g)].at(-1)?.[1] ?? '')
+    for (let outages = 1; ; outages++) {
+      await sleep(1_200)
+      await rename(store, path('away'))
+      while (standby.err().split('cannot follow').length <= outages) await sleep(50)
+      if (reachedMs() >= writtenMs) break
+      await rename(path('away'), store)
+    }
+    assert.match(await holdfast(t, ...promote), /promoted the standby/)
+    assert.equal((await standby.exited).code, 0)
+    assert.equal(await readKey(path('standby'), 'k'), 'followed')
+  },
+)
 
 test('restore-on-corruption replays the archive', OPTIONS, async (t) => {
   const { data, flags } = await prepare(t)

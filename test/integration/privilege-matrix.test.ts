@@ -31,10 +31,13 @@ const CALLERS = {
 type Caller = keyof typeof CALLERS
 
 const READ_ONLY = ['login', 'DescribeDatabase', ...(BUILT_IN_GROUPS[0]?.privileges ?? [])]
-/** Independent of the privilege table: what a read-only user is served must look like a read. */
+/**
+ * The names of read methods. As a check independent of the privilege table, every RPC that a read-only user may call must
+ * match.
+ */
 const READ_METHOD =
   /^(Get|Describe|BatchDescribe|Has|List|Show|Search|HybridSearch|Query|RunAnalyzer|Connect|CheckHealth|AllocTimestamp|AlterCollectionSchema$)/
-/** Their replies have no status, and they are not supported. */
+/** Unsupported RPCs whose replies have no status field. */
 const WITHOUT_STATUS = ['Dummy', 'GetReplicateInfo', 'CreateReplicateStream']
 
 function expected(caller: Caller, privilege: string | undefined): Outcome {
@@ -58,7 +61,7 @@ function openService(
   return { ...client, methods: Object.keys(loadSync(file)[name] ?? {}) }
 }
 
-/** Names `collection` in every spelling that a request has for it. */
+/** Builds a request that sets `collection` in every field in which an RPC may expect a collection name. */
 function requestFor(method: string, collection: string, id: string): object {
   const user = { name: 'stranger' }
   return {

@@ -55,7 +55,7 @@ export async function rest(
   return { status: response.status, ...((await response.json()) as Omit<RestReply, 'status'>) }
 }
 
-/** The Node.js SDK throws the gRPC error. */
+/** Asserts that the call is denied. The Node.js SDK throws the gRPC error. */
 export function denied(call: Promise<unknown>, message: RegExp = /permission deny/): Promise<void> {
   return assert.rejects(call, { code: 7, details: message })
 }

@@ -48,7 +48,7 @@ for (const [fixture, contents] of Object.entries(FIXTURES)) {
     const words = ['backup', 'restore', '--from', from, '--data-dir', data]
     const { code, err } = await runHoldfast(t, words, options)
     assert.equal(code, 0, err)
-    // A backup has only the records of snapshots; docs/operations/backups.md tells the operator to copy their objects.
+    // A backup contains only snapshot metadata, so copy the snapshot objects as docs/operations/backups.md tells the operator to.
     const snapshots = join(await extract(t, fixture, 'data'), 'snapshots')
     if (existsSync(snapshots)) cpSync(snapshots, join(data, 'snapshots'), { recursive: true })
     await startNodeProcess(t, data, [], options)
@@ -75,7 +75,7 @@ test('archive-1: the archive replays to the moment before its FLUSHALL', async (
   await ARCHIVED.check(data)
 })
 
-test('state-3: the hold, placement, pins, snapshots and export remain usable', async (t) => {
+test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {
   const data = await extract(t, 'state-3', 'data')
   await startNodeProcess(t, data, [], { environment: environmentOf(FIXTURES['state-3'] ?? assert.fail()) })
   const cli = async (command: string, expectedCode = 0): Promise<string> => {

@@ -13,12 +13,12 @@ const MIB = 1024 * 1024
 const DECLARED_BYTES = 60 * MIB
 const BLOCK = Buffer.alloc(64 * 1024, 'x')
 const STREAMS = 8
-/** Per protocol, a batch of new connections and then a pause: at most 400 connections per second. */
+/** The load per protocol: `BATCH` new connections and then a pause, which gives at most 400 connections per second. */
 const BATCH = 10
 const BATCH_PAUSE_MS = 25
 const TRICKLE_MS = 500
 
-/** Just below the size that the node refuses, and never completed. */
+/** Incomplete requests whose size is just below the node's limit. */
 const SLOW_REQUESTS = {
   redis: `*6\r\n${`$12000\r\n${'x'.repeat(12_000)}\r\n`.repeat(5)}$1000\r\n`,
   rest: `POST ${REST_PATH} HTTP/1.1\r\nhost: a\r\npadding: ${'x'.repeat(15_000)}`,
@@ -30,7 +30,7 @@ const OVERSIZED_REQUESTS = {
   http: httpHead('POST', '/status', { 'content-length': String(DECLARED_BYTES) }),
 }
 
-/** Its connections stay open until the node closes them or `close` is called. */
+/** Load from unauthenticated connections, which stay open until the node closes them or `close` is called. */
 export class UnauthenticatedLoad {
   readonly #node: LimitedNode
   readonly #connections: (Socket | ClientHttp2Session)[] = []

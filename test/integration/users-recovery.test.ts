@@ -43,7 +43,7 @@ function revoke(near: NodeProcess, far: NodeProcess): Promise<void> {
         await succeeded(milvus.deleteUser({ username: ANNA.username }))
         assert.equal(await redis.call('ACL', 'DELUSER', APP.username), 1)
       })
-      // The node applies changes in order, so it has applied both by now.
+      // The node applies changes in order, so once the Redis connection closes, it has applied both deletions.
       await closed
       assert.match((await refusal(() => anna.listDatabases())).codes, /^1400 /)
     }),
@@ -79,14 +79,17 @@ test('users survive a failover, a restart, quorum loss and a restore', OPTIONS, 
   await t.test('a revocation ends the sessions on another node', () => revoke(near, far))
   await cluster.stopAll()
 
-  await t.test('a forced cluster has the users of its survivor, which missed the revocation', async (t) => {
-    const recover = ['cluster', 'unsafe-recover', '--data-dir', leader.directory]
-    const { out } = await runHoldfast(t, recover)
-    await cli(t, ...recover, '--cluster', /--cluster (\w+)\n/.exec(out)?.[1] ?? assert.fail(out))
-    await leader.start()
-    await checkUsers(leader.directory, PASSWORD)
-    await leader.kill()
-  })
+  await t.test(
+    'a forced new cluster keeps the users of the surviving node, which missed the revocation',
+    async (t) => {
+      const recover = ['cluster', 'unsafe-recover', '--data-dir', leader.directory]
+      const { out } = await runHoldfast(t, recover)
+      await cli(t, ...recover, '--cluster', /--cluster (\w+)\n/.exec(out)?.[1] ?? assert.fail(out))
+      await leader.start()
+      await checkUsers(leader.directory, PASSWORD)
+      await leader.kill()
+    },
+  )
 
   await t.test("a restored cluster has the backup's users and its own node password", async (t) => {
     const restored = join(await temporaryDirectory(t), 'restored')

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { open } from '../../src/index.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 
-test('a collection on disk returns the hits of one in memory, also after its vector file is corrupted', async (t) => {
+test('a collection on disk returns the same hits as one in memory, even after its vector file is corrupted', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const files = (): string[] => globSync(join(dataDir, 'indexes', '*.vectors'))
   const db = await open({ dataDir })

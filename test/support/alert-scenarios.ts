@@ -2,7 +2,7 @@
  * For every alert, a scenario in which it fires and resolves. It is run against the node's own evaluator and against
  * Prometheus, which must agree.
  *
- * The metric is good for two minutes, bad for eight, nearly good for two, and good again for two.
+ * The metric has its `good` value for two minutes, `bad` for eight, `nearlyGood` for two, and `good` again for two.
  */
 import assert from 'node:assert/strict'
 import type { Labels, Metric } from '../../src/server/monitoring/metrics-text.ts'
@@ -186,7 +186,10 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
   },
 ]
 
-/** Below the cap, the threshold is a share of the file system. Far above it, the threshold is an absolute amount. */
+/**
+ * Scenarios for two capacities. Below `cap`, the alert threshold is a fraction of the capacity; above it, the threshold is
+ * an absolute amount.
+ */
 function spaceScenarios(name: string, metric: string, of: string, cap: number): readonly AlertScenario[] {
   return [cap / 10, cap * 10].flatMap((total) => {
     const size = Math.min(total, cap)

@@ -78,7 +78,7 @@ function context({ timeMs, host, machineVersion }: KvClient): Context {
   }
 }
 
-/** One line, as the golden scripts in `sim/regressions/kv` write replies. */
+/** Formats a reply as one line, in the format of the golden scripts in `sim/regressions/kv`. */
 export function showReply(reply: Reply): string {
   if (reply === null) return '(nil)'
   if (typeof reply === 'string') return showBytes(reply)

@@ -25,7 +25,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
   const expiries = new Set<ByteString>()
   const members = new Map<ByteString, Map<ByteString, ByteString>>()
   const garbage = new Set<ByteString>()
-  /** By counter record: its value minus the total derived from the key records. */
+  /** For each counter record, its value minus the total derived from the key records. */
   const imbalances = new Map<string, number>()
   const count = (name: string, change: number): unknown =>
     imbalances.set(name, (imbalances.get(name) ?? 0) + change)

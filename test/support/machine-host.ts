@@ -38,7 +38,7 @@ export type MachineHost<Command, Reply> = {
   records(): readonly KeyValue[]
   /** The number of fetch rounds of the last command. */
   readonly rounds: number
-  /** How often the last executed command let the host run other work, and how many point reads it made. */
+  /** How often the last executed command yielded to the host, and how many point reads it made. */
   readonly pauses: number
   readonly reads: number
   /** Keys that the last command wrote without reading them or supplying their old value. */

@@ -18,7 +18,8 @@ export type MemoryCgroup = {
 }
 
 export function createMemoryCgroup(limitBytes: number): MemoryCgroup {
-  // A child of this process's cgroup stays within that one's limit. In a container, only the root is mounted.
+  // Create the cgroup under this process's own, so that the parent's limit still applies. In a container, only the root cgroup is
+  // mounted.
   const own = join(ROOT, /^\d+:memory:(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '')
   const directory = join(existsSync(own) ? own : ROOT, `holdfast-${process.pid}`)
   const read = (name: string): string => readFileSync(join(directory, name), 'utf8')

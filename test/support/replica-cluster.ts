@@ -1,4 +1,7 @@
-/** Group hosts on simulated disks, network and clocks, with the tiny state machine: `src/replica` without a server. */
+/**
+ * A test cluster for `src/replica` without a server: group hosts run the state machine of tiny-machine.ts on simulated
+ * disks, network and clocks.
+ */
 import assert from 'node:assert/strict'
 import { slowEngineStore } from '../../sim/cluster/slow-engine.ts'
 import { createSimDisk, type SimDisk } from '../../sim/disk/disk.ts'
@@ -188,7 +191,10 @@ export class ReplicaCluster {
     throw new Error('no leader')
   }
 
-  /** Executes the command exactly once. Retries only failures that prove it did not execute, and asserts on any other. */
+  /**
+   * Executes the command exactly once. Retries only after failures that prove it did not execute; any other failure fails
+   * the test.
+   */
   async execute(command: TinyCommand, among: readonly ClusterNode[] = this.nodes): Promise<string> {
     for (let attempt = 0; attempt < 200; attempt++) {
       const outcome = await propose(await this.leader(among), command)

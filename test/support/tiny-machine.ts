@@ -23,13 +23,16 @@ import {
 
 export type TinyCommand =
   | { readonly kind: 'get'; readonly key: ByteString }
-  /** All records of the prefix, at most `limit`. */
+  /** Lists up to `limit` records with the prefix. */
   | { readonly kind: 'list'; readonly prefix: ByteString; readonly limit: number }
   | { readonly kind: 'set'; readonly key: ByteString; readonly value: ByteString }
   | { readonly kind: 'delete'; readonly key: ByteString }
   /** Appends `value` to the current value, which exposes a duplicate execution. */
   | { readonly kind: 'append'; readonly key: ByteString; readonly value: ByteString }
-  /** Follows values as keys, with one fetch round per step, and sets the last key to `value`. */
+  /**
+   * Follows a chain of records, using each value as the next key with one fetch round per step, and sets the last key to
+   * `value`.
+   */
   | { readonly kind: 'follow'; readonly key: ByteString; readonly value: ByteString }
   /** Deletes every record of the prefix. */
   | { readonly kind: 'drop'; readonly prefix: ByteString; readonly limit: number }
@@ -37,10 +40,13 @@ export type TinyCommand =
   /** Increments a counter in the metadata. */
   | { readonly kind: 'count' }
   | { readonly kind: 'time' }
-  /** A query. If the clock has reached `timeMs`, it waits until logical time has too. */
+  /** A query. If the wall clock has reached `timeMs`, the query waits until logical time has reached it too. */
   | { readonly kind: 'after'; readonly timeMs: number }
   | { readonly kind: 'throw' }
-  /** As a query: all records of the prefix, as a walk that waits for `timeMs` when the clock has reached it. */
+  /**
+   * A query that scans all records with the prefix, page by page. If the wall clock has reached `timeMs`, the scan waits
+   * until logical time has reached it too.
+   */
   | { readonly kind: 'tour'; readonly prefix: ByteString; readonly timeMs: number }
 
 export const COUNT_KEY: ByteString = '\x00count'

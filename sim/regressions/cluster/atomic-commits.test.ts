@@ -133,7 +133,7 @@ test('a commit is one log entry, and its filters match the rows as they were bef
   )
 })
 
-test('commits whose filters conflict are planned again, with or without a request ID', async () => {
+test('commits with conflicting filters are re-planned, with or without a request ID', async () => {
   const world = await begin(createRequest(NAME, SHAPE))
   await world.commit(FIRST)
   const serials = [2, 3, 6, 7, 10, 11]
@@ -169,7 +169,7 @@ test('an insert into the shards of one group is one log entry, and its retry add
     keys,
   )
 
-  // One command per entry, so that separate commands would show.
+  // Allow one command per entry, so that an insert split into several commands would produce several entries.
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 1 }
   for (const [holdClusterVersion, entries] of [
     [null, 1],
@@ -234,7 +234,7 @@ test('a hash tag needs one shard and no braces, and never changes', async () => 
   )
 })
 
-test('a retry learns its outcome after the slots were separated, and a new commit is told how to co-locate', async () => {
+test('after keys and rows move to separate groups, a retry gets its first result and a new commit gets a hint', async () => {
   const world = await begin(createRequest(NAME, SHAPE), { dataGroups: 2 })
   const slot = await world.slotOfCollection(NAME)
   for (const one of [slot, slotOf(JOBS_KEY)]) await world.move(one, 1)
@@ -295,7 +295,7 @@ test('a commit needs the grant of each row change, on the collection behind an a
   assert.deepEqual(await world.rows(), rows)
 })
 
-test('scripts and commands on all keys are refused', async () => {
+test('a commit rejects scripts and commands on the whole keyspace', async () => {
   const { commit, rows } = await begin(createRequest(NAME, SHAPE))
   for (const args of [['eval', 'return 1', '0'], ['fcall', 'f', '0'], ['flushall'], ['scan', '0']])
     await assert.rejects(

@@ -98,7 +98,7 @@ test('members: the order of the list does not matter', async () => {
   assert.equal(new Set(nodes.map((node) => node.running?.status().clusterId)).size, 1)
 })
 
-test('members: different lists bootstrap nothing, and the log says why', async () => {
+test('members: nodes with different lists do not bootstrap, and log the reason', async () => {
   const { cluster, nodes, lines } = createEmpty()
   nodes[1].changes = { members: MEMBERS.slice(1) }
   for (const node of nodes) node.start()
@@ -122,7 +122,7 @@ test('members: a power loss during bootstrap leaves one cluster', async () => {
   }
 })
 
-test('join: a first node that was dialled never bootstraps after a restart', async () => {
+test('join: a wiped first node that a peer has contacted does not bootstrap after a restart', async () => {
   const { cluster, nodes } = await formWithKey(WITH_JOIN)
   const [first, second, third] = nodes
   third.crash('reset', false)
@@ -136,7 +136,7 @@ test('join: a first node that was dialled never bootstraps after a restart', asy
 
 test('nodes of different clusters keep serving and report each other', async () => {
   const cluster = createSimCluster({ seed: 'two clusters', nodes: 2, node: { join: [] } })
-  // The Raft checker would reject a second cluster.
+  // Run without the Raft checker, which would reject a second cluster.
   const unchecked: SimProgram = ({ makeRaft: _checked, ...world }, options) => startNode(world, options)
   for (const node of cluster.nodes) node.start(unchecked)
   await cluster.run(1_000)

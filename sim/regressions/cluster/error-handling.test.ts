@@ -1,4 +1,4 @@
-/** Follows a fault from its classification to the node's response: retry, alert and operator, or repair from a good copy. */
+/** Tests the node's response to each class of fault: a retry, an alert for the operator, or a repair from a healthy replica. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MilvusClient } from '../../../sim/cluster/milvus-client.ts'
@@ -30,7 +30,7 @@ const alertsOf = (node: SimNode): readonly string[] =>
 const untilStorageIs = ({ cluster }: Scenario, node: SimNode, state: string): Promise<void> =>
   cluster.runUntil(`storage is ${state}`, () => node.running?.status().storage.state === state, 60_000)
 
-test('a disk fault is retried; when the retries run out it is logged and alerted, and RESUME ends it', async () => {
+test('a disk error is retried, then logged with an alert when retries run out, and RESUME clears it', async () => {
   const scenario = await startScenario({ seed: 1, nodes: 1, node: { ...TIMING, resumeAttemptsMax: 4 } })
   const [node] = scenario.cluster.nodes as [SimNode]
   const client = await scenario.client(node)
@@ -71,7 +71,7 @@ test('a disk fault is retried; when the retries run out it is logged and alerted
   assert.deepEqual(await call('GET', 'k'), { kind: 'bulk', text: 'acknowledged' })
 })
 
-test('a replica whose collection shard diverges is alerted as corrupt and rebuilt from the others', async () => {
+test('a replica whose collection shard diverges raises a corruption alert and is rebuilt from its peers', async () => {
   const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
   const { nodes, scheduler, random } = scenario.cluster
   const victim = nodes[2] as SimNode
@@ -95,7 +95,7 @@ test('a replica whose collection shard diverges is alerted as corrupt and rebuil
         group === 0 ? machines.of(group) : { ...machines.of(group), machine: { ...machine, execute } },
     }
   }
-  // The simulator's own engines would fail the test at the divergence.
+  // Use plain engines, because the simulator's engines compare state digests and would fail the test at the divergence.
   const engines = createMemoryEngineStore({ random: random.fork('engines') })
   victim.crash('nothing', false)
   victim.start((world, options) => startNode({ ...world, engines, makeMachines: faultyMachines }, options))

@@ -5,17 +5,23 @@ import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 
 const KILLS = Number(process.env['KILLS'] ?? 24)
-/** The cost of a simulated restart grows with the cluster's history. */
+/**
+ * The number of leader kills before a fresh cluster is used, because simulated restarts slow down as the cluster's history
+ * grows.
+ */
 const KILLS_PER_CLUSTER = 24
 const TIMING = { heartbeatMs: 30, electionTimeoutMs: 150 }
-/** Allows for several split votes. */
+/** The maximum failover time, which allows for several split votes. */
 const FAILOVER_MS_MAX = 2_000
 
 const raftOf = (node: SimNode, id: number) => node.replicas.find(({ group }) => group === id)?.raft
 const leaderOf = (nodes: readonly SimNode[], group: number): SimNode | undefined =>
   nodes.find((node) => raftOf(node, group)?.role === 'leader')
 
-/** Kills a leader and returns the virtual milliseconds until each phase ended. The write must be the `count`th. */
+/**
+ * Kills a group's leader and returns the virtual milliseconds until each failover phase ended. It then makes one write,
+ * which must be write number `count` in this cluster.
+ */
 async function failOver(
   scenario: Scenario,
   group: number,

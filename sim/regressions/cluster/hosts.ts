@@ -1,4 +1,4 @@
-/** Steps shared by the scenarios of hosts that change. */
+/** Helpers for the scenarios in which hosts change their addresses or data directories. */
 import assert from 'node:assert/strict'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
@@ -32,7 +32,7 @@ export async function increment(scenario: Scenario, node: SimNode, times = 1): P
   return Number((reply as { value: unknown }).value)
 }
 
-/** Every node is connected to every other one, and every group has a leader and three voters that exist. */
+/** Waits until every node is connected to every other one, and every group has a leader and three voters that exist. */
 export async function untilRecovered({ cluster }: Scenario): Promise<void> {
   const isRecovered = ({ running, failure }: SimNode): boolean => {
     const status = running?.status()

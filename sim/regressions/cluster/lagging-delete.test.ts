@@ -5,7 +5,7 @@ import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
 
 test('a delete by filter through a lagging replica removes every acknowledged row', async () => {
-  // Without a cache, a slow engine delays every apply.
+  // Disable the cache, so that a slow engine delays every apply.
   const store = { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 }
   const scenario = await startScenario({
     seed: 'lagging delete',

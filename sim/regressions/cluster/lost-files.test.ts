@@ -127,7 +127,7 @@ function isLog(path: string): boolean {
   return path.startsWith('log/')
 }
 
-describe('identity', () => {
+describe('the identity file', () => {
   test('missing while the WAL and engines exist: the start is refused, with no bootstrap', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 5 })
     lose(lost.victim, (path) => path === 'identity')
@@ -270,7 +270,7 @@ describe('a corrupt WAL', () => {
     await assertRecovers(lost)
   })
 
-  test('wholly corrupt while the engines are replaced: rewritten from memory (seed 549306)', async () => {
+  test('entirely corrupted during an engine replacement: it is rewritten from memory (seed 549306)', async () => {
     const lost = await formed({
       nodes: 3,
       victim: 2,
@@ -307,7 +307,7 @@ describe('a corrupt WAL', () => {
 })
 
 for (const hasEngines of [true, false]) {
-  test(`a single node with a corrupt WAL, ${hasEngines ? 'with' : 'without'} a stored catalog, tells clients at once`, async () => {
+  test(`a corrupt WAL on a single node ${hasEngines ? 'with' : 'without'} a catalog fails requests immediately`, async () => {
     const lost = await formed({
       nodes: 1,
       victim: 0,

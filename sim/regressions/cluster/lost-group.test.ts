@@ -1,4 +1,7 @@
-/** A lost WAL segment held everything that a node knew about a group, so no other file shows that the group existed. */
+/**
+ * Tests the loss of a WAL segment that held a node's only records of a group, so that no other file shows that the group
+ * existed.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
@@ -18,7 +21,7 @@ async function startsInRepair(cluster: SimCluster, node: SimNode, group: number)
   return isInRepair
 }
 
-test('a group lost from the WAL needs repair, even after restarts; later ones do not (seed 602846)', async () => {
+test('a group lost from the WAL starts in repair, even after restarts; newer groups do not (seed 602846)', async () => {
   const cluster = createSimCluster({ seed: 'lost group', nodes: 3 })
   await formCluster(cluster)
   const victim = cluster.nodes[2] as SimNode
@@ -39,7 +42,8 @@ test('a group lost from the WAL needs repair, even after restarts; later ones do
   victim.start()
   assert.equal(await startsInRepair(cluster, victim, 2), true)
 
-  // If later groups also started in repair they would wait for every voter, so this node could never replace a dead one.
+  // Groups created after the loss must not start in repair: they would wait for every voter, so this node could never replace a
+  // dead one.
   victim.crash('reset', true)
   victim.start()
   await cluster.run(2_000)

@@ -13,7 +13,7 @@ import {
   untilRecovered,
 } from './hosts.ts'
 
-/** Stops all nodes, and starts `moved` on a new port. */
+/** Restarts all nodes, with those in `moved` on a new peer port and with `listed` as the member list. */
 function restartAll({ nodes }: HostScenario, moved: readonly SimNode[], listed: readonly SimNode[]): void {
   for (const node of nodes) node.crash('close', false)
   for (const node of moved) node.changes = { peerPort: PEER_PORT + 1 }
@@ -42,7 +42,7 @@ for (const count of [1, 2, 3]) {
   })
 }
 
-test('five nodes move, and the list names only one that does not vote in the control group', async () => {
+test('five nodes change addresses, and the member list contains only a learner of the control group', async () => {
   const scenario = await begin({ nodes: 5 })
   await increment(scenario, scenario.nodes[0])
   const learner = statusOf(scenario.nodes[0]).groups[0]?.replicas.find(({ role }) => role === 'learner')
@@ -69,7 +69,7 @@ test('data directories that rotate between the hosts need no member list', async
   await assertServes(scenario)
 })
 
-test('a node that was down during two moves follows the catalog to the last address', async () => {
+test('a node that was down while a peer changed its address twice learns the last one from the catalog', async () => {
   const scenario = await begin()
   const [first, second, third] = scenario.nodes
   await increment(scenario, first)
@@ -84,7 +84,7 @@ test('a node that was down during two moves follows the catalog to the last addr
   await assertServes(scenario)
 })
 
-test('without an updated list, doctor names the move instead of a partition', async () => {
+test('without an updated member list, doctor reports the address change instead of a partition', async () => {
   const scenario = await begin()
   restartAll(scenario, scenario.nodes, [])
   await scenario.cluster.run(5_000)
@@ -93,7 +93,7 @@ test('without an updated list, doctor names the move instead of a partition', as
   assert.doesNotMatch(findings, /partition/)
 })
 
-test('the addresses of another cluster in the list are reported, and neither cluster is harmed', async () => {
+test("another cluster's addresses in the member list are reported, and neither cluster is affected", async () => {
   const scenario = await begin({ nodes: 4 })
   const [first, second, third, stranger = assert.fail()] = scenario.nodes
   await increment(scenario, first)

@@ -26,7 +26,7 @@ async function beginUnchecked(nodes = 3): Promise<HostScenario> {
   return scenario
 }
 
-/** The leader of the data group first. */
+/** Returns the nodes with the data group's leader first. */
 function byRole({ nodes }: HostScenario): readonly [SimNode, SimNode, SimNode] {
   const leader = statusOf(nodes[0]).groups[1]?.leader
   const sorted = nodes.toSorted((left, right) => Number(right.host === leader) - Number(left.host === leader))
@@ -77,7 +77,7 @@ function alertsOf(node: SimNode): readonly string[] {
 }
 
 for (const restarts of [1, 2]) {
-  test(`a copy from ${restarts} starts ago is recognised at the start, and the node rejoins`, async () => {
+  test(`a copy from ${restarts} starts ago is detected at startup, and the node rejoins`, async () => {
     const scenario = await beginUnchecked()
     const [leader, , follower] = byRole(scenario)
     const copy = await copyWhileDown(scenario, follower)
@@ -96,7 +96,7 @@ for (const restarts of [1, 2]) {
   })
 }
 
-test('a snapshot of a running follower is recognised by the entries that it lacks', async () => {
+test('a disk snapshot of a running follower is detected as stale by the log entries that it lacks', async () => {
   const scenario = await beginUnchecked()
   const [leader, , follower] = byRole(scenario)
   const copy = follower.copyDisk()
@@ -107,7 +107,7 @@ test('a snapshot of a running follower is recognised by the entries that it lack
   assert.equal(await increment(scenario, follower), 22)
 })
 
-test('an old copy that reached no peer at its start waits for a quorum, and doctor names it', async () => {
+test('an old copy that reached no peer at startup stops only once there is a quorum; doctor reports it', async () => {
   const scenario = await beginUnchecked()
   const { network } = scenario.cluster
   const [leader, other, follower] = byRole(scenario)
@@ -134,7 +134,7 @@ for (const [name, laterWrites] of [
   ['shorter', 1],
   ['longer', 300],
 ] as const) {
-  test(`a node whose committed entries a ${name} log contradicts gives up its data and alerts`, async () => {
+  test(`a node whose committed entries conflict with a ${name} log quarantines its data and alerts`, async () => {
     const scenario = await beginUnchecked()
     const [leader, other, follower] = byRole(scenario)
     const copy = await copyWhileDown(scenario, follower)
@@ -158,7 +158,7 @@ for (const [name, laterWrites] of [
   })
 }
 
-test('a second leader of the same term makes the first one give up its data', async () => {
+test('if two nodes led the same term, the one that returns with conflicting entries quarantines its data', async () => {
   const scenario = await beginUnchecked()
   const [first, second, third] = byRole(scenario)
   const copies = [await copyWhileDown(scenario, second), await copyWhileDown(scenario, third)] as const
@@ -198,7 +198,7 @@ test('a copy of a running node refuses to start, and the original is not disturb
   assert.equal(statusOf(first).nodes.find(({ id }) => id === third.host)?.state, 'serving')
 })
 
-test('a copy that started during a partition takes over, and the original stops with the reason', async () => {
+test('a copy that started during a partition replaces the original, which exits and reports why', async () => {
   const scenario = await beginUnchecked(4)
   const { network } = scenario.cluster
   const [first, second, third, spare = assert.fail()] = scenario.nodes
@@ -217,7 +217,7 @@ test('a copy that started during a partition takes over, and the original stops 
   assert.equal(await increment(scenario, spare), 2)
 })
 
-test('all nodes restored from copies of one moment serve that moment', async () => {
+test('all nodes restored from copies taken at the same time serve the data as of that time', async () => {
   const scenario = await beginUnchecked()
   const copies = scenario.nodes.map((node) => node.copyDisk())
   await increment(scenario, scenario.nodes[0], 20)

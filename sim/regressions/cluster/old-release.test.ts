@@ -1,7 +1,6 @@
 /**
- * A node whose binary is older than the version of its groups. Wherever it meets the newer version, it exits
- * with the reason before serving from that state, which the simulated node checks. After an upgrade it has
- * all the data.
+ * Tests a node whose binary is older than the version of its groups. Wherever it encounters the newer version, it must exit
+ * and report why, before serving from that state (sim-node.ts checks this). After an upgrade it must have all the data.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -30,7 +30,10 @@ async function write(scenario: Scenario, node: SimNode, count: number): Promise<
     assert.equal(await client.call(`SET key${key} ${'v'.repeat(500)}`), 'OK')
 }
 
-/** The same for this release and for one that reports no readiness. */
+/**
+ * Returns the reasons why the node cannot be stopped. Also checks that statuses from an older release, which reports no
+ * readiness, give the same number of reasons.
+ */
 async function blockersOf({ cluster }: Scenario, { host }: SimNode): Promise<readonly string[]> {
   const round = (): NodeStatus[] => cluster.nodes.flatMap(({ running }) => running?.status() ?? [])
   const before = round()
@@ -42,7 +45,7 @@ async function blockersOf({ cluster }: Scenario, { host }: SimNode): Promise<rea
   return blockers.map(({ group, reason }) => `${group}: ${reason}`)
 }
 
-/** The first three hold the replicas. */
+/** Returns the nodes in the order in which they joined. The first three hold the data replicas. */
 function inJoinOrder({ cluster }: Scenario): [SimNode, SimNode, SimNode, SimNode] {
   const idOf = (node: SimNode): number => raftOf(node, 0)?.id ?? assert.fail()
   return cluster.nodes.toSorted((left, right) => idOf(left) - idOf(right)) as [
@@ -175,7 +178,7 @@ test('without a control quorum, nodes that serve keys stay ready, also after a r
   )
 })
 
-test('a node that receives a replica stays ready, and its group keeps its other nodes from stopping', async () => {
+test("a node stays ready while it receives a replica, and the group's voters cannot be stopped meanwhile", async () => {
   const scenario = await startReady({ seed: 'incoming', nodes: 4, node: SHORT_LOG })
   const { cluster } = scenario
   const [first, , dead, spare] = inJoinOrder(scenario)

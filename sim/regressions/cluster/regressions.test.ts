@@ -121,7 +121,7 @@ test('only the first read through a node waits for its lagging replica', async (
   assert.deepEqual(await read(), { rows: 30, hasWaited: false })
 })
 
-test("a node with a stale catalog writes to and reads from the name's current collection", async () => {
+test('a node with a stale catalog reads and writes the collection that a name currently refers to', async () => {
   const scenario = await startScenario({ seed: 'swapped names', nodes: 3 })
   const { cluster, settle } = scenario
   const client = new CollectionClient(scenario)

@@ -32,7 +32,7 @@ async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {
 }
 
 for (const losesEngines of [false, true]) {
-  test(`a removed node that was away ${losesEngines ? 'and lost its engines ' : ''}says that it was removed`, async () => {
+  test(`a node removed while down ${losesEngines ? 'that also lost its engines ' : ''}reports its removal`, async () => {
     const groupOptions = { logBytesMax: 2_000, logKeepBytes: 500 }
     const cluster = createSimCluster({ seed: 'removed', nodes: 4, node: { groupOptions } })
     await formCluster(cluster)
@@ -48,7 +48,7 @@ for (const losesEngines of [false, true]) {
   })
 }
 
-test('a node that was removed while it was cut off learns of it without a restart', async () => {
+test('a node that was removed while it was partitioned learns of its removal without a restart', async () => {
   const cluster = createSimCluster({ seed: 'cut off', nodes: 4 })
   await formCluster(cluster)
   const victim = cluster.nodes[3] as SimNode

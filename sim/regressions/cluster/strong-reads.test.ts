@@ -1,4 +1,7 @@
-/** A strong search requests its shard's sequence number during its catalog read. These tests change the cluster between the two. */
+/**
+ * A strong search fetches its shard's sequence number early, concurrently with its catalog read. These tests change the
+ * cluster after the shard has replied and before the catalog read completes.
+ */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
@@ -46,7 +49,10 @@ async function createWorld(seed: string): Promise<World> {
   return { ...scenario, gateway, call, create }
 }
 
-/** Holds the search's catalog read until its shard has answered and `change` has finished. `awaited`: the sequences it waited for. */
+/**
+ * Runs a search, and delays its catalog read until the shard has replied and `change` has finished. `awaited` in the result
+ * lists the shard sequence numbers that the search waited for.
+ */
 async function searchAcross(
   t: TestContext,
   { cluster, settle, gateway }: World,
@@ -75,7 +81,7 @@ async function searchAcross(
   return { reply, keys, awaited: reads.mock.calls.map((read) => read.arguments[2]) }
 }
 
-test('with an unchanged catalog, the search uses the early sequence number', async (t) => {
+test('with an unchanged catalog, the search uses the prefetched sequence number', async (t) => {
   const world = await createWorld('unchanged catalog')
   const { keys, awaited } = await searchAcross(t, world, 'rows', () =>
     world.call('Insert', writeRequest('rows', '', [[2, 2]])),
@@ -85,7 +91,7 @@ test('with an unchanged catalog, the search uses the early sequence number', asy
   assert(keys.includes(1))
 })
 
-test('a collection that is dropped and recreated is searched with its own sequence number', async (t) => {
+test("a search of a dropped and recreated collection uses the new collection's sequence number", async (t) => {
   const world = await createWorld('recreated')
   const { keys, awaited } = await searchAcross(t, world, 'rows', async () => {
     await world.call('DropCollection', ofCollection('rows'))
@@ -95,7 +101,7 @@ test('a collection that is dropped and recreated is searched with its own sequen
   assert.deepEqual({ keys, awaited }, { keys: [5, 6], awaited: [3] })
 })
 
-test('an alias that moves leads to the other collection, and one that returns exposes the writes before its return', async (t) => {
+test('a search follows a changed alias, and sees the writes made before the alias is changed back', async (t) => {
   const world = await createWorld('alias')
   const point = (method: string, name: string) => world.call(method, { ...ofCollection(name), alias: 'live' })
   await world.create('next', 5)
@@ -123,7 +129,7 @@ test('a search that sees a new field also sees the writes before the schema chan
   assert(reply.results.fields_data.some(({ field_name }) => field_name === 'added'))
 })
 
-test('an early sequence number stays valid when its shard moves to another group', async (t) => {
+test('a prefetched sequence number stays valid when its shard moves to another group', async (t) => {
   const world = await createWorld('moved shard')
   const { cluster } = world
   await sendPlacement(cluster, ['ADDGROUP'])

@@ -1,4 +1,7 @@
-/** A node was down while another joined and became a voter. The two form a majority, but only one of them knows it. */
+/**
+ * A node was down while another joined and became a voter. The two form a majority, but the node that was down does not know
+ * the new voter.
+ */
 import { test } from 'node:test'
 import { createSimCluster, formCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
@@ -6,7 +9,7 @@ import { sendPlacement } from './operator.ts'
 
 const TIMEOUT_MS = 30_000
 
-test('a voter gives its vote to a node that joined while it was away (seed 617499)', async () => {
+test('a voter votes for a node that joined while the voter was down (seed 617499)', async () => {
   const cluster = createSimCluster({ seed: 'unknown voter', nodes: 4 })
   const [first, leaver, absent, newcomer] = cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
   await formCluster({ ...cluster, nodes: [first, leaver, absent] })

@@ -42,7 +42,7 @@ async function assertTimeIsRight(scenario: Scenario): Promise<void> {
   }
 }
 
-test('the clock of the leader jumps by a year, and back', async () => {
+test("keys expire on time when the leader's clock jumps by a year and back", async () => {
   for (const byMs of [YEAR_MS, -YEAR_MS]) {
     const { scenario, leader } = await begin()
     leader.clock?.jump(byMs)
@@ -58,7 +58,7 @@ test('the clock of the leader jumps by a year, and back', async () => {
   }
 })
 
-test('a node starts with a clock that is a year ahead, and leads', async () => {
+test('keys expire on time when a node starts with its clock a year ahead and becomes leader', async () => {
   const { scenario, leader } = await begin()
   const { cluster } = scenario
   for (const node of cluster.nodes) {

@@ -1,4 +1,4 @@
-/** Describes a collection for people: its fields, indexes and settings. */
+/** Builds a human-readable description of a collection: its fields, indexes and settings. */
 import { typeName } from '../../milvus/data-types.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'

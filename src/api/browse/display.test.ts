@@ -25,7 +25,7 @@ const awkwardText = fc.string({ unit: fc.constantFrom(...AWKWARD), maxLength: 6 
 const anyBytes = fc.uint8Array({ maxLength: 6 }).map((bytes) => String.fromCharCode(...bytes))
 const CONTROL = /[\p{Cc}\u202e]/u
 
-test('any key is shown without control characters, in a form that names it again', () => {
+test('any key is shown without control characters, in a form that parses back to the same key', () => {
   const property = fc.property(fc.oneof(awkwardText.map(utf8ToBytes), anyBytes), (bytes) => {
     assert.doesNotMatch(showBytes(bytes), CONTROL)
     assert.doesNotMatch(showLines(bytes).replace(/[\n\t]/g, ''), CONTROL)

@@ -40,12 +40,12 @@ export function showLines(bytes: ByteString): string {
   return text === null || text.search(UNSAFE_IN_LINES) >= 0 ? showBytes(bytes) : text
 }
 
-/** For messages and names, which need no exact inverse. */
+/** Escapes unsafe characters in messages and names. Unlike `showBytes`, it is not reversible. */
 export function showText(text: string): string {
   return text.replace(UNSAFE, (character) => escapeBytes(utf8ToBytes(character)))
 }
 
-/** A value of a row, on one line. A field that the row lacks is empty. */
+/** Formats a field value on one line. A missing field becomes an empty string. */
 export function showCell(value: unknown): string {
   if (value === undefined) return ''
   return typeof value === 'string' && value !== '' ? showText(value) : showJson(value)

@@ -4,7 +4,7 @@ import { checkOptions, invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { checkLimit, checkStrings, type ReadCommand } from './read-command.ts'
 
-/** The command that measures each type. */
+/** The command that returns the size of a key, for each type. */
 const SIZE_COMMANDS = {
   string: 'strlen',
   hash: 'hlen',
@@ -19,7 +19,7 @@ export type KeyType = keyof typeof SIZE_COMMANDS
 export type KeyInfo = {
   readonly key: ByteString
   readonly type: KeyType
-  /** Bytes of a string; elements of any other type. */
+  /** The length in bytes for a string, and the number of elements for any other type. */
   readonly size: number
   /** Null: the key does not expire. */
   readonly ttlMs: number | null
@@ -35,9 +35,9 @@ export type KeysQuery = {
 /** A page can be short, or empty, before the end. `cursor` is null at the end. */
 export type KeysPage = { readonly keys: readonly KeyInfo[]; readonly cursor: string | null }
 
-/** SCAN examines no more records than this. */
+/** The maximum COUNT of one SCAN, which limits the number of records that it examines. */
 const SCAN_COUNT_MAX = 5_000
-/** Bounds the work of one page when few keys match. */
+/** The maximum number of SCAN calls per page, which bounds the work when few keys match. */
 const SCANS_PER_PAGE = 24
 
 export async function listKeys(
@@ -60,7 +60,10 @@ export async function listKeys(
   return { keys: found.filter(isWanted), cursor }
 }
 
-/** Cursors are positions, so a SCAN that returns too many keys can be repeated with a lower COUNT. */
+/**
+ * Scans for matching key names. A cursor is a stateless position, so a SCAN that returns too many keys is repeated with a
+ * lower COUNT.
+ */
 async function scanNames(
   read: ReadCommand,
   mayRead: (key: ByteString) => boolean,
@@ -72,7 +75,8 @@ async function scanNames(
   for (let scans = 0; scans < SCANS_PER_PAGE && names.length < limit; scans++) {
     const [next, batch] = await read<[string, ByteString[]]>('scan', position, ...filters, 'count', count)
     const matches = batch.filter(mayRead)
-    // Keys with equal hashes share a position, and SCAN returns them together even for a COUNT of 1.
+    // Accept an oversized result at a COUNT of 1: keys with equal hashes share a cursor position, so SCAN always returns them
+    // together.
     const fits = names.length + matches.length <= limit || count === 1
     if (fits) {
       names.push(...matches)

@@ -31,7 +31,7 @@ const PAGE_ITEMS = 50
 const SEARCH_HITS = 25
 const CELL_LENGTH_MAX = 200
 const ELEMENT_LENGTH_MAX = 10_000
-/** Rows with dynamic fields can each have different ones. */
+/** The maximum number of columns shown. Each row can have different dynamic fields, so their total is otherwise unbounded. */
 const COLUMNS_MAX = 64
 
 export const PAGE_REQUESTS: {

@@ -15,7 +15,10 @@ export type ReadCommand = <Result extends PlainReply = ByteString>(
 
 export const PAGE_ITEMS_MAX = 10_000
 
-/** The function rejects with a `HoldfastError` whose code is the prefix of the error reply. */
+/**
+ * Returns a function that executes read commands. On an error reply, it rejects with a `HoldfastError` whose code is the
+ * reply's prefix.
+ */
 export function commandReader(keys: KeySession): ReadCommand {
   return async <Result>(...words: readonly (ByteString | number)[]) => {
     const args = words.map(String)

@@ -10,7 +10,7 @@ import { readableValue } from './readable-values.ts'
 
 export type RowSelection = {
   readonly filter?: string | undefined
-  /** Default: all but the vectors. `*` includes them. */
+  /** The fields to return. Default: all except the vector fields. `*` includes those too. */
   readonly fields?: readonly string[] | undefined
   readonly limit: number
 }

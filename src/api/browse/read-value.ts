@@ -76,7 +76,7 @@ async function readStream(read: ReadCommand, key: ByteString, from: string, limi
   }
 }
 
-/** Leaves the first bytes of a UTF-8 character to the next page, so that both pages are valid text. */
+/** Drops an incomplete UTF-8 character from the end of a page. The next page begins with it, so both pages are valid text. */
 function withoutSplitCharacter(bytes: ByteString): ByteString {
   const buffer = bytesToBuffer(bytes)
   const dropped = [0, 1, 2, 3].find((count) => isUtf8(buffer.subarray(0, buffer.length - count))) ?? 0

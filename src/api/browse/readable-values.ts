@@ -28,7 +28,7 @@ export function shortestFloat(value: number): number {
   return Number(value.toPrecision(9))
 }
 
-/** Stored vectors are finite. */
+/** Decodes a half-precision float. It does not handle infinity or NaN, because stored vectors are finite. */
 function fromFloat16(bits: number): number {
   const [exponent, fraction] = [(bits >> 10) & 31, bits & 1_023]
   const magnitude = exponent === 0 ? fraction * 2 ** -24 : (1_024 + fraction) * 2 ** (exponent - 25)

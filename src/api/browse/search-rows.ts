@@ -82,7 +82,10 @@ function chooseField(schema: Schema, { text, vector, field: wanted }: SearchQuer
   throw invalidArgument(`the field must be one of ${fitting.map(({ name }) => name).join(', ')}`)
 }
 
-/** The field that stores what `field` is searched by. */
+/**
+ * Returns the field that holds a row's query value for `field`: the input text field for a BM25 field, and otherwise `field`
+ * itself.
+ */
 function sourceOf({ fields }: Schema, field: Field): Field {
   return fields.find(({ id }) => id === field.bm25?.input) ?? field
 }

@@ -1,4 +1,7 @@
-/** Answers `/data/api/NAME` with the privileges of the logged-in user. The listener logs an unexpected error. */
+/**
+ * Serves `/data/api/NAME` with the privileges of the logged-in user. Unexpected errors propagate to the HTTP listener, which
+ * logs them.
+ */
 import type { Origin, Principal } from '../../auth/access.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import { type HttpResponse, problemResponse } from '../../env/http.ts'

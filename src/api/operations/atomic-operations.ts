@@ -37,14 +37,14 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
   return {
     async revision(key) {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
-      // A key that was watched keeps a revision while it does not exist.
+      // Check existence separately, because a key that was watched keeps a revision even while it does not exist.
       const [revisions, exists] = await Promise.all([
         keys.execute(internalCommand(['holdfast.revisions', key])),
         keys.execute(internalCommand(['exists', key])),
       ])
       const failure = [revisions, exists].find(isError)
       if (failure !== undefined || exists === 0) return failure ?? null
-      // A hash with expired fields has no revision until they are deleted.
+      // A hash with expired fields has no revision until they are deleted, so fall back to `holdfast.watch`.
       const reply = firstOf(revisions) ?? (await keys.execute(internalCommand(['holdfast.watch', key])))
       return Array.isArray(reply) ? firstOf(reply) : reply
     },

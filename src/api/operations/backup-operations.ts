@@ -22,7 +22,10 @@ export function backupOperations({ node, toStoreUrl }: AdminContext): BackupOper
   }
 }
 
-/** Creates no parents, whose absence may mean that a disk is not mounted. The backup then reports the missing directory. */
+/**
+ * Creates the destination directory but not its parents, because a missing parent may mean that a disk is not mounted. The
+ * backup then reports the missing directory.
+ */
 async function createDestination(url: string): Promise<void> {
   await mkdir(new URL(url)).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST' && error.code !== 'ENOENT') throw error

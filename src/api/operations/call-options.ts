@@ -3,7 +3,7 @@ import type { Origin, Principal } from '../../auth/access.ts'
 import type { DedupTag } from '../../kv/command.ts'
 
 export type CallOptions = {
-  /** The database of collections and snapshots. */
+  /** The Milvus database that collection and snapshot operations use. */
   readonly database: string
   /** Equal in all attempts of one remote call, which may run on several nodes at once. Null: the call is not retried. */
   readonly requestId: DedupTag | null

@@ -153,14 +153,18 @@ function columnField({ name, type, elementType, isOptional }: SchemaField): obje
   return { name, data_type: type, element_type: elementType ?? 0, nullable: isOptional, type_params }
 }
 
-/** Adds missing optional columns. Further columns are allowed, so that the previous release of an application still starts. */
+/**
+ * Adds missing optional columns. Extra columns in the collection are allowed, so that the previous release of an application
+ * still starts.
+ */
 async function ensureColumns(
   call: MilvusCaller,
   name: string,
   schema: Schema,
   columns: readonly SchemaField[],
 ): Promise<void> {
-  // A new column would hide the values that rows hold under its name in the dynamic field.
+  // Add no columns if the collection has a dynamic field: a new column would hide the dynamic values that rows hold under the
+  // same name.
   const canAdd = dynamicFieldOf(schema) === null
   const missing = columns.filter(
     (column) => canAdd && column.isOptional && fieldNamed(schema, column.name) === null,

@@ -1,6 +1,6 @@
 /**
- * What an operation may use for one call. `keys` and `milvus` act as the caller, with the checks of the Redis and Milvus
- * ports, so an operation that uses only these two cannot exceed the caller's privileges.
+ * The services available to an operation during one call. `keys` and `milvus` act as the caller, with the same permission
+ * checks as the Redis and Milvus ports, so an operation that uses only these two cannot exceed the caller's privileges.
  */
 
 import type { KeySession } from '../../redis/call-handler.ts'

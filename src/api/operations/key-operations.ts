@@ -14,7 +14,10 @@ import type { OperationContext } from './context.ts'
 export type KeyOperations = {
   command(args: ByteString[]): Promise<Reply>
   transaction(commands: ByteString[][]): Promise<Reply>
-  /** See `KeySession.awaitData`. `isBrief`: only checks once. */
+  /**
+   * Waits until a blocking command may find data (see `KeySession.awaitData`). With `isBrief`, it checks once and does not
+   * wait.
+   */
   wait(args: ByteString[], isBrief?: boolean): Promise<Reply>
 }
 
@@ -33,7 +36,8 @@ export function keyOperations({ keys, requestId, signal }: OperationContext): Ke
       const entry = resolveCommand(args)
       if (entry.kind === 'error') return entry
       const request = entry.mayBlock ? blockingRequestOf(parseCommand(entry, args)) : null
-      // The state machine has not validated the arguments, and the ACL covers only the keys that it finds in them.
+      // Wait only on keys that the ACL check covered. The state machine has not validated these arguments, and the ACL check
+      // covers only the keys that `commandKeys` finds in them.
       const checked = new Set(commandKeys(entry.info, args))
       if (request === null || request.keys.length === 0 || !request.keys.every((key) => checked.has(key)))
         throw invalidArgument('a wait requires a valid blocking command')
@@ -56,7 +60,10 @@ export function keyOperations({ keys, requestId, signal }: OperationContext): Ke
   }
 }
 
-/** Whether a request ID covers the command. One for all keys takes a log entry in each group, and PUBLISH takes none. */
+/**
+ * Whether a request ID can deduplicate the command. It cannot for a command on the whole keyspace, which writes a log entry
+ * in each group, or for PUBLISH, which writes none.
+ */
 export function isDeduplicated({ info, isRead }: TableEntry): boolean {
   return !isRead && !isAboutAllKeys(info) && !isPublish(info)
 }

@@ -15,7 +15,7 @@ const call = createMilvusCaller(
   ['Search', 'Query', 'Delete'],
 )
 
-test('a burst waits for the window, and failed requests release it', async () => {
+test('a burst of requests is limited by the request window, and failed requests free their slots', async () => {
   let [running, peak] = [0, 0]
   execute = async () => {
     peak = Math.max(peak, ++running)
@@ -27,7 +27,7 @@ test('a burst waits for the window, and failed requests release it', async () =>
   assert.ok(peak > 1 && peak <= 1_024, `${peak} concurrent requests`)
 })
 
-test('a read outlasts a slow load, but not an endless one; an unknown outcome is not retried', async () => {
+test('a read is retried a limited number of times while a collection loads; an unknown outcome is not retried', async () => {
   const failAtFirst = (times: number, name: 'groupUnavailable' | 'outcomeUnknown'): void => {
     let attempts = 0
     execute = async () => (++attempts > times ? 'rows' : Promise.reject(storageError(name, {})))

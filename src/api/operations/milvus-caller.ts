@@ -20,27 +20,33 @@ import type { RequestWindow } from './request-window.ts'
 
 const PROTOCOL = new URL('../../../protocols/milvus.proto', import.meta.url)
 const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearch', 'Delete'])
-/** The node waits 10 s per attempt for a collection to load, and then expects its client to retry. */
+/**
+ * The maximum number of attempts while a collection loads. The node waits 10 s per attempt, and then expects its client to
+ * retry.
+ */
 const LOAD_ATTEMPTS_MAX = 30
 
-/** All forms reject with the method's own error. */
+/** Calls Milvus methods in process. Every variant rejects with the error that the method threw. */
 export type MilvusCaller = {
   <Reply = unknown>(method: string, collection: string, request?: object): Promise<Reply>
   readonly search: (source: Omit<SearchSource, 'database'>) => Promise<Found>
-  /** `build` returns the request with every field that the method reads. */
+  /** Calls a method without the codec, so `build` must return a request with every field that the method reads. */
   readonly direct: <Reply>(
     method: string,
     collection: string,
     build: (schema: Schema) => object,
   ) => Promise<Reply>
-  /** Needs the privilege of `method` on the collection. */
+  /** Returns the collection's schema. The caller needs the privilege that `method` requires on the collection. */
   readonly schemaOf: (method: string, collection: string) => Promise<Schema>
   readonly commit: (request: CommitRequest) => Promise<CommitResult>
 }
 
 let loading: Promise<ServiceDefinition> | undefined
 
-/** `methods`: those that the operation declares in the table, from which the reference of privileges is generated. */
+/**
+ * `methods` lists the Milvus methods that the operation declares in table.ts. Any other is rejected, because the privilege
+ * reference is generated from those declarations.
+ */
 export function createMilvusCaller(
   service: MilvusService,
   { principal, origin, database, requestId, signal }: AuthenticatedCall,
@@ -112,7 +118,7 @@ function checkName(collection: unknown): void {
   if (typeof collection !== 'string') throw invalidArgument('a collection name must be a string')
 }
 
-/** `groupUnavailable` means that nothing was written. */
+/** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */
 async function retryWhileLoading<Reply>(execute: () => Promise<Reply>): Promise<Reply> {
   for (let attempt = 1; attempt < LOAD_ATTEMPTS_MAX; attempt++) {
     try {

@@ -1,6 +1,7 @@
 /**
- * JavaScript rows to the columns of a Milvus request. The REST API and `holdfast import` share the conversions, and
- * also accept lossless ones between types, such as "7" for an integer. In a program those are bugs, so they are refused here.
+ * Converts JavaScript rows to the columns of a Milvus request. The conversion code is shared with the REST API and `holdfast
+ * import`, which also accept lossless coercions, such as "7" for an integer. In application code those indicate bugs, so
+ * this module rejects them.
  */
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
@@ -57,7 +58,7 @@ export function encodeVector(field: Field, value: unknown, what: string): Uint8A
       value.findIndex((item) => typeof item !== 'number' && typeof item !== 'bigint') >= 0
     )
       throw invalidArgument(`${what} must contain only numbers`)
-    // The shared conversion would take a Uint8Array for raw bytes, and wrap 200 to -56.
+    // Pass a Uint8Array as plain numbers. The shared conversion would treat it as raw bytes, and wrap 200 to -56.
     return named(what, () => vectorToBytes(field, value instanceof Uint8Array ? [...value] : value))
   }
   if (type === DataType.sparseFloatVector) {
@@ -70,7 +71,7 @@ export function encodeVector(field: Field, value: unknown, what: string): Uint8A
 
 function encodeScalar(field: Field, value: unknown, what: string): Scalar {
   const { type, elementType } = field
-  // The node validates JSON, and parsing it twice would be slow.
+  // Pass JSON through unchecked: the node validates it, and parsing it twice would be slow.
   if (type === DataType.json) return Buffer.from(toJsonText(value, what))
   const plain = type === DataType.timestamptz ? withoutDate(value, what) : value
   checkType(type, plain, what)

@@ -5,9 +5,9 @@ import { invalidArgument, isPlainObject } from '../arguments.ts'
 
 const FIRST_PAGE_ROWS = 64
 const PAGE_ROWS_MAX = 16_384
-/** Each page evaluates the filter again, so pages are as large as a reply can comfortably be. */
+/** The target size of a page. Each page evaluates the filter again, so pages are made as large as is practical for one reply. */
 const PAGE_BYTES = 4 * 1024 * 1024
-/** Estimates the overhead of any value. */
+/** The estimated overhead of each value, in bytes. */
 const VALUE_BYTES = 8
 
 export type Cursor = { readonly after: Id; readonly limit: number }
@@ -30,14 +30,18 @@ export async function readPage(
       const fitting = Math.min(PAGE_ROWS_MAX, Math.ceil((PAGE_BYTES * rows.length) / sizeOf(rows)))
       return { rows, next: { after: rows.at(-1)?.[key] as Id, limit: fitting } }
     } catch (error) {
-      // These rows are much larger than those of the previous page.
+      // If these rows are much larger than those of the previous page and exceed the result size limit, retry with a smaller
+      // page.
       const isTooLarge = error instanceof MilvusError && error.message.includes('result size limit')
       if (!isTooLarge || limit < 4) throw error
     }
   }
 }
 
-/** The first page has parsed the filter alone, so its parentheses are balanced. */
+/**
+ * Restricts the query to primary keys after `last`. Wrapping the filter in parentheses is safe: the first page parsed it on
+ * its own, so its parentheses are balanced.
+ */
 export function afterKey(options: QueryOptions, key: string, last: Id): QueryOptions {
   const { filter = '', values } = options
   const rest = `${key} > {holdfast_scan_after}`

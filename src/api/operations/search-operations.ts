@@ -88,7 +88,10 @@ export function searchOperations(call: MilvusCaller): SearchOperations {
   }
 }
 
-/** Covers everything that `searchRequest` reads, except the inputs. Null: an option has a wrong type, which `plan` reports. */
+/**
+ * The cache key of a search plan. It covers everything that `searchRequest` reads, except the query and filter inputs. Null
+ * if an option has the wrong type, which `plan` reports.
+ */
 function planKey(
   query: unknown,
   { limit = SEARCH_LIMIT, offset = 0, ef = 0, vectorField, fields = ALL_FIELDS }: SearchOptions,
@@ -175,7 +178,10 @@ function placeholderOf(field: Field, query: unknown): PlaceholderGroup['placehol
   return { type: DataType.varChar, values: [Buffer.from(query)] }
 }
 
-/** Without a name, the form of the query selects among several fields. */
+/**
+ * Selects the vector field to search: the one named `wanted`, or else the one that fits the query's type (text, sparse or
+ * dense).
+ */
 function searchedField({ fields }: Schema, query: unknown, wanted: string | undefined): Field {
   const vectors = fields.filter(({ type }) => isVector(type))
   const fits = ({ name, type, bm25 }: Field): boolean => {

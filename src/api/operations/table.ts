@@ -36,7 +36,10 @@ export type CallOperation = <Name extends keyof Operations>(
  */
 export type Retry = 'read' | 'once' | 'idempotent' | 'unsafe'
 
-/** A caller needs what the Redis port requires for each command, and the Milvus port for each method that is called. */
+/**
+ * The privileges that an operation needs: those that the Redis port requires for each command that it runs, and those that
+ * the Milvus port requires for each method that it calls.
+ */
 export type Grants = { readonly commands?: true; readonly methods?: readonly string[] }
 
 type Declaration<Bound> = { readonly retry: Retry } & (
@@ -69,7 +72,7 @@ const browsing = (privilege: Grants): Declaration<BrowseOperations> => ({
   privilege,
   bind: browseOperations,
 })
-/** As HOLDFAST.SNAPSHOT, which returns the same details. */
+/** Snapshot operations require the admin role, as does HOLDFAST.SNAPSHOT, which returns the same details. */
 const snapshots = (retry: Retry): Declaration<SnapshotOperations> => ({
   retry,
   privilege: 'admin',

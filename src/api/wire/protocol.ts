@@ -2,16 +2,25 @@
 import type { ErrorFields } from '../holdfast-error.ts'
 import type { Retry } from '../operations/table.ts'
 
-/** The size of a call's encoded arguments: room for the largest transaction. */
+/** The maximum size of a call's encoded arguments, which is enough for the largest transaction. */
 export const CALL_BYTES_MAX = 160 * 1024 * 1024
 
-/** The result of the operation `hello`. A client learns the tables from the node, so that it need not load them. */
+/**
+ * The result of the operation `hello`. The node sends its operation and command tables, so that the client need not load the
+ * modules that define them.
+ */
 export type Hello = {
   /** The node's wall clock. A node refuses request IDs whose time is far from its own. */
   readonly timeMs: number
-  /** `isOrdered`: the operation executes only Redis commands, so it keeps its place among the key calls. */
+  /**
+   * `isOrdered` means that the operation executes only Redis commands, so the client sends it in order with its other key
+   * calls.
+   */
   readonly operations: Readonly<Record<string, { readonly retry: Retry; readonly isOrdered: boolean }>>
-  /** The commands that a client may send as they are, by name or `container|subcommand`. */
+  /**
+   * The commands that a client may send as plain Redis commands instead of through HOLDFAST.CALL, by name or
+   * `container|subcommand`.
+   */
   readonly commands: Readonly<Record<string, NativeCommand>>
 }
 

@@ -29,7 +29,10 @@ import {
 } from './protocol.ts'
 import { decodeValue, encodeValue } from './value-codec.ts'
 
-/** About 400,000 rows of a few fields, and at most a few hundred megabytes of heap. */
+/**
+ * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
+ * hundred megabytes of heap.
+ */
 const DECODING_BUDGET = 8_000_000
 
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
@@ -62,7 +65,7 @@ function decodeArguments(chunks: readonly ByteString[]): readonly unknown[] {
   let at = 0
   for (const chunk of chunks) at += bytes.write(chunk, at, 'latin1')
   const args = decodeValue(bytes, DECODING_BUDGET)
-  // Each argument takes a place on the stack.
+  // Limit the number of arguments, because they are spread onto the call stack.
   if (!Array.isArray(args) || args.length > 16) throw invalidArgument('the arguments must be a short array')
   return args
 }
@@ -126,7 +129,7 @@ function hello(): Hello {
 
 function describe(entry: TableEntry): NativeCommand {
   const { info, isRead } = entry
-  // Numbers, because some commands read a key count from their arguments.
+  // Use numbers as the sample arguments, because some commands read a key count from their arguments.
   const sample = [info.name, ...Array.from({ length: 8 }, (_, at) => String(at + 1))]
   const keys = needsLua(info.name) || info.flags.includes('movablekeys') ? [] : commandKeys(info, sample)
   const retry = isRead ? 'read' : isDeduplicated(entry) ? 'once' : 'unsafe'

@@ -6,7 +6,7 @@ import { DEPTH_MAX, decodeValue, encodeValue } from './value-codec.ts'
 const INVALID = { name: 'HoldfastError', code: 'parameterInvalid' }
 const roundTrip = (value: unknown): unknown => decodeValue(encodeValue(value))
 
-test('a value arrives as a structured clone would', () => {
+test('a round trip gives the same value as a structured clone', () => {
   const any = fc.anything({ withBigInt: true, withDate: true, withTypedArray: true, stringUnit: 'binary' })
   const numbers = fc.array(fc.oneof(fc.float(), fc.double(), fc.integer()), { maxLength: 40 })
   const text = fc
@@ -14,7 +14,7 @@ test('a value arrives as a structured clone would', () => {
     .map((codes) => String.fromCharCode(...codes))
   fc.assert(
     fc.property(fc.tuple(any, numbers, text), (value) => {
-      // Invalid dates are not deeply equal in every version of Node.js.
+      // Compare the encodings, because some versions of Node.js do not treat invalid dates as deeply equal.
       assert.deepEqual(encodeValue(roundTrip(value)), encodeValue(value))
       assert.deepEqual(roundTrip(value.slice(1)), value.slice(1))
     }),
@@ -48,7 +48,7 @@ test('a value arrives as a structured clone would', () => {
   assert.deepEqual(roundTrip(value), structuredClone(value))
 })
 
-test('the encoding is the documented one', () => {
+test('the encoded bytes match the documented format', () => {
   const value = [{ a: 1 }, 0.5, 7n, 'Ā', Float32Array.of(1), Array<number>(8).fill(2)]
   const expected = [
     '0a06000000',

@@ -26,7 +26,7 @@ const Tag = {
   typedArray: 14,
 } as const
 
-/** The position is the type's number in the encoding. */
+/** Each type's index in this array is its number in the encoding. */
 const TYPED_ARRAYS = [
   Uint8Array,
   Int8Array,
@@ -43,7 +43,10 @@ const TYPED_ARRAYS = [
 const TYPED_ARRAY_NUMBERS = new Map<string, number>(TYPED_ARRAYS.map(({ name }, number) => [name, number]))
 
 export const DEPTH_MAX = 512
-/** Enough for any finite double. Parsing a longer integer takes more than linear time. */
+/**
+ * The maximum length of a bigint's text. It is enough for any finite double, and is limited because parsing takes more than
+ * linear time.
+ */
 const BIGINT_CHARS_MAX = 400
 /** The cost of a value against the decoder's budget, roughly proportional to its memory. Any other value costs 1. */
 const [CONTAINER_COST, TYPED_ARRAY_COST] = [4, 8]
@@ -86,7 +89,7 @@ class Encoder {
     else throw notPlain(`${Object.prototype.toString.call(value)} cannot be sent`)
   }
 
-  /** Also reserves `moreBytes`. */
+  /** Writes a type tag, and reserves space for `moreBytes` after it. */
   #tag(tag: number, moreBytes: number): void {
     const neededBytes = this.at + 1 + moreBytes
     if (neededBytes > this.bytes.length) {
@@ -176,7 +179,7 @@ class Encoder {
   }
 }
 
-/** The bytes per item that hold every item exactly, or 0 unless all are numbers. */
+/** The smallest float width, in bytes, that represents every item exactly; 0 if any item is not a number. */
 function floatWidthOf(items: readonly unknown[]): 0 | 4 | 8 {
   let width: 4 | 8 = 4
   for (const item of items) {
@@ -236,7 +239,7 @@ class Decoder {
     }
   }
 
-  /** Returns the position of the bytes. */
+  /** Consumes `length` bytes and returns their start offset. */
   #take(length: number): number {
     const { at } = this
     if (length > this.#bytes.length - at) throw malformed('it is truncated')

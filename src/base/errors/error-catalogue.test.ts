@@ -61,7 +61,7 @@ describe('the error catalogue', () => {
     assert.equal(isErrorType('__proto__'), false)
   })
 
-  it('lets exactly temporary, network and exhausted-resource errors be retried', () => {
+  it('marks only temporary, network and exhausted-resource errors as retryable', () => {
     const retryable = ERROR_TYPES.filter((type) => TYPE_ADVICE[type].retryable)
     assert.deepEqual(retryable, ['temporary', 'resourceExhausted', 'network'])
   })
@@ -107,7 +107,7 @@ describe('the errno table', () => {
     })
   }
 
-  it('names only errnos that exist', () => {
+  it('contains only errnos that exist', () => {
     // Names Node leaves out of its list, though Linux or its resolver reports them.
     const elsewhere = new Set([
       'EUCLEAN',

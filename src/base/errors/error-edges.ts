@@ -5,7 +5,7 @@ import { errorNameOfCode, errorRow } from './error-catalogue.ts'
 import { type ErrorRow, type ErrorType } from './error-row.ts'
 import { StorageError } from './errors.ts'
 
-/** Error lines are read by people and by clients with small buffers. */
+/** The maximum length of an error line, which is read by people and by clients with small buffers. */
 export const REDIS_ERROR_LINE_BYTES_MAX = 512
 
 export function redisErrorLine(error: StorageError): ByteString {

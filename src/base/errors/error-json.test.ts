@@ -47,7 +47,7 @@ describe('errors as plain data', () => {
     assert.equal(length, CAUSE_DEPTH_MAX)
   })
 
-  it('keeps the corruption mark and a type that differs from the catalogue', () => {
+  it('keeps the corruption flag and a type that differs from the catalogue', () => {
     const fault = markCorruption(Object.assign(new Error('read x: EIO'), { errno: 'EIO' }))
     const back = overTheWire(toStorageError(fault))
     assert.equal(back.type, 'corruption')

@@ -29,7 +29,7 @@ export const CLUSTER_ERRORS = {
     what: 'The group cannot reach a majority of its replicas; nothing was changed.',
     hint: 'Start the missing nodes or restore connectivity; the group recovers automatically. holdfast status lists them.',
   },
-  // Permanent, so that no layer retries it: the write may have been applied.
+  // Classified as permanent so that no layer retries the write, which may have been applied.
   outcomeUnknown: {
     code: 8004,
     type: 'permanent',

@@ -18,7 +18,7 @@ import {
   toStorageError,
 } from './errors.ts'
 
-/** Shaped like env's faults, which base must not import. */
+/** Creates an error shaped like the faults of the `env` layer, which `base` must not import. */
 function fault(errno: string, operation: string, path: string): Error {
   return Object.assign(new Error(`${operation} ${path}: ${errno}`), { errno, operation, path })
 }

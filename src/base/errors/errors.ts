@@ -33,7 +33,7 @@ export class StorageError extends Error {
   override readonly name: ErrorName
   readonly code: number
   readonly type: ErrorType
-  /** Frozen, plain, redacted. */
+  /** Details of the failure as frozen plain data, with secrets redacted. */
   readonly context: PlainRecord
   readonly timeMs: number | null
   readonly hint: string

@@ -1,4 +1,4 @@
-/** `holdfast backup history`, and the archive's part of `backup verify`. */
+/** `holdfast backup history`, and the log archive checks of `backup verify`. */
 import { storageError } from '../../base/errors/errors.ts'
 import { listDestructive, listPeriods, type Period } from '../../server/archive/archive-history.ts'
 import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
@@ -18,9 +18,12 @@ import { showExactTime } from './restore-time.ts'
 type ClusterHistory = {
   readonly clusterId: string
   readonly periods: readonly { readonly from: string; readonly until: string; readonly reason: string }[]
-  /** The times of the backups outside every period, which can be restored alone. */
+  /** The times of the backups outside every restorable period of the log archive. Each can be restored only to its own time. */
   readonly backups: readonly string[]
-  /** Null without the encryption key. `undoAt` is null if the moment before the command is not restorable. */
+  /**
+   * The destructive commands in the archive; null without the encryption key. `undoAt` is null if the moment before the
+   * command is not restorable.
+   */
   readonly commands:
     | readonly { readonly time: string; readonly command: string; readonly undoAt: string | null }[]
     | null
@@ -98,7 +101,10 @@ function render({ clusterId, periods, backups, commands }: ClusterHistory, limit
   return parts.join('\n')
 }
 
-/** Reads every object, and checks that the archive continues the backups. Returns a summary; throws at the first fault. */
+/**
+ * Reads every object of the log archive, and checks that the archived log continues from the backups. Returns a summary;
+ * throws at the first problem.
+ */
 export async function verifyArchive(
   source: RunSource,
   clusterId: string,

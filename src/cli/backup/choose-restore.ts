@@ -14,7 +14,7 @@ import type { RestoreFlags } from './backup-flags.ts'
 import { chooseCluster, openBackup } from './open-backups.ts'
 import { showExactTime } from './restore-time.ts'
 
-/** Also checks the encryption key. */
+/** Selects the restore plan, and checks the encryption key. */
 export async function chooseRestore(
   source: RunSource,
   { name, cluster }: RestoreFlags,
@@ -26,7 +26,10 @@ export async function chooseRestore(
   return { manifest, replay: plan?.replay ?? null, reachedMs: plan?.reachedMs ?? manifest.madeMs }
 }
 
-/** Needs no encryption key. `usesArchive`: false chooses the newest backup at or before `atMs` alone. */
+/**
+ * Selects the restore plan without needing the encryption key. If `usesArchive` is false, the plan is the newest backup at
+ * or before `atMs`, with no log replay.
+ */
 export async function findRestore(
   source: RunSource,
   cluster: string | undefined,
@@ -41,7 +44,10 @@ export async function findRestore(
   return plan ?? { manifest, replay: null, reachedMs: manifest.madeMs }
 }
 
-/** Says what a restore contains, and why if that is less than was asked for. Empty for a backup that was not chosen by time. */
+/**
+ * Describes the point in time that a restore reached, and the reason if it is earlier than requested. Empty if no time was
+ * requested and no log is replayed.
+ */
 export function describeReached({ replay, reachedMs }: RestorePlan, atMs: number): string {
   const reached = `reached ${showExactTime(reachedMs)}`
   if (atMs === Number.POSITIVE_INFINITY) return replay === null ? '' : `${reached}, the end of the archive\n`

@@ -1,8 +1,9 @@
 /**
- * `backup restore --follow` and `backup promote`. The two commands meet at a file in the standby's data directory.
+ * `backup restore --follow` and `backup promote`. `backup promote` signals the standby through a trigger file in the
+ * standby's data directory.
  *
- * Failure model: the standby outlasts store outages. If it is stopped, its directory is an unfinished restore, and the next
- * restore starts again from the newest backup.
+ * Failure model: the standby keeps retrying during object store outages. If it is stopped, its directory is an unfinished
+ * restore, and the next restore starts again from the newest backup.
  */
 import { existsSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
@@ -29,7 +30,7 @@ const PROMOTE_FILE = 'promote'
 const STORE_POLL_MS = 1_000
 const FILE_POLL_MS = 25
 const LINE_MS = 60_000
-/** Retrying cannot help with these. */
+/** Errors that stop the standby, because retrying cannot resolve them. */
 const FATAL_ERRORS: readonly string[] = ['backupKeyMismatch', 'newerFormat', 'internalError']
 
 export type FollowRequest = {
@@ -74,7 +75,7 @@ export async function followArchive(request: FollowRequest, context: CommandCont
 async function untilPromoted(standby: Standby, trigger: string, context: CommandContext): Promise<number> {
   let reported = { text: '', atMs: Number.NEGATIVE_INFINITY, isProblem: false }
   for (;;) {
-    // Look first, so that the last pass has everything that was archived before the promotion.
+    // Check for the trigger file before catching up, so that the last pass includes everything archived before the promotion.
     const isPromoted = existsSync(trigger)
     const problem = await standby.catchUp().then(() => null, toStorageError)
     if (problem !== null && FATAL_ERRORS.includes(problem.name)) throw problem

@@ -22,14 +22,14 @@ async function failureOf(...words: readonly string[]): Promise<string> {
 
 const NAME = '20261217T175827.041Z-1a2b3c4d'
 
-test('a backup that does not exist is error 6001', async (t) => {
+test('opening a backup that does not exist fails with error 6001', async (t) => {
   assert.match(
     await failureOf('backup', 'describe', NAME, '--from', await emptyStore(t)),
     /6001 backupNotFound/,
   )
 })
 
-test('a manifest above the object size limit is error 1004, and is not read', async (t) => {
+test('a manifest above the object size limit fails with error 1004, and is not read', async (t) => {
   const store = await emptyStore(t)
   const manifest = join(store, 'backups', NAME)
   await mkdir(join(store, 'backups'))

@@ -42,7 +42,10 @@ export async function withBackups<Result>(
   }
 }
 
-/** The cluster that has a backup at or before `atMs`. Throws if there is none, or several and `wanted` names none. */
+/**
+ * The ID of the cluster that has a backup at or before `atMs`. Throws if no cluster matches, or if several do and `wanted`
+ * does not select one.
+ */
 export function chooseCluster(
   { store }: RunSource,
   backups: readonly StoredBackup[],

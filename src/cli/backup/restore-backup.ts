@@ -34,7 +34,8 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
     const atMs = readTime(flags.at, context)
     await withBackups(flags, context, async (source, url) => {
       if (flags.follow === true) return context.write(await followUntilPromoted(source, flags, context))
-      // Into a running cluster, the end of the archive would only restore what the cluster already has.
+      // A restore into a running cluster replays the archive only with --at: replaying to the end would restore what the cluster
+      // already has.
       const usesArchive = flags.at !== undefined || (flags.prefix ?? flags.collection) === undefined
       if (flags.collection !== undefined)
         return restoreCollection({ source, url, atMs, usesArchive }, flags.collection, flags, context)
@@ -105,7 +106,7 @@ async function restoreCollection(
     try {
       await restore(staged.url, staged.name)
     } catch (error) {
-      // After a retryable error, the job may still be running.
+      // After a retryable error the restore job may still be running, so keep the staged backup.
       if (!toStorageError(error).retryable) await staged.remove()
       throw error
     }

@@ -4,7 +4,7 @@ import { parseTime, showExactTime } from './restore-time.ts'
 
 process.env['TZ'] = 'Europe/Berlin'
 
-test('--at accepts ISO 8601 as people type it, and names the zone that it assumed', () => {
+test('--at accepts common variants of ISO 8601, and reports the time zone that it assumed', () => {
   const cases = [
     ['2026-12-17T18:00:00.123Z', '2026-12-17T18:00:00.123Z', null],
     ['2026-12-17 18:00:05,1239 utc', '2026-12-17T18:00:05.123Z', null],
@@ -21,7 +21,7 @@ test('--at accepts ISO 8601 as people type it, and names the zone that it assume
   }
 })
 
-test('--at refuses what is not a time', () => {
+test('--at rejects text that is not a valid time', () => {
   for (const text of ['', 'yesterday', '5', '18:00', '2026-02-30T10:00Z', '2026-13-01', '2026-12-17T25:00Z'])
     assert.throws(() => parseTime(text), /is not a timestamp/, text)
 })

@@ -19,7 +19,7 @@ export function parseTime(text: string): ParsedTime {
   const isUtcDate = date !== undefined && hours === undefined && zone === undefined
   const time = `${hours ?? '00'}:${minutes}:${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}`
   const atMs = Date.parse(date === undefined ? text : `${date}T${time}${isUtcDate ? 'Z' : offsetOf(zone)}`)
-  // `Date.parse` reads "5" as a month of 2001, and February 30 as March 2.
+  // Validate the date, because `Date.parse` reads "5" as a month of 2001, and February 30 as March 2.
   const isPlausible =
     date === undefined ? /\d{4}/.test(text) : new Date(`${date}T00:00Z`).toJSON()?.startsWith(date)
   if (Number.isNaN(atMs) || !isPlausible) {

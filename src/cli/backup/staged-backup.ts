@@ -137,7 +137,7 @@ function wholeSources(states: ReadonlyMap<GroupId, WholeState>): readonly StateS
   }))
 }
 
-/** The control group, and of the data groups only the collection's shards. */
+/** The state to stage for one collection: the control group, and only the collection's shards from the data groups. */
 async function collectionSources(
   states: ReadonlyMap<GroupId, WholeState>,
   { database, collection: name }: QualifiedName,

@@ -100,7 +100,10 @@ function renderCollections(collections: readonly SavedCollection[]): string {
     : renderColumns(['DATABASE', 'COLLECTION', 'SHARDS', 'PARTITIONS'], rows)
 }
 
-/** Reads every object that the backups reference, rebuilds the state and verifies its hash. Without names, also the archives. */
+/**
+ * Reads every object that the backups reference, rebuilds the state and verifies its hash. If `names` is empty, verifies the
+ * newest backups and the log archives.
+ */
 export async function verifyBackups(
   names: readonly string[],
   flags: StoreFlags,
@@ -168,7 +171,7 @@ export async function deleteBackups(
         const before = await listBackups(store)
         if (flags.force !== true) refuseLast(before, names)
         await removeBackups(store, names)
-        // An archive is useless without a backup.
+        // When all backups of a cluster are deleted, delete its log archive too: it cannot be restored without a backup.
         for (const [clusterId, own] of byCluster(before))
           if (own.every(({ name }) => names.includes(name)))
             await deleteArchive(store, clusterId, Number.POSITIVE_INFINITY)

@@ -22,7 +22,7 @@ const HEADINGS = ['TEST', 'REQUESTS/S', 'P50 MS', 'P99 MS', 'P99.9 MS', 'MAX MS'
 type BenchRun = BenchPlan & Login & { readonly tls?: TlsSettings | undefined }
 type Output = Pick<CommandContext, 'write' | 'writeError'>
 
-/** False when a server answered with errors. */
+/** Returns false if the server sent error replies. */
 export async function runBench(plan: BenchRun, output: Output): Promise<boolean> {
   const { host, port, clients, pipeline, requests, valueBytes } = plan
   output.writeError(

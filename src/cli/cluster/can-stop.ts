@@ -1,4 +1,7 @@
-/** `holdfast cluster can-stop`: collects the status of all nodes, and reports what forbids stopping one of them. */
+/**
+ * `holdfast cluster can-stop`: collects the status of all nodes, and reports the conditions that make it unsafe to stop a
+ * given node.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { findStopBlockers, type StatusRound, type StopBlocker } from '../../server/diagnosis/stop-blockers.ts'
@@ -18,7 +21,7 @@ type Found = Awaited<ReturnType<typeof findStatus>>
 
 const STATUS_TIMEOUT_MS = 2_000
 const ROUND_PAUSE_MS = 250
-/** Rounds in which a busy voter may reach the commit index of the first round. */
+/** The maximum number of status polls during which a busy voter may catch up to the commit index seen in the first poll. */
 const CATCH_UP_ROUNDS = 4
 
 export async function canStop(node: string, flags: CanStopFlags, context: CommandContext): Promise<number> {
@@ -62,7 +65,7 @@ async function check(
   }
 }
 
-/** A node that does not respond is left out, and the decision names it wherever it matters. */
+/** Fetches the status of every node. A node that does not respond is omitted; the check reports it if it affects the result. */
 async function askAll({ status, tls }: Found): Promise<StatusRound> {
   const answers = await Promise.allSettled(
     status.nodes.flatMap(({ id, http }) =>

@@ -165,8 +165,9 @@ async function askLeader(target: NodeTarget, group: string, words: readonly stri
 }
 
 /**
- * Parses a reply of `target`. A node learns the leader of a group that it does not host only by forwarding requests, so
- * the leaders of those groups come from their replicas. If no replica names one, the target's own value stands.
+ * Parses a placement reply from `target` and fills in the group leaders. A node learns the leader of a group that it does
+ * not host only by forwarding requests, so the replicas of those groups are asked. If no replica reports a leader, the value
+ * from `target` is kept.
  */
 async function withLeaders(target: NodeTarget, answer: string): Promise<Placement> {
   const placement = JSON.parse(answer) as Placement
@@ -210,7 +211,7 @@ function pendingOf([kind, name]: readonly string[]): Pending {
   return (placement) => [...(placement.changes ?? []).filter(isOfIt), ...movesOf(placement)]
 }
 
-/** Null if no node has replied for `SILENCE_MS_MAX`. */
+/** Polls until no change is pending, and returns the placement. Returns null if no node has replied for `SILENCE_MS_MAX`. */
 async function untilSettled(
   target: NodeTarget,
   first: string,
@@ -230,7 +231,7 @@ async function untilSettled(
       context.writeError(`${left.join('; ')}\n`)
     }
     await setTimeout(POLL_MS)
-    // The original target may be the node that is being removed.
+    // Also ask the other nodes, because the original target may be the node that is being removed.
     const others = nodes.map(({ redis }) => ({ ...target, address: redis }))
     const next = await askAny([target, ...others])
     if (next !== null) {

@@ -155,7 +155,7 @@ function fromStore(
     .option('--key-file <PATH>', 'encryption key file (default: the backup-key or backup-key-file option)')
     .option('--json', 'print JSON')
     .action(async (...given: unknown[]) => {
-      // Arguments, then flags, then the command itself.
+      // Commander passes the positional arguments, then the flags, then the command object.
       const flags = given.at(-2) as StoreFlags
       finish(await run(flags, given.slice(0, -2).flat() as string[]))
     })

@@ -1,4 +1,4 @@
-/** `holdfast profile` and `holdfast support-bundle`: collect evidence from running nodes into a file. */
+/** `holdfast profile` and `holdfast support-bundle`: collect diagnostic data from running nodes into a file. */
 import { Argument, type Command, Option } from 'commander'
 import {
   PROFILE_KINDS,

@@ -1,4 +1,4 @@
-/** `holdfast export`: data for other programs. */
+/** `holdfast export`: writes data in formats that other programs can read. */
 
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'

@@ -1,4 +1,4 @@
-/** `holdfast import redis`: the flags. */
+/** Defines the flags of `holdfast import redis`. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { RedisImportFlags } from '../import/redis/import-redis.ts'

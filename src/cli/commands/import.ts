@@ -6,7 +6,10 @@ import { addRedisImport } from './import-redis.ts'
 
 type AddSource = (parent: Command, context: CommandContext, finish: (code: number) => void) => void
 
-/** The parent has no options of its own, because it would take them from its subcommands. */
+/**
+ * The parent command has no options of its own, because Commander would parse them before the subcommands' options of the
+ * same name.
+ */
 const SOURCES: readonly AddSource[] = [addFileImport, addMilvusImport, addRedisImport]
 
 export function addImportCommand(

@@ -71,7 +71,7 @@ async function remove(directory: string, name: string, context: CommandContext):
   return EXIT_OK
 }
 
-/** Only entries in the quarantine listing may be accessed. */
+/** Checks that `name` is in the quarantine listing, and prints an error if not. No other path may be accessed. */
 async function isPresent(directory: string, name: string, context: CommandContext): Promise<boolean> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
   if ((await listEvidence(directory)).some((one) => one.name === name)) return true

@@ -6,7 +6,7 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
 const WATCH_INTERVAL_MS = 1_000
-/** Cursor home, then clear what is below: no flicker. */
+/** Moves the cursor home and clears the screen below it, which redraws without flicker. */
 const REDRAW = '\x1b[H\x1b[J'
 
 type StatusFlags = NodeFlags & { readonly json?: true; readonly watch?: true }

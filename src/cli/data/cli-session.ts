@@ -10,10 +10,10 @@ import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.t
 
 export type CliSession = { readonly call: CallOperation; close(): void }
 
-/** A query waits while its collection loads. */
+/** The request timeout. It is long because a query waits while its collection loads. */
 const TIMEOUT_MS = 120_000
 
-/** `database` holds the collections, and `db` the keys. */
+/** `database` selects the Milvus database for collections, and `db` the Redis database for keys. */
 export async function openSession(
   target: NodeTarget,
   { database = 'default', db = '0' }: { readonly database?: string; readonly db?: string },
@@ -27,7 +27,7 @@ export async function openSession(
   const auth = authCommandOf(target)
   if (auth !== null)
     await connection.call(auth.map(utf8ToBytes)).catch((error: Error) => {
-      // A password from the environment may be meant for another cluster.
+      // Ignore the AUTH error of a node that has no password: a password from the environment may be meant for another cluster.
       if (!error.message.includes('without any password configured')) explain(error)
     })
   if (db !== '0') await connection.call(['select', utf8ToBytes(db)]).catch(explain)

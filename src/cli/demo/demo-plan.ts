@@ -50,8 +50,10 @@ export async function findLeftOut(directory: string, count: number): Promise<rea
   return names.filter((name) => /^n\d+$/.test(name) && Number(name.slice(1)) > count).sort()
 }
 
-/** The flags of `holdfast start`. `join` is the first node's peer port, for all others. A client port that is saved or
- * `preferred` is replaced if another process has taken it. */
+/**
+ * The flags of `holdfast start` for a node. `joinPort` is the first node's peer port, or null for the first node itself. A
+ * saved or `preferred` client port is replaced if another process is using it.
+ */
 export async function startFlags(
   node: DemoNode,
   joinPort: number | null,

@@ -39,7 +39,7 @@ export type DemoOptions = {
 /** Longer than a node's own shutdown timeout. After it, the node is killed. */
 const STOP_TIMEOUT_MS = 10_000
 const RESTART_DELAY_MS = 1_000
-/** Consecutive restarts without serving in between. */
+/** The maximum number of consecutive restarts of a node that does not start serving in between. */
 const RESTARTS_MAX = 10
 
 export async function runDemo(options: DemoOptions, context: CommandContext): Promise<number> {
@@ -108,7 +108,8 @@ class Demo {
   /** The cluster is useful without the samples, so a failure is only reported. */
   async #loadSamples({ directory }: DemoNode): Promise<void> {
     this.#print('loading the sample data')
-    // The nodes do not inherit the first variable, and the samples need the node's own login.
+    // Ignore HOLDFAST_CONFIG, which the nodes do not inherit, and HOLDFAST_USER, because the samples are loaded as the default
+    // user.
     const { HOLDFAST_CONFIG: _config, HOLDFAST_USER: _user, ...environment } = this.#context.environment
     try {
       const session = await openSession(await findNode({ dataDir: directory }, { environment }), {})
@@ -121,7 +122,7 @@ class Demo {
   async #start(node: DemoNode, joinPort: number | null): Promise<Endpoints> {
     const usesDefaults = joinPort === null && !this.#options.hasRandomPorts
     const flags = await startFlags(node, joinPort, usesDefaults ? DEFAULT_PORTS : null)
-    // A node started after shutdown has begun would never be stopped.
+    // Do not start a node after shutdown has begun, because it would never be stopped.
     if (this.#isStopping) throw storageError('cancelled', { message: 'the demo is stopping' })
     const child = this.#launch(node, flags)
     const endpoints = await child.serving

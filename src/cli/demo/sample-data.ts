@@ -4,7 +4,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 
-/** Written last. A demo that has it keeps the user's changes to the samples. */
+/** The key that is written last. If it exists, the samples are not loaded again, which preserves the user's changes to them. */
 const MARKER = 'shop:motto'
 
 const COLORS = {
@@ -18,7 +18,7 @@ const COLORS = {
   grey: [0.5, 0.5, 0.5],
 }
 
-/** Warmth and water resistance. */
+/** `traits` are the vector components for warmth and water resistance. */
 const MATERIALS = {
   wool: { traits: [1, 0.3], phrase: 'warm enough for winter' },
   fleece: { traits: [0.8, 0.2], phrase: 'soft and quick to dry' },
@@ -27,7 +27,7 @@ const MATERIALS = {
   nylon: { traits: [0.1, 1], phrase: 'waterproof in heavy rain' },
 }
 
-/** How much the item is clothing, luggage and camping gear. */
+/** `traits` are the vector components for how much the item is clothing, luggage and camping gear. */
 const ITEMS = {
   jacket: { traits: [1, 0, 0.2], category: 'clothing', price: 120 },
   hat: { traits: [0.8, 0, 0], category: 'clothing', price: 25 },
@@ -39,7 +39,7 @@ const ITEMS = {
 
 const CUSTOMERS = ['Ada', 'Bo', 'Chen', 'Dara', 'Emil', 'Farah', 'Gus', 'Hana']
 
-/** Repeating it after an interruption completes the data. */
+/** Loads the samples unless they are already complete. Safe to call again after an interruption. */
 export async function loadSampleData(call: CallOperation): Promise<void> {
   if (checked(await call('command', ['exists', MARKER])) === 1) return
   const schema = { name: 'string', category: 'string', price: 'number', in_stock: 'boolean' }

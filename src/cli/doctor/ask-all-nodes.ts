@@ -27,7 +27,7 @@ async function askOne(node: NodeSummary, tls: TlsSettings | undefined): Promise<
       const silence = `node ${nodeId} answers at its last known address, ${showAddress(node.http)}`
       return { node, answer: null, silence, closedPorts: [] }
     }
-    // The node's own entry is current even if the catalog has not recorded a move.
+    // Prefer the node's own entry, which has its current addresses even if the catalog has not yet recorded a change.
     const own = nodes.find(({ id }) => id === nodeId) ?? node
     const ports = [
       ['the Redis port', own.redis],

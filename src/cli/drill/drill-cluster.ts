@@ -15,7 +15,10 @@ const WAIT_MS_MAX = 120_000
 const POLL_MS = 20
 const ARCHIVE_INTERVAL = '1s'
 const LOG_LINES_KEPT = 10
-/** Other variables could make a node join a real cluster, or write to its backup store. */
+/**
+ * The only HOLDFAST_ variables that the nodes inherit. Others could make a node join a real cluster, or write to that
+ * cluster's backup store.
+ */
 const INHERITED_OPTIONS = /^HOLDFAST_(HEARTBEAT|ELECTION_TIMEOUT)$/
 
 export type DrillNode = {
@@ -133,7 +136,7 @@ export class DrillCluster {
     return (await response.json()) as NodeStatus
   }
 
-  /** Every node is ready, and the data nodes agree on the leaders and are all voters. */
+  /** Waits until every node is ready, and the data nodes agree on the leaders and are all voters. */
   async untilWhole(): Promise<void> {
     const voters = this.nodes.filter(({ isGateway }) => !isGateway).length
     await this.until('all nodes to be ready', POLL_MS, async () => {

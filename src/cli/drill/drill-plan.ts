@@ -16,7 +16,10 @@ export type DrillPlan = {
   readonly json?: true
 }
 
-/** Milliseconds since the fault. A phase that a standby does not have is absent. */
+/**
+ * The time of each failover phase, in milliseconds since the fault. Phases that do not apply to the kind of standby are
+ * absent.
+ */
 export type Phases = {
   /** A survivor stopped following the failed leader. */
   readonly detectedMs?: number
@@ -46,6 +49,6 @@ export type Round = Phases &
     readonly node: string
     /** The groups that the node led; 0 is the control group. */
     readonly ledGroups: readonly number[]
-    /** From the restart or thaw of the failed node until the cluster is whole again. */
+    /** The time from restarting or resuming the failed node until it has fully rejoined the cluster. */
     readonly rejoinMs?: number
   }

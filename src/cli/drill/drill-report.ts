@@ -1,4 +1,4 @@
-/** The result of a drill: a table with one column per standby, and a verdict. */
+/** The result of a drill: a table with one column per kind of standby, and whether the drill passed. */
 import { renderColumns } from '../columns.ts'
 import type { Audit, DrillPlan, Round, Standby } from './drill-plan.ts'
 
@@ -27,7 +27,10 @@ const COUNTS = [
   ['doubled writes', 'doubledWrites'],
 ] as const
 
-/** A restored standby is expected to lose the writes since its backup or the last upload, and no others. */
+/**
+ * A drill passes if no request failed and no write was duplicated or lost. A `cold` or `follow` standby may lose the writes
+ * made after its backup or last archive upload.
+ */
 export function hasPassed(results: readonly StandbyResult[]): boolean {
   return results.every(
     (result) =>
@@ -60,7 +63,7 @@ export function renderReport(plan: DrillPlan, results: readonly StandbyResult[])
   ].join('\n')
 }
 
-/** Nearest rank. */
+/** The percentile by the nearest-rank method. */
 export function percentile(values: readonly number[], share: number): number {
   return values.toSorted((left, right) => left - right)[Math.ceil(values.length * share) - 1] as number
 }

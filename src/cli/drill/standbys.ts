@@ -6,7 +6,8 @@
  * - Cold: one node, whose disk is lost. A new process starts on a restored backup, without the later writes.
  * - Follow: one node, whose disk is lost. A standby that follows its archive is promoted, without the unarchived writes.
  *
- * The drill starts the recovery of a single node as soon as the node has exited, so their times exclude detection.
+ * The drill starts the recovery of a single node as soon as the node has exited, so the warm, cold and follow times exclude
+ * failure detection.
  */
 import assert from 'node:assert/strict'
 import { rename, rm } from 'node:fs/promises'
@@ -77,7 +78,10 @@ async function replace(rig: Rig, written: Written, standby: Exclude<Standby, 'ho
   return { node: node.id, ledGroups, ...measured }
 }
 
-/** Resolves once a standby follows the node's archive. The result promotes it in place of the node's directory. */
+/**
+ * Resolves once a standby is following the node's log archive. The returned function promotes the standby and makes its
+ * directory the node's data directory.
+ */
 async function startStandby(cluster: DrillCluster, node: DrillNode): Promise<() => Promise<void>> {
   const startMs = Date.now()
   await cluster.until('the archive to cover the earlier writes', 50, async () => {
@@ -100,7 +104,10 @@ async function startStandby(cluster: DrillCluster, node: DrillNode): Promise<() 
   }
 }
 
-/** `fail` calls `begin` at the moment of the fault, and gets a stopwatch. */
+/**
+ * Runs `fail` under load. `fail` must call `begin` at the moment of the fault; `begin` returns a function that gives the
+ * milliseconds elapsed since then.
+ */
 async function underLoad<Result>(
   { cluster, workload }: Rig,
   written: Written,

@@ -17,7 +17,10 @@ import { VectorHost } from './vector-host.ts'
 
 const PAUSE_MS = 5
 const BATCH = 1_000
-/** The deadline outlasts a restore, and the short backoff keeps the client's own pauses out of the gaps. */
+/**
+ * The deadline is longer than a restore takes. The backoff is short, so that the client's own pauses do not inflate the
+ * measured downtime.
+ */
 const POLICY = { ...DEFAULT_POLICY, deadlineMs: 120_000, backoffMaxMs: 50, ejectMaxMs: 1_000 }
 
 type Stream = { completed: number; failed: number; lastMs: number; gapMs: number }
@@ -25,7 +28,7 @@ type Stream = { completed: number; failed: number; lastMs: number; gapMs: number
 export type RunningLoad = {
   /** The returned function is true once every loop has completed `count` more requests. */
   mark(count: number): () => boolean
-  /** Gaps are measured from here. */
+  /** Restarts the measurement of the longest time without a completed request. */
   resetGaps(): void
   stop(): Promise<Traffic>
 }
@@ -70,7 +73,10 @@ export class Workload {
     return written
   }
 
-  /** Every node loads the collection in the background, and a hot standby is one that has finished. */
+  /**
+   * Whether every node can serve a search. Nodes load the collection in the background, and a node is a hot standby only
+   * after it has finished.
+   */
   async canSearchEverywhere(): Promise<boolean> {
     const results = await Promise.allSettled(this.#vectorHosts.map((host) => host.search()))
     return results.every(({ status }) => status === 'fulfilled')
@@ -115,7 +121,10 @@ export class Workload {
     }
   }
 
-  /** Each key was set to 1 or incremented once, so a higher value is a doubled write. */
+  /**
+   * Counts lost and duplicated writes. Each key was set to 1 or incremented once, so a higher value means that a write was
+   * applied twice.
+   */
   async audit({ keys, rows }: Written): Promise<Audit> {
     let [lostWrites, doubledWrites] = [0, 0]
     for (const batch of batches(keys)) {

@@ -12,7 +12,7 @@ export function columnValues(field: Field, { columns }: Rows): Value[] {
   return Array.from({ length: column.length }, (_, row) => valueAt(field.type, column, row))
 }
 
-/** The fewest digits that give the same 32-bit float. */
+/** Formats a value with the fewest digits that parse back to the same 32-bit float. */
 export function floatText(value: number): string {
   if (Number.isInteger(value)) return doubleText(value)
   for (let digits = 7; ; digits++) {
@@ -21,7 +21,7 @@ export function floatText(value: number): string {
   }
 }
 
-/** A whole number keeps its point or exponent, so that readers take it for a float. */
+/** Formats a double. A whole number keeps its decimal point or exponent, so that readers parse it as a float. */
 export function doubleText(value: number): string {
   if (Object.is(value, -0)) return '-0.0'
   if (!Number.isInteger(value)) return String(value)
@@ -48,7 +48,7 @@ function valueAt(type: DataType, column: Column, row: number): Value {
       return Array.from({ length: end - start }, (_, at) => valueAt(type, column.items, start + at))
     }
     case 'vectors':
-      // The copy is aligned.
+      // Copy the bytes, because typed arrays need an aligned buffer.
       return vectorItems(
         type,
         new Uint8Array(column.values.subarray(row * column.width, (row + 1) * column.width)).buffer,

@@ -108,7 +108,10 @@ function checkOutput(to: string, { spreadsheet }: ExportFlags, warn: Output['war
   return { to, format, warn }
 }
 
-/** Without a server the user cannot load the collection. Returns the function that restores its state. */
+/**
+ * Loads the collection for an offline export, where the user has no server through which to load it. Returns a function that
+ * releases the collection, or null if it was already loaded.
+ */
 async function loadOffline(
   connection: MilvusConnection,
   collection_name: string,
@@ -176,7 +179,7 @@ export async function writeExport(
   return manifest
 }
 
-/** Writes `first` and further pages, until they end or the file has `bytesMax`. */
+/** Writes `first` and the following pages, until the pages end or the file reaches `bytesMax`. */
 async function writeRows(
   target: string,
   encoder: RowEncoder,

@@ -25,6 +25,9 @@ export type ExportManifest = {
   /** Lets `holdfast import` create the same collection. Absent before release 0.3.0. */
   readonly definition?: Definition
   readonly filter?: string
-  /** Text cells of the CSV file that start with an apostrophe have one more than their value. */
+  /**
+   * Set if the export prefixed CSV text cells with an apostrophe to escape formulas. A leading apostrophe is then not part
+   * of the value.
+   */
   readonly escapesFormulas?: true
 }

@@ -7,7 +7,7 @@ import type { RowEncoder } from './row-encoder.ts'
 type SchemaElement = ParquetWriter['schema'][number]
 type Leaf = Omit<SchemaElement, 'name'>
 
-/** JSON is a plain string, because the writer would parse and print a value that is annotated as JSON. */
+/** JSON is written as a plain string, because the writer would parse and reserialize a value that is annotated as JSON. */
 const TEXT: Leaf = { type: 'BYTE_ARRAY', converted_type: 'UTF8' }
 const LEAVES: Readonly<Partial<Record<DataType, Leaf>>> = {
   [DataType.bool]: { type: 'BOOLEAN' },
@@ -29,7 +29,7 @@ export function createParquetEncoder({ fields }: Schema): RowEncoder {
   const buffer = new ByteWriter()
   const schema = [{ name: 'root', num_children: fields.length }, ...fields.flatMap(elementsOf)]
   const writer = new ParquetWriter({ writer: buffer, schema, createdBy: 'holdfast' })
-  // The writer's `offset` keeps counting, as it does for the library's own file writer.
+  // Drains the buffer. Only `index` is reset: `offset` must keep tracking the file position, as in the library's own file writer.
   const take = (): Uint8Array => {
     const bytes = new Uint8Array(buffer.buffer.slice(0, buffer.index))
     buffer.index = 0
@@ -37,7 +37,7 @@ export function createParquetEncoder({ fields }: Schema): RowEncoder {
   }
   return {
     encode(rows) {
-      // A dictionary gains nothing for floats, and would merge 0 with -0.
+      // Floats use plain encoding: a dictionary gains nothing for them, and would merge 0 with -0.
       const columnData = fields.map((field) => ({
         name: field.name,
         data: columnValues(field, rows),

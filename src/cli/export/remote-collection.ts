@@ -60,7 +60,7 @@ export class RemoteCollection {
       readonly fields_data: readonly FieldDataMessage[]
     }>('Query', {
       collection_name: this.#name,
-      // The first page has the filter alone, so an error in it is reported at its own position.
+      // The first page sends the user's filter unchanged, so that the position in a syntax error matches the user's text.
       expr: after === null ? this.#filter : `${name} > {after}${this.#filter && ` and (${this.#filter})`}`,
       expr_template_values: after === null ? {} : { after: value },
       output_fields: schema.fields.map((field) => field.name),

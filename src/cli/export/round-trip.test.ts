@@ -1,4 +1,4 @@
-/** Every export format imports again to the same schema and rows. */
+/** Exporting in any format and importing the result gives the same schema and rows. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -109,7 +109,7 @@ async function exportPages(
 }
 
 for (const name of ['rows.parquet', 'rows.jsonl', 'rows.csv', 'spreadsheet.csv', 'rows.arrow'])
-  test(`${name} imports to the rows that were exported (seed ${SEED})`, async () => {
+  test(`an export as ${name} imports as the same rows (seed ${SEED})`, async () => {
     const property = fc.asyncProperty(
       fc.array(fc.array(row, { minLength: 1, maxLength: 6 }), { maxLength: 2 }),
       async (pages) => {
@@ -123,7 +123,7 @@ for (const name of ['rows.parquet', 'rows.jsonl', 'rows.csv', 'spreadsheet.csv',
     await fc.assert(property, { seed: SEED, numRuns: Number(process.env['RUNS'] ?? 25) })
   })
 
-test('a CSV file for spreadsheets has no cell that starts a formula, and imports after an edit', async () => {
+test('a CSV export for spreadsheets escapes every formula, and can be imported after it is edited', async () => {
   const keys = ['=1+1', '+1', '-1', '@SUM(A1)', '\t=1', ' =1', "'x"]
   const path = await exportPages('formulas.csv', [keys.map((key) => [key])], true)
   const [header = '', ...lines] = (await readFile(path, 'utf8')).trimEnd().split('\r\n')

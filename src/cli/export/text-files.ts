@@ -1,4 +1,7 @@
-/** Encodes rows as JSON Lines or CSV (docs/guide/export.md). Every number has the digits that give its value back. */
+/**
+ * Encodes rows as JSON Lines or CSV (docs/guide/export.md). Every number is written with enough digits to parse back to the
+ * same value.
+ */
 import { Buffer } from 'node:buffer'
 import { formatTimestamp } from '../../milvus/timestamps.ts'
 import { DataType, type Field, type Schema } from '../../vector/schema.ts'

@@ -23,7 +23,10 @@ export type Checkpoint = {
   readonly position: Position
   /** Rows written before `position`. */
   readonly rows: number
-  /** The first key of each reserved block. Row n takes key n % size of block n / size. */
+  /**
+   * The first key of each reserved block of generated keys. With blocks of `size` keys, row n gets the key at offset n %
+   * size in block n / size.
+   */
   readonly keyBlocks: readonly number[]
   /** The largest copied key that an autoID collection could generate again. */
   readonly keyMax: number
@@ -46,7 +49,10 @@ export function startCheckpoint(version: string, indexes: Definition['indexes'])
   }
 }
 
-/** `identity` names the source and the collection, whose ID and creation time survive the final rename. */
+/**
+ * `identity` identifies the source and the target collection. It uses the collection's ID and creation time, which do not
+ * change when the staging collection is renamed.
+ */
 export function checkpointPath({ environment }: CommandContext, identity: readonly string[]): string {
   const state = environment['XDG_STATE_HOME'] || join(environment['HOME'] || homedir(), '.local', 'state')
   const name = createHash('sha256').update(JSON.stringify(identity)).digest('hex').slice(0, 32)

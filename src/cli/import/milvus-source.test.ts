@@ -6,7 +6,7 @@ import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
 import { DataType } from '../../vector/schema.ts'
 import { splitPage } from './milvus-source.ts'
 
-test('a page that exceeds its limit is split, with null values in their rows', () => {
+test('a page that exceeds its limit is split, and null values stay in the correct rows', () => {
   const fields = [
     makeField(100, 'id', DataType.int64, { isPrimaryKey: true, isAutoId: true }),
     makeField(101, 'title', DataType.varChar, { isNullable: true }),

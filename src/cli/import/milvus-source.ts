@@ -36,7 +36,7 @@ export type MilvusImportFlags = ImportFlags & {
 
 const FIRST_PAGE_ROWS = 100
 const STRONG = 0
-/** As Milvus' own iterators send them: a page ends before any segment could hold an unread smaller key. */
+/** The query parameters that Milvus' own iterators send. They end a page before any segment could hold an unread smaller key. */
 const ITERATOR_PARAMETERS = ['iterator', 'reduce_stop_for_best'].map((key) => ({ key, value: 'True' }))
 
 type Page = { readonly columns: readonly FieldDataMessage[]; readonly keys: readonly (bigint | string)[] }
@@ -45,7 +45,7 @@ type Scan = {
   readonly connection: MilvusConnection
   readonly collection_name: string
   readonly fields: readonly Field[]
-  /** One empty name if a partition key places the rows. */
+  /** The partitions to scan. A single empty name if the collection uses a partition key. */
   readonly partitions: readonly string[]
 }
 
@@ -114,7 +114,10 @@ async function openCollection(
   }
 }
 
-/** Quotas, resource groups and the like belong to the source's deployment, and must not prevent the copy. */
+/**
+ * Drops unsupported properties with a warning. Quotas, resource groups and the like belong to the source's deployment, and
+ * must not prevent the copy.
+ */
 function supported(properties: readonly KeyValue[], warn: Reporter['warn']): KeyValue[] {
   return properties.filter((property) => {
     try {
@@ -160,7 +163,7 @@ async function* readPages(scan: Scan, from: Position): AsyncGenerator<Batch> {
   }
 }
 
-/** With `reduce_stop_for_best`, Milvus returns up to `limit` rows from each of its segments. */
+/** Splits an oversized page. With `reduce_stop_for_best`, Milvus returns up to `limit` rows from each of its segments. */
 export function* splitPage(fields: readonly Field[], page: Page, rowsMax: number): Generator<Page> {
   const { columns: fields_data, keys } = page
   if (keys.length <= rowsMax) return yield page

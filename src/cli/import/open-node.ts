@@ -1,5 +1,6 @@
 /**
- * Gives an import or export its node: a running one or, for a closed data directory, one inside this process.
+ * Opens the node for an import or export: connects to a running node or, if the data directory is not in use, starts one in
+ * this process.
  *
  * Failure model: the node in this process holds the directory's lock and syncs writes like any other, so killing the command is a
  * node crash. It listens only on a loopback port, behind a random password.
@@ -49,7 +50,7 @@ export async function openNode(
     const hasData = existsSync(join(directory, 'engines'))
     if (offline && !hasData && !writes)
       throw refusal(`${directory} is not a data directory`, 'Name one with --data-dir or --config.')
-    // The lock refuses a directory that an application or a starting node has open.
+    // An application or a starting node may still have the directory open; acquiring the directory lock then fails.
     const isClosed = hasData && (await readEndpoints(directory)) === null
     if (offline || isClosed) {
       const node = await startOffline(directory, hasData, context, protocol)
@@ -76,7 +77,7 @@ async function startOffline(
   const password = randomBytes(24).toString('hex')
   const ports = (['redis', 'milvus', 'http', 'peer'] as const).map((name) => [`${name}-port`, '0'] as const)
   const flags = new Map<OptionName, string>([...ports, ['data-dir', directory], ['password', password]])
-  // Reading or adding rows must not end the chance to return to an earlier release.
+  // Hold the cluster version, so that an import or export does not prevent a rollback to an earlier release.
   if (hasData) flags.set('hold-cluster-version', '1')
   const { resolved, problems } = resolveOptions({ flags, environment: {}, file: null })
   if (problems.length > 0) throw configurationError(problems)
@@ -92,7 +93,7 @@ async function startOffline(
   return { target, isOffline: true, close: () => runtime.stop() }
 }
 
-/** The node's other log lines, and the audit log, would drown the command's own. */
+/** Logs only errors, because the node's other log lines and the audit log would obscure the command's output. */
 function errorLogger(context: CommandContext): Logger {
   const ignore = (): void => {}
   const logger: Logger = {

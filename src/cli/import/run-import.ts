@@ -63,7 +63,7 @@ export async function runImport(
   flags: ImportFlags,
   context: CommandContext,
 ): Promise<number> {
-  // Rows live only until their batch is acknowledged, as a node's requests do.
+  // Use a node's garbage collector settings: like a node's requests, rows live only until their batch is acknowledged.
   tuneCollector()
   const bar = createProgressBar(context)
   const reporter: Reporter = {
@@ -111,7 +111,7 @@ export async function runImport(
   }
 }
 
-/** A dry run also works where no node runs. */
+/** Returns null if no node is reachable, so that a dry run also works without a running node. */
 async function openIfPresent(flags: ImportFlags, context: CommandContext): Promise<OpenedNode | null> {
   try {
     return await openNode({ ...flags, offline: false }, context, 'milvus', false)
@@ -122,7 +122,10 @@ async function openIfPresent(flags: ImportFlags, context: CommandContext): Promi
   }
 }
 
-/** Converts every row and writes nothing. `existing`: the connection, if the collection exists. */
+/**
+ * Converts every row and writes nothing. `existing` is the connection to the target, or null if the collection does not
+ * exist.
+ */
 async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection | null): Promise<string> {
   const { source, flags, reporter } = run
   if (existing !== null && source.requiresNewCollection) throw collectionExists()
@@ -160,7 +163,7 @@ function collectionExists(): StorageError {
   })
 }
 
-/** The schema codec reports an invalid name or field as it would to a Milvus client. */
+/** Converts a `MilvusError`, which the schema codec throws for an invalid name or field, to an invalid input error. */
 export function asInputError(thrown: unknown): unknown {
   return thrown instanceof MilvusError
     ? invalidInput(thrown.message, 'Correct the name or the schema.')
@@ -183,7 +186,7 @@ async function importIntoExisting(run: Run): Promise<string> {
   const order = { isAscending: true }
   const done = await write(run, opened, isCurrent ? earlier : startCheckpoint(source.version, []), order)
   await complete(opened, done)
-  // Counting an unloaded collection reads all its keys, so it is skipped where no row can have been replaced.
+  // Skip the count if no row can have been replaced, because counting an unloaded collection reads all its keys.
   const isDistinct = done.keyBlocks.length > 0 || (before === 0 && order.isAscending)
   const after = before === null || isDistinct ? null : await countIfAllowed(opened)
   const added =
@@ -197,7 +200,7 @@ async function importIntoExisting(run: Run): Promise<string> {
   )
 }
 
-/** A user who may only write gets no count of replaced rows. */
+/** Returns null if the user may write but not query. The summary then omits the number of replaced rows. */
 async function countIfAllowed({ connection, collection }: Opened): Promise<number | null> {
   try {
     return await countRows(connection, collection)
@@ -302,7 +305,10 @@ async function discard({ connection, collection, checkpointPath: path }: Opened)
   await removeCheckpoint(path)
 }
 
-/** Only a repeat with generated keys would duplicate rows, so only that import leaves a record. */
+/**
+ * Keeps a completed checkpoint if the import generated keys, because repeating such an import would duplicate rows.
+ * Otherwise removes the checkpoint.
+ */
 function complete({ checkpointPath: path }: Opened, done: Checkpoint): Promise<void> {
   return done.keyBlocks.length > 0
     ? saveCheckpoint(path, { ...done, isComplete: true })

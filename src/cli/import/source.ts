@@ -28,7 +28,7 @@ export type Target = {
   readonly acceptsKeys: boolean
 }
 
-/** Where a source continues: a file or partition, and the number of rows or the last key read from it. */
+/** The position at which a source resumes: a file or partition, and the number of rows or the last key read from it. */
 export type Position = {
   readonly part: number
   readonly offset: string | null
@@ -39,7 +39,7 @@ export type Position = {
 export type Batch = {
   readonly columns: readonly FieldDataMessage[]
   readonly count: number
-  /** Null: the importer generates them. */
+  /** The primary keys of the rows, or null if the importer generates them. */
   readonly keys: readonly (bigint | string)[] | null
   readonly partition: string
   /** The position after this batch. */
@@ -51,9 +51,9 @@ export type Batch = {
 }
 
 export type Source = {
-  /** The same for every run of one import. */
+  /** Identifies the source. It is the same for every run of one import. */
   readonly identity: string
-  /** Changes when positions in the source lose their meaning. */
+  /** Changes whenever the source changes in a way that invalidates saved positions. */
   readonly version: string
   readonly requiresNewCollection: boolean
   define(onProgress: (progress: number) => void): Promise<Definition>

@@ -1,4 +1,4 @@
-/** A new collection is filled under a staging name and renamed at the end, so it appears whole or not at all. */
+/** A new collection is filled under a staging name and renamed at the end, so it appears atomically. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KeyValue } from '../../milvus/messages.ts'

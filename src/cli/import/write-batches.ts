@@ -27,7 +27,7 @@ export type Destination = {
 type Write = {
   readonly batch: Omit<Batch, 'columns'>
   readonly hasKey: (key: bigint | string) => boolean
-  /** Resolves with the error, so that a failure is not unhandled while earlier writes are awaited. */
+  /** Resolves with the error instead of rejecting, to avoid an unhandled rejection while earlier writes are awaited. */
   readonly outcome: Promise<unknown>
 }
 
@@ -59,7 +59,7 @@ export async function writeBatches(
   }
   try {
     for await (const { columns, ...batch } of batches) {
-      // If two rows have the same key, the later one wins, so their batches must not overtake each other.
+      // Wait for in-flight batches that share a key with this one, so that the later of two rows with the same key wins.
       const isBlocked = (): boolean => inFlight.some(({ hasKey }) => batch.keys?.some(hasKey))
       while (inFlight.length >= IN_FLIGHT_MAX || isBlocked()) await settle()
       const fields_data = [...columns]
@@ -132,7 +132,10 @@ function generatedKeys({ keyBlocks }: Checkpoint, firstRow: number, count: numbe
   })
 }
 
-/** Sorted input needs only the range; the set is built when a later key falls inside it. */
+/**
+ * Returns a membership test for `keys`. A range check suffices for sorted input, so the set is built only when a tested key
+ * falls inside the range.
+ */
 function keyTest(keys: readonly (bigint | string)[]): Write['hasKey'] {
   const [first] = keys
   if (first === undefined) return () => false
@@ -155,7 +158,7 @@ function largestKey(keys: readonly (bigint | string)[], before: number): number 
     )
 }
 
-/** The node names the row by its place in the request. */
+/** Replaces the row number in a node's error, which is relative to the request, with the row's location in the source. */
 function locateRefusal(error: unknown, batch: Write['batch']): unknown {
   const match = error instanceof MilvusRefusal ? /^(field '.+?'), row (\d+)(.*)$/s.exec(error.message) : null
   return match === null ? error : invalidInput(`${batch.locate(Number(match[2]))}, ${match[1]}${match[3]}`)

@@ -12,7 +12,10 @@ import { dumpLog } from '../../storage/log/log-dump.ts'
 
 const LOG_EVIDENCE = 'log/evidence'
 const ENGINE_EVIDENCE = 'engines/evidence'
-/** The file with the reason, stored beside the engine's files: see `EngineStore.quarantine`. */
+/**
+ * The name of the file, stored beside the engine's files, that records the reason for the quarantine. See
+ * `EngineStore.quarantine`.
+ */
 const WHY = 'WHY'
 
 export type Evidence = {

@@ -119,7 +119,7 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
     session.print(jobs, renderJobs(jobs))
   },
   async wait(session, args) {
-    // Fails at once if no node answers, which following a job does not.
+    // Request the job once first, to fail immediately if no node answers; `followRestore` would keep retrying.
     const { id } = await session.ask<RestoreInfo>('job', ...args)
     await session.followRestore(id)
   },

@@ -30,9 +30,15 @@ import type { CommandContext } from '../command-context.ts'
 import { inDataDirectory } from './in-data-directory.ts'
 import { beginReplacement, commitReplacement, settleReplacement, writeReason } from './replace-data.ts'
 
-/** The earlier cluster IDs of this node: a restore draws a new one, and their backups are still its own. */
+/**
+ * The file that records the node's earlier cluster IDs. A restore generates a new ID, but backups under the earlier IDs
+ * still belong to this node.
+ */
 const LINEAGE_FILE = 'fallback.json'
-/** If the newest backup is corrupt, the archive can still be replayed on the one before. */
+/**
+ * The number of newest backups on which archive replay is tried. If the newest is corrupt, the archive can still be replayed
+ * on the previous one.
+ */
 const REPLAYED_BACKUPS_MAX = 2
 const PROGRESS_MS = 10_000
 
@@ -45,7 +51,7 @@ export type FallbackRequest = {
 
 type Owner = { readonly identity: Identity; readonly clusterIds: readonly unknown[] }
 
-/** Rejects with the reason why the data was left as it is. */
+/** Restores the newest backup in place of the corrupt data. On failure the data is unchanged, and the error gives the reason. */
 export async function fallBackToBackup(request: FallbackRequest): Promise<void> {
   const { resolved, context, logger } = request
   const directory = resolve(resolved.values['data-dir'])
@@ -136,7 +142,7 @@ async function restoreNewest(
   })
 }
 
-/** Backups with the archive after them, and backups alone, ordered by how little they lose. */
+/** The possible restore plans, with and without archive replay, ordered from least to most data loss. */
 async function candidates(
   source: RunSource,
   backups: readonly Manifest[],

@@ -1,6 +1,6 @@
 /**
- * Keeps the process of a removed node alive for a supervisor that restarts every exit, such as Kubernetes. The node has
- * stopped and released its data directory; only the probes are answered.
+ * Keeps the process of a removed node alive under a supervisor that restarts it after every exit, such as Kubernetes. The
+ * node has stopped and released its data directory, and answers only health probes.
  */
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -1,6 +1,6 @@
 /**
  * Quarantines the stale data of a stopped node and leaves an identity under which it rejoins its cluster
- * (docs/operations/moving-hosts.md). replace-data.ts makes the exchange safe against crashes.
+ * (docs/operations/moving-hosts.md). replace-data.ts makes the replacement crash-safe.
  */
 import { resolve } from 'node:path'
 import type { Logger } from '../../env/logger.ts'

@@ -2,8 +2,9 @@
  * Replaces the data of a stopped node with a restored copy or an empty one, and quarantines the old data.
  *
  * Failure model: the name of the copy's directory records the phase, and every start finishes an interrupted replacement.
- * `restoring` is incomplete and may be discarded; from `quarantining` on, the replacement only goes forward. The identity
- * leaves first and arrives last, so no node starts on a mixture.
+ * `restoring` is incomplete and may be discarded; from `quarantining` on, the replacement is always completed, never rolled
+ * back. The old identity file is moved out first and the new one is moved in last, so no node starts on a mix of old and new
+ * data.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
@@ -15,7 +16,10 @@ import { IDENTITY_FILE } from '../../storage/identity.ts'
 /** The file beside the old data that says why it was quarantined. */
 const WHY = 'WHY'
 const WORK = 'fallback.tmp'
-/** Everything else stays: local snapshots, a version hold, and the operator's own files. */
+/**
+ * The directory entries that are replaced. Everything else is kept: local snapshots, a cluster version hold, and the
+ * operator's own files.
+ */
 const NODE_DATA =
   /^(log|engines|indexes|backup|(peers|scrub|v1-value-limit|fallback)\.json|replica-\d+\.tombstone)$/
 
@@ -47,13 +51,16 @@ export async function writeReason({ why }: Staging, reason: string): Promise<voi
   }
 }
 
-/** The copy is complete and durable. */
+/** Commits the replacement. Call it only when the copy is complete and durable. */
 export async function commitReplacement(directory: string): Promise<void> {
   await syncFolder(directory)
   await move(join(directory, WORK), ['restoring'], join(directory, WORK), 'quarantining')
 }
 
-/** Finishes a committed replacement, or discards another. Returns where the old data went, if this call moved it there. */
+/**
+ * Finishes a committed replacement, or discards an uncommitted one. Returns the quarantine path of the old data, if this
+ * call moved it there.
+ */
 export async function settleReplacement(directory: string): Promise<string | null> {
   const work = join(directory, WORK)
   const [old, installing] = [join(work, 'old'), join(work, 'installing')]

@@ -30,11 +30,11 @@ import { watchStopSignals } from './stop-signals.ts'
 import { tuneCollector } from './tune-collector.ts'
 
 /**
- * Beyond the drain timeout, for flushing and closing. This detects a hang, so it must outlast the work that closing an engine
- * may have to do on a busy host: waiting for a compaction, and checksumming its output.
+ * The time allowed after the drain timeout for flushing and closing. It detects a hang, so it must exceed the time that
+ * closing an engine may take on a busy host: waiting for a compaction, and checksumming its output.
  */
 const CLOSE_TIMEOUT_MS = 20_000
-/** Beyond the drain timeout, for a start that is in progress when the signal arrives. */
+/** The time allowed in addition to the drain timeout if the node is still starting when the signal arrives. */
 const START_GRACE_MS = 1_000
 
 /** Resolves with the process's exit code. */
@@ -68,7 +68,7 @@ export async function runNode(
   )
   // The next start discards or finishes an interrupted fallback.
   if ((await Promise.race([restoring, signals.requested])) !== undefined) return EXIT_OK
-  // One fallback per process: a failing disk would otherwise lose writes again and again.
+  // Fall back to a backup at most once per process; otherwise a failing disk would lose writes repeatedly.
   return idleIfRemoved(run, (await serve(run, false)) as number)
 }
 
@@ -98,7 +98,7 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
     .then(() => startRuntime(resolved, { processId: context.processId, logger, isPretty, failsOnCorruption }))
     .catch((failure: unknown) => ({ failure }))
   const started = await Promise.race([starting, signals.requested.then(() => afterMs(startMs))])
-  // The start is abandoned; recovery begins again next time.
+  // Startup was interrupted by a stop request. Recovery runs again at the next start.
   if (started === null) return EXIT_OK
   if ('failure' in started) {
     const corruption = corruptionIn(started.failure)
@@ -129,7 +129,7 @@ function isStale(failure: unknown): boolean {
   return toStorageError(failure).name === 'staleDataDirectory'
 }
 
-/** True: the data is in quarantine, and the node can start again. */
+/** Returns true if the data was stale and has been quarantined, so that the node can start again. */
 async function quarantineIfStale({ resolved, context, logger }: Run, failure: unknown): Promise<boolean> {
   if (!isStale(failure)) return false
   const { quarantineStaleData } = await import('./rebuild-node.ts')
@@ -139,7 +139,10 @@ async function quarantineIfStale({ resolved, context, logger }: Run, failure: un
   })
 }
 
-/** Also without `restore-on-corruption`: an interrupted fallback may have moved part of the data. */
+/**
+ * Finishes an interrupted data replacement. This runs even without `restore-on-corruption`, because part of the data may
+ * already have been moved.
+ */
 async function finishFallback({ resolved, context, logger }: Run): Promise<void> {
   const directory = resolve(resolved.values['data-dir'])
   if (!hasReplacement(directory)) return

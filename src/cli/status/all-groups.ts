@@ -4,7 +4,10 @@ import { newestOfGroups } from '../../server/diagnosis/newest-of-groups.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { askStatus } from './fetch-status.ts'
 
-/** A stalled peer must not delay the status for long when only its address is missing. */
+/**
+ * The timeout for a peer that is asked only for its Milvus address. It is short, so that a stalled peer does not delay the
+ * status for long.
+ */
 const ADDRESS_TIMEOUT_MS = 1_000
 
 /** Completes `status` from the peers that respond. */

@@ -9,7 +9,7 @@ import { type HttpTarget, httpGet, urlOf } from './http-get.ts'
 const ANSWER_TIMEOUT_MS = 5_000
 const ANSWER_BYTES_MAX = 64 * 1_048_576
 
-/** `who` is for messages. */
+/** `who` identifies the node in error messages. */
 export type StatusTarget = HttpTarget & { readonly who: string }
 
 /** `clockMs`: the node's clock, in milliseconds since 1970, to the second. */

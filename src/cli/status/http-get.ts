@@ -21,12 +21,12 @@ export async function httpGet(target: HttpTarget, path: string, timeoutMs: numbe
     const response = await fetch(url, { signal, redirect: 'error' })
     return { status: response.status, date: response.headers.get('date') ?? '', body: await response.text() }
   }
-  // `fetch` has no option for a CA or a client certificate.
+  // Use node:https, because `fetch` has no option for a CA or a client certificate.
   const { get } = await import('node:https')
   try {
     const request = get(url, { signal, agent: false, ...tlsOptions(target.address.host, target.tls) })
     const [response] = (await once(request, 'response')) as [IncomingMessage]
-    // A later failure also ends the response, which reports it.
+    // Ignore later request errors: they also fail the response stream, which reports them.
     request.on('error', () => {})
     return { status: response.statusCode ?? 0, date: response.headers.date ?? '', body: await text(response) }
   } catch (error) {

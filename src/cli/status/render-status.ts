@@ -147,7 +147,7 @@ export function showSlots(slots: GroupStatus['slots']): string {
   return slots.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(',')
 }
 
-/** The two largest units that matter: `3 d 4 h`. */
+/** Formats a duration with its two most significant units: `3 d 4 h`. */
 export function showUptime(uptimeMs: number): string {
   const units: readonly (readonly [string, number])[] = [
     ['d', 86_400_000],
@@ -167,7 +167,7 @@ export function showUptime(uptimeMs: number): string {
   return parts.join(' ')
 }
 
-/** With three digits: `79.2 GiB`. */
+/** Formats a size with three significant digits: `79.2 GiB`. */
 export function showBytes(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
   let value = bytes

@@ -1,4 +1,4 @@
-/** Selection only: apart from the test's own servers, nothing here opens a connection. */
+/** Tests node selection only. No test here connects to anything but its own servers. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -37,12 +37,12 @@ async function select(flags: NodeFlags, environment: Record<string, string> = {}
 }
 
 describe('selecting a node', () => {
-  // Unit test files share a process.
+  // Restore the working directory afterwards, because unit test files share a process.
   const original = process.cwd()
   beforeEach(() => process.chdir(mkdtempSync(join(root, 'cwd-'))))
   after(() => process.chdir(original))
 
-  test('flags, then the environment, then the default directories, then the default port', async () => {
+  test('the order of precedence is flags, environment, default directories, default port', async () => {
     assert.equal(await select({}), '127.0.0.1:9091')
     await addNode('holdfast-data', 1)
     await addNode('two', 2)
@@ -54,13 +54,13 @@ describe('selecting a node', () => {
     assert.equal(await select({ dataDir: 'three', http: 'n4' }, environment), 'n4:9091')
   })
 
-  test('the file of another node does not select the node in the working directory', async () => {
+  test("another node's configuration file does not select the node in the working directory", async () => {
     await addNode('holdfast-data', 1)
     writeFileSync('h.yaml', 'node-id: n2\nhost: 0.0.0.0\nadvertise-host: n2.example\n')
     assert.equal(await select({ config: 'h.yaml' }), 'n2.example:9091')
   })
 
-  test('a stopped or starting node is an error, not a reason to try ports', async () => {
+  test('a stopped or starting node causes an error instead of a fallback to default ports', async () => {
     mkdirSync('data')
     writeFileSync('h.yaml', 'data-dir: data\n')
     for (const flags of [{ config: 'h.yaml' }, { dataDir: 'data' }, { dataDir: 'misspelled' }])
@@ -69,7 +69,7 @@ describe('selecting a node', () => {
     await assert.rejects(select({ dataDir: 'data' }), /process \d+\) is not serving yet/)
   })
 
-  test('a killed demo node comes last', async () => {
+  test('a killed demo node is listed after the running ones', async () => {
     await addNode('holdfast-demo/n1', 1, 2 ** 30)
     await addNode('holdfast-demo/n2', 2)
     const [first, second] = await findCandidates({}, { environment: {} })

@@ -1,8 +1,9 @@
 /**
- * Decides which node an admin command means. The first of these that is given wins: an address flag; --data-dir or
+ * Selects the node that an admin command connects to. The first of these that is given wins: an address flag; --data-dir or
  * --config; HOLDFAST_ADDRESS; HOLDFAST_DATA_DIR or HOLDFAST_CONFIG; the default directories; the default HTTP port.
  *
- * A data directory whose node is stopped is an error, never a reason to try ports: another cluster may listen there.
+ * If the node of a given data directory is stopped, the command fails instead of trying ports, on which another cluster may
+ * be listening.
  */
 import { accessSync, constants } from 'node:fs'
 import { storageError } from '../../base/errors/errors.ts'
@@ -71,7 +72,8 @@ async function fromSettings(
 ): Promise<Candidates> {
   const { values, sources } = settings
   const directory = values['data-dir']
-  // A file may describe a node of another host, user or working directory.
+  // Ignore an unreadable data directory from a configuration file, which may describe a node of another host, user or working
+  // directory.
   const isElsewhere = sources.get('data-dir')?.kind === 'file' && !isReadable(directory)
   const isNamed = isSet(settings, 'data-dir') && !isElsewhere
   const nodes = await (isNamed ? findLocalNodes([directory]) : inDefaultDirectories(settings))
@@ -90,7 +92,10 @@ async function fromSettings(
   return [{ who: 'the node', http, expectedId: values['node-id'], tls: await findTls(flags, context) }]
 }
 
-/** Omits nodes that contradict the settings: these only happen to run in the working directory. */
+/**
+ * Finds nodes in the default directories. Omits those that do not match the settings, because they are unrelated nodes in
+ * the working directory.
+ */
 async function inDefaultDirectories(settings: ResolvedOptions): Promise<readonly LocalNode[]> {
   if (isSet(settings, 'data-dir')) return []
   const { values } = settings
@@ -120,7 +125,7 @@ async function atAddress(text: string, where: string, tls: TlsSettings | undefin
   return { who: 'the node', tls, [await detectProtocol({ address, tls })]: address }
 }
 
-/** Also accepts the URLs of the ready line. */
+/** Parses an address. Also accepts the URLs that a node prints when it starts serving. */
 function readAddress(text: string, protocol: Protocol, where: string): Address {
   const address = parseAddress(
     text.replaceAll(/^(https?|rediss?):\/\/|\/$/g, ''),

@@ -54,7 +54,8 @@ export async function tlsFor(
       ...(await readPair(given, node)),
     }),
     serverName,
-    // A local command connects to the bind address, which the node's certificate need not list.
+    // Also accept a certificate with the same names as the node's own: a local command connects to the bind address, which the
+    // certificate need not list.
     checkServerIdentity: (host, certificate) =>
       ownNames !== undefined && certificate.subjectaltname === ownNames
         ? undefined
@@ -127,7 +128,10 @@ async function readCertificates(
   return path === undefined ? [] : parseCertificates(await readPemFile(path))
 }
 
-/** The node's directory may belong to another user, container or host. */
+/**
+ * The path of one of the node's files, or undefined if it is unreadable. The node's directory may belong to another user,
+ * container or host.
+ */
 function readableFile(node: EndpointsTls | undefined, name: string): string | undefined {
   if (node === undefined) return undefined
   const path = join(node.directory, name)

@@ -27,7 +27,8 @@ export async function prepareDestination(
   if (url === text) return url
   if (await isLocal(node.host)) {
     await mkdir(new URL(url)).catch((error: NodeJS.ErrnoException) => {
-      // The node reports a missing directory, and may see one that this process cannot.
+      // Tolerate some failures here: the node reports a missing directory itself, and may have access to one that this process
+      // does not.
       if (error.code !== 'EEXIST' && error.code !== 'ENOENT' && !isAbsolute(text)) throw error
     })
   } else if (!isAbsolute(text)) {

@@ -49,7 +49,7 @@ async function ask(target: NodeTarget, action: UpgradeAction): Promise<ClusterVe
   return JSON.parse(reply) as ClusterVersions
 }
 
-/** Returns at once if a member still blocks the upgrade. */
+/** Waits until the cluster version has been raised. Returns immediately if a member still blocks the upgrade. */
 async function untilRaised(target: NodeTarget, released: ClusterVersions): Promise<ClusterVersions> {
   const deadlineMs = performance.now() + RAISE_TIMEOUT_MS
   let versions = released

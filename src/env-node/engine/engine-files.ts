@@ -4,8 +4,8 @@
  * RocksDB verifies every table block that it reads (XXH3 per block, tied to the block's offset). It does not
  * detect a truncated MANIFEST, which silently drops a whole table. So after each flush the engine writes a
  * `WITNESS` file with the MANIFEST's name, length and checksum as of that flush, and the checksum of every
- * (immutable) table file. On open, the MANIFEST must still begin with the witnessed bytes. On verify, every
- * table must match its checksum.
+ * (immutable) table file. On open, the MANIFEST must still begin with the bytes that the `WITNESS` file describes. On
+ * verify, every table must match its checksum.
  *
  * A witness that fails its own checksum is ignored with a warning and rewritten; a single fault is survivable
  * without it. docs/internals/design/storage-engine.md describes what a witness cannot detect.
@@ -46,7 +46,7 @@ export async function readWitness(folder: string): Promise<WitnessRead> {
   return { witness: { manifest, manifestBytes, manifestCrc, tables: new Map(tables) }, isUnreadable: false }
 }
 
-/** Durable when it returns. */
+/** Writes the `WITNESS` file. It is durable on return. */
 export function writeWitness(folder: string, witness: Witness): Promise<void> {
   return replaceFile(folder, WITNESS, encodeWitness(witness))
 }
@@ -110,7 +110,8 @@ function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witn
   if (number(manifest) < number(witness.manifest)) {
     throw corruption(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
   }
-  // A newer MANIFEST begins with the old one's entire state, and has not been witnessed yet.
+  // Skip the comparison for a newer MANIFEST: it begins with the old one's entire state, and the `WITNESS` file does not cover it
+  // yet.
   if (manifest !== witness.manifest) return
   const isLongEnough = bytes.length >= witness.manifestBytes
   if (!isLongEnough || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {

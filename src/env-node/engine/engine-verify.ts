@@ -20,9 +20,12 @@ import {
 } from './engine-files.ts'
 import { checkLogBlock, LOG_BLOCK_BYTES } from './log-check.ts'
 
-/** Checksumming this much blocks the event loop for about 0.3 ms. */
+/** The read size for checksumming. One chunk blocks the event loop for about 0.3 ms. */
 const CHUNK_BYTES = 1024 * 1024
-/** Smaller, because RocksDB's WAL is checked record by record in JavaScript. */
+/**
+ * The read size for RocksDB's WAL. It is smaller than `CHUNK_BYTES`, because the WAL is checked record by record in
+ * JavaScript.
+ */
 const LOG_CHUNK_BYTES = 4 * LOG_BLOCK_BYTES
 /** The last eight bytes of every RocksDB table. */
 const TABLE_MAGIC = Buffer.from('f7cff485b741e288', 'hex')
@@ -45,7 +48,7 @@ export async function sumTables(
   return sums
 }
 
-/** Tracks the bytes checked and the total, and reports them to `pace`. */
+/** Tracks the bytes checked and the total, and reports them to the `pace` callback, which throttles verification. */
 export class VerifyCount {
   readonly #pace: VerifyPace
   #checked = 0

@@ -61,7 +61,7 @@ describe('checkLogBytes', () => {
     assert.deepEqual(checkLogBytes(Buffer.alloc(0)), { kind: 'whole' })
   })
 
-  it('classifies a log truncated at any byte as whole or torn, never damaged', () => {
+  it('classifies a log truncated at any byte as intact or torn, never as corrupt', () => {
     for (let length = 0; length < LOG.length; length += length < 400 ? 1 : 997) {
       const { kind } = checkLogBytes(LOG.subarray(0, length))
       assert(kind === 'torn' || kind === 'whole', `cut at ${length}: ${kind}`)
@@ -69,7 +69,7 @@ describe('checkLogBytes', () => {
     assert.equal(checkLogBytes(Buffer.concat([LOG, Buffer.alloc(500)])).kind, 'torn')
   })
 
-  it('classifies a log with any changed byte as damaged, even in its last record', () => {
+  it('classifies a log with any changed byte as corrupt, even in its last record', () => {
     for (let at = 0; at < LOG.length; at += at < 500 || at > LOG.length - 40 ? 1 : 997) {
       for (const xor of [0x01, 0x80, 0xff]) {
         const changed = Buffer.from(LOG)
@@ -80,7 +80,7 @@ describe('checkLogBytes', () => {
     }
   })
 
-  it('classifies lost sectors and lost fragments as damaged', () => {
+  it('classifies lost sectors and lost fragments as corruption', () => {
     const zeroed = Buffer.from(LOG)
     zeroed.fill(0, 0, 512)
     assert.equal(checkLogBytes(zeroed).kind, 'damaged')

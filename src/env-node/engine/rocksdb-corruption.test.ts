@@ -218,7 +218,7 @@ function manifestTests(): void {
       for (let next = 0; next < bytes.length; next += 7 + bytes.readUInt16LE(next + 4)) at = next
       await flip(path, at + 5, 0x10)
       await assert.rejects(store.open('g'), isCorruption(/MANIFEST/))
-      // Without the witness, the record's own checksum still reveals it.
+      // Without the `WITNESS` file, the record's own checksum still reveals the corruption.
       await rm(join(directory, 'g', 'WITNESS'))
       await assert.rejects(store.open('g'), isCorruption(/MANIFEST/))
     }))
@@ -300,7 +300,7 @@ function repairTests(): void {
       await engine.close()
     }))
 
-  it('waits for the pace callback during verify', () =>
+  it('waits for the throttling callback during verify', () =>
     withFolder(async (_directory, store) => {
       const engine = await store.open('g')
       for (let number = 1; number <= 60; number++) await engine.write(batchOf(number))

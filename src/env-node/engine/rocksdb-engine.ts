@@ -57,12 +57,13 @@ import {
 } from './rocksdb-space.ts'
 
 /**
- * The interval between checks for tables written by compactions. It resets after a flush and then backs off.
+ * The bounds of the interval between checks for tables written by compactions. The interval resets after a flush and then
+ * backs off.
  */
 const WATCH_MS_MIN = 1_000
 const WATCH_MS_MAX = 60_000
 const POLL_MS = 20
-/** More than a typical batch contains. */
+/** The number of batch operations to encode before yielding to the event loop. A typical batch has fewer. */
 const OPERATIONS_PER_TURN = 5_000
 /** How long a compaction waits for the snapshots that were open when it was requested. */
 const SNAPSHOT_WAIT_MS = 1_000
@@ -98,7 +99,7 @@ export class RocksEngine implements Engine {
   #rangeDeletedBytes = 0
   /** Level 0 may have enough files to stop writes. */
   #mayStall = true
-  /** A flush without compaction headroom, which writes wait for. Never rejects. */
+  /** A flush that started without enough free space for a compaction. Writes wait for it. Never rejects. */
   #exclusiveFlush: Promise<void> | null = null
   #watching: NodeJS.Timeout | undefined
   #watchPauseMs = WATCH_MS_MIN
@@ -189,7 +190,8 @@ export class RocksEngine implements Engine {
       checkOpen()
     }
     if (!(await compactionFits(this.#database, freeBytes, checkOpen))) return 'noSpace'
-    // Reopening clears RocksDB's background error and flushes the tombstones without waiting for level 0.
+    // If level 0 stalls the flush, report a fault so that the engine is reopened. Reopening clears RocksDB's background error and
+    // flushes the tombstones without waiting for level 0.
     await this.#persistInTurn().catch((error: unknown) => {
       throw error instanceof FlushDeferred ? this.#stallFault(EngineFault) : error
     })
@@ -202,7 +204,7 @@ export class RocksEngine implements Engine {
     return 'compacted'
   }
 
-  /** False: compaction has failed, so the stall may never end. */
+  /** Waits until the stall ends. Returns false if a compaction has failed, because the stall may then never end. */
   async #waitForCompaction(isStalled: () => Promise<boolean>): Promise<boolean> {
     while (await isStalled()) {
       this.#mayStall = true
@@ -417,8 +419,8 @@ export class RocksEngine implements Engine {
   }
 
   /**
-   * A WAL's records are also in the memtable until they are flushed, so a flush makes a corrupt WAL obsolete
-   * and deletes it.
+   * Verifies RocksDB's WAL files. Their records are also in the memtable until it is flushed, so a corrupt WAL is repaired
+   * by a flush, which deletes it.
    */
   async #verifyLogs(count: VerifyCount): Promise<string | null> {
     const { folder } = this.#options
@@ -436,8 +438,8 @@ export class RocksEngine implements Engine {
     } catch (error) {
       if (!(error instanceof EngineFault) || error.kind !== 'corruption' || this.#refusal() !== null)
         throw error
-      // An empty memtable is not flushed, so the WAL would stay and later writes would land after the
-      // corruption.
+      // Write a dummy delete first. RocksDB does not flush an empty memtable, so the WAL would remain and later writes would
+      // follow the corruption.
       await this.write([{ kind: 'delete', key: NO_KEY }])
       await this.#persistInTurn()
       return error.message
@@ -520,7 +522,7 @@ class BatchBuffer {
     this.#at += bytes.length
     assert(this.#at <= this.#buffer.length)
     this.#buffer.latin1Write(bytes, from, bytes.length)
-    // Half the cost of `subarray`. An unpooled buffer starts at offset 0.
+    // Constructing a view costs half as much as `subarray`. The offset is valid because an unpooled buffer starts at offset 0.
     return new Uint8Array(this.#memory, from, bytes.length)
   }
 }

@@ -2,7 +2,7 @@
  * Converts RocksDB errors to `EngineFault`s.
  *
  * The binding provides a message and an errno name that is `EIO` for nearly everything, including corruption.
- * RocksDB's file layer ends its messages with the C library's text for the errno, so that text decides. Any
+ * RocksDB's file layer ends its messages with the C library's text for the errno, so the errno is derived from that text. Any
  * other message that mentions corruption is a corruption fault. The rest are I/O failures without an errno,
  * never corruption: a replica must not discard its data on a guess.
  */

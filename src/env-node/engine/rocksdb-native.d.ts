@@ -35,7 +35,7 @@ declare module 'rocksdb-native' {
     iterator(range: RocksRange, options: { readonly capacity: number }): RocksIterator
     snapshot(): RocksDB
     flush(): Promise<void>
-    /** An empty bound is open. */
+    /** An empty `from` or `to` means unbounded. */
     compactRange(from: Buffer, to: Buffer, options: { readonly exclusive: boolean }): Promise<void>
     approximateSize(
       from: Buffer,

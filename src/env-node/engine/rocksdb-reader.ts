@@ -10,9 +10,12 @@ import type RocksDB from 'rocksdb-native'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 
-/** Keys per native call. Each blocks the event loop for about 4 µs to convert its argument and result. */
+/**
+ * The maximum number of keys per native call. Each key blocks the event loop for about 4 µs to convert its argument and
+ * result.
+ */
 const READ_KEYS_MAX = 512
-/** Records per thread pool call. They are all loaded into memory before their sizes are known. */
+/** The maximum number of records per thread pool call. All of them are loaded into memory before their sizes are known. */
 const ITERATOR_RECORDS_MAX = 64
 
 /** `isFrozen`: the database is a snapshot, so several calls see the same state. */

@@ -41,7 +41,7 @@ test('compaction frees deleted data, unless a snapshot pins it or the live data 
 
 const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
 
-test('after a compaction met ENOSPC, flushes never block, deletes work, and reopening frees the space', {
+test('after a compaction fails with ENOSPC, flushes never block, deletes work, and reopening frees the space', {
   skip,
 }, async (t) => {
   const disk = new SmallNode(32)
@@ -75,6 +75,7 @@ test('the compaction headroom covers the preallocation of every output file', ()
     Math.floor(dataMib / TABLE_MIB) * TABLE_MIB + 1.1 * Math.min(dataMib, TABLE_MIB)
   for (let dataMib = 1; dataMib <= 1_600; dataMib++)
     assert(compactionHeadroom(dataMib * MIB) >= peakMib(dataMib) * MIB, `${dataMib} MiB`)
-  // Writes between two measurements can take the data past the size of one file.
+  // Writes between two measurements can take the data past the size of one table file, so the headroom at 60 MiB must already
+  // cover the peak at 64 MiB, less the 4 MiB of new data.
   assert(compactionHeadroom(60 * MIB) >= (peakMib(TABLE_MIB) - 4) * MIB)
 })

@@ -22,7 +22,10 @@ const COMPACTION_BYTES_MAX = 1_600 * MIB
 const TABLE_PREALLOCATION_BYTES = 71 * MIB
 /** RocksDB preallocates each of its WAL files at this multiple of the write buffer. */
 const WAL_PREALLOCATION_FACTOR = 1.1
-/** One below `level0_slowdown_writes_trigger`: from here on a flush blocks its thread until a compaction succeeds. */
+/**
+ * The number of level 0 files at which a flush blocks its thread until a compaction succeeds. It is one below
+ * `level0_slowdown_writes_trigger`.
+ */
 const FLUSH_STALL_FILES = 19
 const WRITE_BUFFER_BYTES_MIN = MIB
 const WRITE_BUFFER_BYTES_MAX = 64 * MIB
@@ -31,14 +34,17 @@ const SLICE_BYTES = 256 * MIB
 const SCAN_PAGE = { limit: 1_000, bytesMax: 16 * MIB }
 const SETTLE_POLL_MS = 20
 const SETTLE_TIMEOUT_MS = 30_000
-/** Sequence number, lengths, and a share of the index and filter blocks. */
+/** The estimated overhead per record in a table: sequence number, lengths, and a share of the index and filter blocks. */
 const RECORD_OVERHEAD_BYTES = 16
 const STAT_BLOCK_BYTES = 512
 const TABLE_LINE = /^ (\d+):(\d+)\[[^\]]*\]\['([0-9A-F]*)'/gm
 
 type Table = { readonly number: number; readonly bytes: number; readonly firstKeyHex: string }
 
-/** Smaller on a small or nearly full filesystem, where WAL preallocation would take the last free space. */
+/**
+ * The write buffer size. It is smaller on a small or nearly full filesystem, where WAL preallocation would take the last
+ * free space.
+ */
 export function writeBufferBytesFor({ totalBytes, freeBytes }: FreeSpace): number {
   const bytes = Math.min(WRITE_BUFFER_BYTES_MAX, totalBytes / 64, freeBytes / 16)
   return Math.max(WRITE_BUFFER_BYTES_MIN, Math.floor(bytes))
@@ -77,9 +83,9 @@ export async function measureUsage(
 }
 
 /**
- * The output of the largest compaction and its preallocation. A preallocation that does not fit takes all free space until it
- * fails, and a concurrent flush then meets ENOSPC. The second output file begins at 64 MiB, so the allowance grows to a whole
- * preallocation before the data reaches that size.
+ * The free space to reserve for the output of the largest compaction and its preallocation. A preallocation that does not
+ * fit takes all free space until it fails, and a concurrent flush then fails with ENOSPC. The second output file begins at
+ * 64 MiB, so the reserve grows to a whole preallocation before the data reaches that size.
  */
 export function compactionHeadroom(dataBytes: number): number {
   const preallocationBytes = Math.min(Math.ceil((dataBytes * 5) / 4), TABLE_PREALLOCATION_BYTES)
@@ -87,8 +93,8 @@ export function compactionHeadroom(dataBytes: number): number {
 }
 
 /**
- * A compaction writes only live records. When the worst case does not fit, this counts them, reading at most `freeBytes`.
- * `checkOpen` throws to cancel the scan.
+ * Whether a compaction's output fits in `freeBytes`. A compaction writes only live records, so if the worst case does not
+ * fit, this measures them, reading at most `freeBytes`. `checkOpen` throws to cancel the scan.
  */
 export async function compactionFits(
   database: RocksDB,
@@ -108,7 +114,7 @@ export async function compactionFits(
   return false
 }
 
-/** The budget's compaction headroom is missing, because another process has taken it. */
+/** Whether the free space reserved for compaction is missing, because another process has used it. */
 export async function lacksHeadroom(database: RocksDB, folder: string): Promise<boolean> {
   const { freeBytes } = await readFreeSpace(folder)
   if (freeBytes >= COMPACTION_BYTES_MAX + TABLE_PREALLOCATION_BYTES) return false
@@ -117,8 +123,9 @@ export async function lacksHeadroom(database: RocksDB, folder: string): Promise<
 }
 
 /**
- * RocksDB may start a compaction as it opens and after every flush. One that does not fit takes all free space for about a
- * second, which would fail any other write. This waits until it has ended; after one ENOSPC, RocksDB starts only those that fit.
+ * Waits until a background compaction has ended. RocksDB may start one on open and after every flush. A compaction that does
+ * not fit takes all free space for about a second, which would fail any other write. After one ENOSPC, RocksDB starts only
+ * compactions that fit.
  */
 export async function waitForBackgroundCompaction(database: RocksDB, folder: string): Promise<void> {
   for (let waitedMs = 0; waitedMs < SETTLE_TIMEOUT_MS; waitedMs += SETTLE_POLL_MS) {
@@ -126,7 +133,7 @@ export async function waitForBackgroundCompaction(database: RocksDB, folder: str
     if (pending + (await readCounter(database, 'num-running-compactions')) === 0) return
     const errors = await readCounter(database, 'background-errors')
     if (errors > 0 && (await measureUsage(database, folder, 0)).temporaryBytes === 0) {
-      // The filesystem frees the blocks of a file shortly after its name is gone.
+      // Wait a little longer, because the filesystem frees a file's blocks shortly after the file is unlinked.
       await sleep(5 * SETTLE_POLL_MS)
       return
     }
@@ -149,7 +156,7 @@ export async function requireNoCompactionError(
   })
 }
 
-/** Key ranges that cover the database; an empty bound is open. */
+/** Key ranges that cover the database; an empty bound means unbounded. */
 export async function compactionSlices(database: RocksDB): Promise<readonly (readonly [Buffer, Buffer])[]> {
   const tables = await listTables(database)
   tables.sort((left, right) => (left.firstKeyHex < right.firstKeyHex ? -1 : 1))

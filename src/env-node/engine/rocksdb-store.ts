@@ -48,7 +48,7 @@ class RocksStore implements EngineStore, EngineSpace {
   readonly #directory: string
   readonly #flushBytes: number
   readonly #log: Logger | undefined
-  /** Open, or being opened or destroyed. */
+  /** The names of the engines that are open, or are being opened or destroyed. */
   readonly #inUse = new Set<string>()
   readonly #engines = new Map<string, RocksEngine>()
 
@@ -146,8 +146,8 @@ class RocksStore implements EngineStore, EngineSpace {
     // Create the directory here: RocksDB's own attempt hangs if the parent cannot be created.
     const made = await mkdir(folder, { recursive: true, mode: 0o700 })
     if (made !== undefined) await syncFolder(this.#directory)
-    // Also make the new parent directory durable, before the WAL is compacted on the strength of its
-    // contents.
+    // Also make the new parent directory durable, because the Raft WAL is later compacted on the assumption that the engine's
+    // data is persisted.
     if (made === this.#directory) await syncFolder(dirname(this.#directory))
     await rm(join(this.#directory, DESTROYED_PREFIX + name), { recursive: true, force: true })
     const { witness, isUnreadable } = await readWitness(folder)

@@ -3,8 +3,8 @@
  *
  * Failure model: a killed or frozen process sends nothing, so its failover is not delayed. Keepalives also stop
  * when the main thread has been blocked for `BLOCKED_MS_MAX`. Receivers bound the delay that an endless loop can
- * cause. The next keepalive reopens a closed connection. Network errors are left to the transport, whose own
- * connection to the same address meets them too.
+ * cause. The next keepalive reopens a closed connection. Network errors are ignored here; the peer transport reports them,
+ * because its own connection to the same address fails too.
  */
 import { readFileSync } from 'node:fs'
 import type { KeepaliveTarget } from '../../env/keepalive.ts'
@@ -12,7 +12,10 @@ import type { Connection } from '../../env/network.ts'
 import { createNodeNetwork } from '../node-network.ts'
 import { type KeepaliveUpdate, sharedClockMs } from './keepalive-contract.ts'
 
-/** A computing thread also sleeps briefly: in page faults, and while helper threads collect garbage. */
+/**
+ * How long the main thread may be non-runnable before keepalives stop. Even a CPU-bound thread sleeps briefly: in page
+ * faults, and while helper threads collect garbage.
+ */
 const BLOCKED_MS_MAX = 500
 const CONNECT_TIMEOUT_MS = 2_000
 
@@ -24,7 +27,8 @@ export class KeepaliveSender {
 
   update(update: KeepaliveUpdate): void {
     for (const [id, connection] of this.#connections) if (!update.targets.has(id)) connection.destroy()
-    // In advance: a TLS handshake needs the peer's event loop, which the same write may keep busy.
+    // Connect in advance, because a TLS handshake needs the peer's event loop, which may be busy with the same write that stalls
+    // this node.
     for (const [id, target] of update.targets) this.#connectionTo(id, target, update)
     clearTimeout(this.#timer)
     if (update.targets.size > 0) this.#poll(update)
@@ -38,7 +42,8 @@ export class KeepaliveSender {
     if (stalledMs >= thresholdMs) {
       if (isMainThreadRunnable()) this.#lastRunnableMs = nowMs
       const blockedMs = Math.min(stalledMs, nowMs - this.#lastRunnableMs)
-      // Beyond the end of the stall: the next turn may stall again before it has sent its heartbeats.
+      // Keep sending for one election timeout after the stall, because the event loop may stall again before it has sent its
+      // heartbeats.
       if (blockedMs < BLOCKED_MS_MAX) this.#sendUntilMs = nowMs + electionTimeoutMs
     }
     const isSending = nowMs < this.#sendUntilMs
@@ -62,13 +67,13 @@ export class KeepaliveSender {
   }
 }
 
-/** Running or waiting for a CPU, as opposed to blocked in a system call. */
+/** Whether the main thread is running or waiting for a CPU, as opposed to blocked in a system call. */
 function isMainThreadRunnable(): boolean {
   try {
     const stat = readFileSync(`/proc/self/task/${process.pid}/stat`, 'latin1')
     return stat[stat.lastIndexOf(')') + 2] === 'R'
   } catch {
-    // Without procfs the state is unknown, and only the receivers' limit applies.
+    // Without procfs the state is unknown, so assume runnable. Receivers still limit how long keepalives can delay an election.
     return true
   }
 }

@@ -43,6 +43,6 @@ test('keepalives are sent while the event loop is busy', async (t) => {
 
 test('keepalives stop when the main thread is blocked', { skip: process.platform !== 'linux' }, async (t) => {
   const block = (): unknown => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_500)
-  // One every 100 ms: 23 if they never stopped.
+  // Keepalives are sent every 100 ms, so 23 would arrive if they never stopped.
   assert.match(await receivedDuring(t, 600, block), /^Hk{0,17}$/)
 })

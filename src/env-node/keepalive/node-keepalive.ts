@@ -1,10 +1,10 @@
-/** The main thread's half of `Keepalive`: records event loop turns and passes the targets to the sending thread. */
+/** The main thread's side of `Keepalive`: records event loop iterations and passes the targets to the sending thread. */
 import type { Keepalive, KeepaliveTarget } from '../../env/keepalive.ts'
 import type { PeerCertificates } from '../peer-certificates.ts'
 import { type KeepaliveUpdate, sharedClockMs } from './keepalive-contract.ts'
 
 export interface NodeKeepalive extends Keepalive {
-  /** Call on every timer. A node with peers runs one at least twice per heartbeat interval. */
+  /** Call whenever a timer fires. On a node with peers, that happens at least twice per heartbeat interval. */
   recordTurn(): void
 }
 

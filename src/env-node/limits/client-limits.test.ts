@@ -44,7 +44,7 @@ const connect = (port: PortLimiter, count: number): StubClient[] =>
   Array.from({ length: count }, () => new StubClient(port))
 const refusalsOf = (clients: readonly StubClient[]): unknown[] => clients.map(({ refusal }) => refusal)
 
-test('a new connection evicts the oldest of the port that has the most', () => {
+test('at the connection limit, the port with the most unauthenticated connections loses its oldest one', () => {
   const limits = new ClientLimits({ ...LIMIT_DEFAULTS, unauthenticatedMax: 4 })
   const [quiet, busy] = [limits.port('http'), limits.port('redis')]
   const clients = [...connect(quiet, 1), ...connect(busy, 4), ...connect(quiet, 1)]
@@ -61,7 +61,7 @@ test('a connection that has logged in since its last check is not evicted', () =
   assert.deepEqual([port.authenticatedCount, port.unauthenticatedCount], [1, 1])
 })
 
-test('memory evicts the oldest connection of the port that uses the most', () => {
+test('at the memory limit, the port that uses the most memory loses its oldest connection', () => {
   const limits = new ClientLimits({ ...LIMIT_DEFAULTS, memoryBytesMax: 8 * MIB })
   const [many, heavy] = [connect(limits.port('http'), 3), connect(limits.port('redis'), 2)]
   for (const client of heavy) client.send(MIB)
@@ -70,21 +70,21 @@ test('memory evicts the oldest connection of the port that uses the most', () =>
   assert.equal(limits.budget.usedBytes, MIB + 4 * OVERHEAD_BYTES.socket)
 })
 
-test('heavy connections are evicted before an older one that is logging in', () => {
+test('connections that use much memory are evicted before an older one that is logging in', () => {
   const port = new ClientLimits({ ...LIMIT_DEFAULTS, memoryBytesMax: 8 * MIB }).port('redis')
   const clients = connect(port, 4)
   for (const heavy of clients.slice(1)) heavy.send(MIB)
   assert.deepEqual(refusalsOf(clients), [null, 'unauthenticated-memory', 'unauthenticated-memory', null])
 })
 
-test('the byte limit counts from the last renewal', () => {
+test('renewing a connection resets its count of unauthenticated bytes', () => {
   const client = new StubClient(new ClientLimits().port('http')).send(UNAUTHENTICATED_BYTES_MAX)
   client.slot.renew()
   assert.equal(client.send(UNAUTHENTICATED_BYTES_MAX).refusal, null)
   assert.equal(client.send(1).refusal, 'unauthenticated-bytes')
 })
 
-test('the timeout needs a password, and spares authenticated and renewed connections', () => {
+test('the login timeout applies only if a password is set, and not to authenticated or renewed connections', () => {
   let [nowMs, hasPassword] = [0, true]
   const limits = new ClientLimits(LIMIT_DEFAULTS, {
     nowMs: () => nowMs,
@@ -113,7 +113,7 @@ test('a full port refuses a login until an authenticated connection closes', () 
   assert.deepEqual(refusalsOf([first, second, logIn()]), [null, 'max-connections', null])
 })
 
-test('a closed connection releases its slot and its charges in every state', () => {
+test('a closed connection releases its slot and its memory budget in every state', () => {
   const limits = new ClientLimits()
   const port = limits.port('milvus')
   const clients = connect(port, 3)
@@ -124,7 +124,7 @@ test('a closed connection releases its slot and its charges in every state', () 
   limits.sweep()
   assert.equal(limits.budget.usedBytes, 2 * MIB + OVERHEAD_BYTES.socket)
   for (const client of clients) client.destroy()
-  // Requests and logins can outlast their connections.
+  // Requests and logins that continue after their connection has closed must not be counted.
   for (const { slot } of clients) {
     assert.equal(slot.authenticate(), false)
     slot.renew()

@@ -17,14 +17,20 @@ import {
 import { MemoryBudget, type MemoryHolder } from './memory-budget.ts'
 import { UploadQueue } from './upload-queue.ts'
 
-/** TLS and HTTP/2 read their sockets in native code, without an event, so received bytes are also polled. */
+/**
+ * The interval at which received bytes are polled. Polling is needed because TLS and HTTP/2 read their sockets in native
+ * code, without an event.
+ */
 const SWEEP_INTERVAL_MS = 250
 
-/** Far above what a client costs while it logs in. Without this, a few heavy connections would evict all the light ones. */
+/**
+ * Under memory pressure, unauthenticated connections above this size are evicted first, so that a few large ones cannot
+ * evict all the small ones. A client that is logging in uses far less.
+ */
 const HEAVY_BYTES = 512 * 1024
 
 export type LimitHooks = {
-  /** Without a password, an idle connection never times out. */
+  /** Whether a password is required. If not, an idle connection never times out. */
   readonly requiresAuthentication?: () => boolean
   readonly onRefusal?: (port: PortName, limit: LimitName, message: string, remoteAddress?: string) => void
   readonly nowMs?: () => number
@@ -50,7 +56,7 @@ export class ClientLimits {
     this.uploads = new UploadQueue(settings.memoryBytesMax)
   }
 
-  /** `connectionsMax`: authenticated ones. */
+  /** Creates the limiter of one port. `connectionsMax` limits its authenticated connections. */
   port(name: PortName, connectionsMax: number = this.settings.connectionsMax): PortLimiter {
     const port = new PortLimiter(this, name, connectionsMax)
     this.ports.push(port)
@@ -96,11 +102,11 @@ export class PortLimiter {
   readonly #limits: ClientLimits
   readonly #connectionsMax: number
   readonly #owner: SlotOwner
-  /** By TCP addresses, which a TLS socket and an HTTP/2 session share with the socket under them. */
+  /** Connections keyed by their TCP addresses, which a TLS socket and an HTTP/2 session share with the underlying socket. */
   readonly #slots = new Map<string, ConnectionSlot>()
   /** Oldest first, with their cost in bytes. */
   readonly #unauthenticated = new Map<ConnectionSlot, number>()
-  /** The unauthenticated connections that have exceeded `HEAVY_BYTES`, in that order. */
+  /** The unauthenticated connections that have exceeded `HEAVY_BYTES`, in the order in which they exceeded it. */
   readonly #heavy = new Set<ConnectionSlot>()
   readonly #authenticated = new Set<ConnectionSlot>()
   #unauthenticatedBytes = 0
@@ -203,7 +209,7 @@ export class PortLimiter {
   }
 }
 
-/** Node.js has no public link from a TLS socket to the socket that it wraps. */
+/** Identifies a connection by its addresses, because Node.js has no public link from a TLS socket to the socket that it wraps. */
 export function connectionId({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
 }

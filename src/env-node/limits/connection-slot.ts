@@ -10,26 +10,26 @@ import { OVERHEAD_BYTES, UNAUTHENTICATED_BYTES_MAX } from './limit-settings.ts'
 import type { MemoryBudget, MemoryHolder } from './memory-budget.ts'
 import type { Upload, UploadQueue } from './upload-queue.ts'
 
-/** The slot's port. */
+/** The port limiter that a connection slot belongs to. */
 export type SlotOwner = {
   readonly budget: MemoryBudget
   readonly uploads: UploadQueue
   readonly nowMs: () => number
   /** Counts a refusal and returns its message. */
   readonly report: (limit: LimitName, remoteAddress?: string) => string
-  /** Sets what an unauthenticated slot costs. May evict slots, including this one. */
+  /** Sets the memory usage of an unauthenticated connection. May evict connections, including this one. */
   readonly weigh: (slot: ConnectionSlot, bytes: number) => void
   /** Moves an unauthenticated slot to the end of the eviction order. */
   readonly requeue: (slot: ConnectionSlot) => void
-  /** False if the port has no room for another authenticated connection. */
+  /** Counts the connection as authenticated. Returns false if the port is at its limit of authenticated connections. */
   readonly promote: (slot: ConnectionSlot) => boolean
   readonly remove: (slot: ConnectionSlot) => void
 }
 
 export type SlotProtocol = {
-  /** Tells the client why, if the protocol can, and closes the connection. */
+  /** Sends the reason to the client, if the protocol allows it, and closes the connection. */
   readonly close: (message: string) => void
-  /** Polled. Without it, the protocol calls `authenticate`. */
+  /** Polled to detect a login. A protocol that omits it must call `authenticate` instead. */
   readonly isAuthenticated?: () => boolean
 }
 
@@ -44,7 +44,7 @@ export class ConnectionSlot {
   #isRenewed = false
   #overheadBytes: number = OVERHEAD_BYTES.socket
 
-  /** `socket`: the TCP socket, also under TLS. */
+  /** `socket` is the underlying TCP socket, even for a TLS connection. */
   constructor(owner: SlotOwner, socket: Socket) {
     this.#owner = owner
     this.#socket = socket
@@ -92,8 +92,9 @@ export class ConnectionSlot {
   }
 
   /**
-   * After a request that needs no authentication: restarts the byte count and the eviction order, and leaves an idle connection
-   * to the server's keep-alive timeout. A probe or a scraper would take a refusal for the response to its next request.
+   * Call after a request that needs no authentication. Resets the byte count, moves the connection to the end of the
+   * eviction order, and exempts it from the login timeout; the server's keep-alive timeout closes it when idle. Otherwise a
+   * health probe or metrics scraper would read the timeout error as the response to its next request.
    */
   renew(): void {
     if (this.#state !== 'unauthenticated') return
@@ -120,7 +121,7 @@ export class ConnectionSlot {
     this.#owner.weigh(this, bytes)
   }
 
-  /** The holder is released with the connection at the latest. */
+  /** Registers a memory holder, which is released at the latest when the connection closes. */
   hold(holder: MemoryHolder): void {
     if (!this.isClosed) this.#holders.add(holder)
   }
@@ -189,13 +190,13 @@ export class RequestCharge implements MemoryHolder {
     if (this.#upload?.idlePolls) this.#upload.idlePolls = 0
   }
 
-  /** The request starts to execute. */
+  /** Call when the request starts to execute. Its memory can then no longer be reclaimed. */
   pin(): void {
     this.#onReclaim = null
     if (this.#upload !== null) this.#upload.idlePolls = null
   }
 
-  /** Replaces the request with its response. */
+  /** Replaces the request's memory charge with that of its response. */
   respond(bytes: number, onReclaim: () => void): void {
     this.set(bytes, onReclaim)
     this.#leaveQueue()

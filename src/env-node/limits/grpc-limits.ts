@@ -1,7 +1,8 @@
 /**
  * The limits of one HTTP/2 connection of a gRPC server.
  *
- * A connection runs `RUNNING_CALLS_MAX` calls at a time, so that another client waits behind no more of them. Further calls stay unread.
+ * A connection runs `RUNNING_CALLS_MAX` calls at a time, which bounds how long one client can delay the others. The requests
+ * of further calls stay unread.
  */
 import { constants, performServerHandshake, type ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
@@ -25,9 +26,10 @@ export class LimitedSession {
 
   constructor(socket: Socket, slot: ConnectionSlot, streamsMax: number) {
     const session = performServerHandshake(socket, {
-      // The memory budget applies instead: Node.js resets streams above this limit without telling the client why.
+      // Disable the session memory limit, above which Node.js resets streams without telling the client why. The memory budget
+      // applies instead.
       maxSessionMemory: Number.MAX_SAFE_INTEGER,
-      // A status message can quote a long name.
+      // Disable the limit on response headers, because a status message can quote a long name.
       maxSendHeaderBlockLength: Number.MAX_SAFE_INTEGER,
       settings: {
         maxConcurrentStreams: Math.min(UNAUTHENTICATED_STREAMS_MAX, streamsMax),
@@ -39,16 +41,19 @@ export class LimitedSession {
     this.#streamsMax = streamsMax
     slot.attach({
       close: (message) => {
-        // Clients reconnect after NO_ERROR. They would fail their calls after ENHANCE_YOUR_CALM.
+        // Send GOAWAY with NO_ERROR, after which clients reconnect. ENHANCE_YOUR_CALM would make them fail their calls.
         if (!session.destroyed) session.goaway(constants.NGHTTP2_NO_ERROR, 0, Buffer.from(message))
-        // Not inside a callback of nghttp2, which would drop the frame.
+        // Destroy the session later: destroying it inside an nghttp2 callback would drop the GOAWAY frame.
         setImmediate(() => session.destroy())
       },
     })
     slot.addOverhead('http2')
   }
 
-  /** A call has valid credentials. False: the port has no room for another authenticated connection. */
+  /**
+   * Marks the connection as authenticated after a call with valid credentials. Returns false if the port is at its limit of
+   * authenticated connections.
+   */
   authenticate(): boolean {
     if (this.slot.isAuthenticated) return true
     if (!this.slot.authenticate()) return false
@@ -57,7 +62,8 @@ export class LimitedSession {
   }
 
   onCallOpen(): void {
-    // HTTP/2 makes the client queue further calls, so there is no refusal to count.
+    // At the stream limit, HTTP/2 makes the client queue further calls and nothing is refused. Report the limit once per
+    // connection instead.
     if (++this.#openStreams !== this.#streamsMax || this.#hasReachedMax) return
     this.#hasReachedMax = true
     this.slot.report('max-concurrent-streams')

@@ -7,7 +7,7 @@ import { STATUS_CODES } from '../http-module.ts'
 import { type ConnectionSlot, RequestCharge } from './connection-slot.ts'
 import { OVERHEAD_BYTES, UNAUTHENTICATED_PIPELINE_MAX } from './limit-settings.ts'
 
-/** `charges`: one for each open request. */
+/** `charges` holds the memory charge of each open request. */
 type HttpConnection = { readonly slot: ConnectionSlot; readonly charges: Set<RequestCharge> }
 
 const connections = new WeakMap<Socket, HttpConnection>()
@@ -22,13 +22,14 @@ const PARSER_LIMITS: Readonly<Record<string, readonly [status: number, limit: Li
 export function limitHttpConnection(socket: Socket, slot: ConnectionSlot): void {
   const connection = { slot, charges: new Set<RequestCharge>() }
   connections.set(socket, connection)
-  // The response to a pipelined request emits no event if the connection closes before its turn.
+  // Release all charges here, because a queued response to a pipelined request emits no event when the connection closes.
   socket.once('close', () => {
     for (const charge of connection.charges) charge.release()
   })
   slot.attach({
     close: (message) => {
-      // Otherwise the client would take it for the response to a request that may have been executed.
+      // Send the 503 only if no request is open. Otherwise the client would mistake it for the response to a request that may
+      // have been executed.
       if (connection.charges.size === 0 && socket.writable) socket.write(rawResponse(503, message))
       socket.destroy()
     },
@@ -43,7 +44,7 @@ export function limitHttpRequests(listener: RequestListener): RequestListener {
     const { slot } = connection
     if (!slot.isAuthenticated && connection.charges.size >= UNAUTHENTICATED_PIPELINE_MAX)
       slot.refuse('unauthenticated-pipeline')
-    // The parser finishes the chunk that it has begun.
+    // The HTTP parser still emits the remaining requests of its current chunk after the connection has closed. Ignore them.
     if (slot.isClosed) return
     const charge = new RequestCharge(slot)
     charges.set(incoming, charge)
@@ -61,7 +62,7 @@ export function chargeOf(incoming: IncomingMessage): RequestCharge {
   return charges.get(incoming) ?? assert.fail('the request has no memory charge')
 }
 
-/** Counts a response until the client has read it. */
+/** Charges a response to the memory budget until the client has read it. */
 export function chargeResponse(incoming: IncomingMessage, bytes: number): void {
   chargeOf(incoming).respond(bytes, () => incoming.socket.destroy())
 }

@@ -1,4 +1,4 @@
-/** The limits of the listeners (docs/operations/limits.md): their values, and what a refused client is told. */
+/** The limits of the listeners (docs/operations/limits.md): their values, and the error messages for refused clients. */
 import type { LimitName } from '../../env/network.ts'
 
 const KIB = 1024
@@ -7,9 +7,9 @@ const MIB = 1024 * KIB
 export type PortName = 'redis' | 'milvus' | 'eraft' | 'http' | 'peer'
 
 export type LimitSettings = {
-  /** Authenticated connections per port. */
+  /** The maximum number of authenticated connections per port. */
   readonly connectionsMax: number
-  /** Over all ports. */
+  /** The maximum number of unauthenticated connections across all ports. */
   readonly unauthenticatedMax: number
   readonly authenticationTimeoutMs: number
   readonly streamsMax: number
@@ -24,12 +24,15 @@ export const LIMIT_DEFAULTS: LimitSettings = {
   memoryBytesMax: 128 * MIB,
 }
 
-/** A gRPC message, also after decompression, and a REST body. */
+/** The maximum size of a gRPC message (before and after decompression) or a REST body. */
 export const REQUEST_BYTES_MAX = 64 * MIB
 export const HEADER_BYTES_MAX = 16 * KIB
 /** The part of the memory budget that unauthenticated connections may use. */
 export const UNAUTHENTICATED_SHARE = 1 / 4
-/** Above what `UNAUTHENTICATED_STREAMS_MAX` streams can send while their credentials are verified. */
+/**
+ * The memory limit of an unauthenticated connection. It exceeds what `UNAUTHENTICATED_STREAMS_MAX` streams can send while
+ * their credentials are verified.
+ */
 export const UNAUTHENTICATED_BYTES_MAX = 2 * MIB
 export const UNAUTHENTICATED_STREAMS_MAX = 8
 export const UNAUTHENTICATED_PIPELINE_MAX = 16

@@ -6,7 +6,7 @@ const MIB = 1024 * 1024
 
 type Holder = MemoryHolder & { bytes: number; isReclaimed: boolean }
 
-/** `pinnedBytes` of its `bytes` cannot be freed. */
+/** Adds a holder of `bytes` to the budget, of which `pinnedBytes` cannot be freed. */
 function hold(budget: MemoryBudget, bytes: number, pinnedBytes: number = 0): Holder {
   const holder: Holder = {
     bytes,
@@ -65,7 +65,7 @@ test('a buffer that was sent since its last update is not reclaimed', () => {
   assert.equal(budget.usedBytes, 9 * MIB)
 })
 
-test('a holder that frees nothing is asked once', () => {
+test('the budget tries only once to reclaim a holder that frees nothing', () => {
   const budget = new MemoryBudget(MIB)
   let calls = 0
   budget.update({ heldBytes: () => 2 * MIB, reclaimableBytes: () => 2 * MIB, reclaim: () => calls++ })

@@ -1,6 +1,6 @@
 /**
  * One budget for the request and reply buffers of all clients. When they exceed it, the largest buffers that can be freed are
- * freed, so that clients with small requests stay served.
+ * freed, so that clients with small requests are still served.
  */
 
 export type MemoryHolder = {
@@ -11,7 +11,7 @@ export type MemoryHolder = {
   readonly reclaim: () => void
 }
 
-/** A smaller holder is not tracked, which keeps the budget off the path of ordinary commands. */
+/** Holders of fewer bytes are not tracked, so ordinary commands avoid the cost of accounting. */
 export const TRACKED_BYTES_MIN = 16 * 1024
 
 export class MemoryBudget {
@@ -28,12 +28,15 @@ export class MemoryBudget {
     return this.#usedBytes
   }
 
-  /** Clients that can be slowed down should be, so that nothing has to be refused. */
+  /**
+   * True once more than half of the budget is used. Protocols should then apply backpressure, so that no request has to be
+   * refused.
+   */
   get isUnderPressure(): boolean {
     return this.#usedBytes * 2 > this.maxBytes
   }
 
-  /** May reclaim any holder before it returns, including this one. */
+  /** Measures the holder again. If the budget is exceeded, this may reclaim any holder before it returns, including this one. */
   update(holder: MemoryHolder): void {
     if (this.#measure(holder) > 0 && this.#usedBytes > this.maxBytes && !this.#isReclaiming) this.#reclaim()
   }
@@ -43,12 +46,12 @@ export class MemoryBudget {
     this.#charges.delete(holder)
   }
 
-  /** A socket sends its buffer without an event, so charges can be out of date. */
+  /** Measures all holders again. A socket drains its buffer without an event, so the recorded sizes can be stale. */
   refresh(): void {
     for (const holder of this.#charges.keys()) this.#measure(holder)
   }
 
-  /** Returns the growth. */
+  /** Updates the holder's recorded size, and returns the change in bytes. */
   #measure(holder: MemoryHolder): number {
     const held = holder.heldBytes()
     const bytes = held < TRACKED_BYTES_MIN ? 0 : held
@@ -77,7 +80,7 @@ export class MemoryBudget {
     }
   }
 
-  /** Among equals the newest, so that the older ones complete. */
+  /** Breaks ties in favour of reclaiming the newest holder, so that older requests can complete. */
   #findLargest(excluded: ReadonlySet<MemoryHolder>): MemoryHolder | null {
     let largest: MemoryHolder | null = null
     let largestBytes = TRACKED_BYTES_MIN

@@ -1,4 +1,4 @@
-/** Connects the protocol of a `Connection` (Redis, peer) to its slot. */
+/** Connects the protocol handler of a `Connection` (Redis or peer) to the `ConnectionSlot` that enforces its limits. */
 import type { ConnectionLimits, LimitedClient, LimitName } from '../../env/network.ts'
 import type { ConnectionSlot } from './connection-slot.ts'
 import type { MemoryHolder } from './memory-budget.ts'

@@ -15,7 +15,7 @@ function createQueue() {
   return { queue, started, add }
 }
 
-test('large requests start in order as memory is released; small ones and other connections pass', () => {
+test('large requests start in order as memory is freed; small requests and other connections are not held back', () => {
   const { queue, started, add } = createQueue()
   const bulk = {}
   const first = add('bulk 1', 20 * MIB, bulk)

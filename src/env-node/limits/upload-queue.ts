@@ -5,20 +5,23 @@
  * Failure model: an upload that stalls stops counting here, so it cannot block the queue. The memory budget may then reclaim it.
  */
 
-/** A smaller request arrives within the first HTTP/2 window, so delaying it would save nothing. */
+/** Smaller requests bypass the queue: they arrive within the first HTTP/2 window, so delaying them would save no memory. */
 const QUEUED_BYTES_MIN = 64 * 1024
 const BUDGET_SHARE = 0.75
 const NODE_BYTES_MAX = 128 * 1024 * 1024
 const CONNECTION_BYTES_MAX = 16 * 1024 * 1024
 const POLL_MS = 250
-/** Counted in polls and not in time, so that a blocked event loop does not make uploads look stalled. */
+/**
+ * An upload is stalled after this many polls without data. Counting polls instead of time keeps a blocked event loop from
+ * making uploads look stalled.
+ */
 const STALLED_POLLS = 4
 
 export type Upload = {
   readonly connection: object
   readonly bytes: number
   readonly start: () => void
-  /** Polls since its last data. Null: the body is complete. */
+  /** The number of polls since the upload last received data, or null once the body is complete. */
   idlePolls: number | null
 }
 
@@ -34,14 +37,17 @@ export class UploadQueue {
     this.#bytesMax = Math.min(NODE_BYTES_MAX, budgetBytes * BUDGET_SHARE)
   }
 
-  /** May start it before returning. A request beyond the whole budget starts at once, to be refused. */
+  /**
+   * Queues the upload, and may start it before returning. A request larger than the whole budget starts immediately, so that
+   * it is refused.
+   */
   add(upload: Upload): void {
     if (upload.bytes < QUEUED_BYTES_MIN || upload.bytes > this.#budgetBytes) return upload.start()
     this.#waiting.add(upload)
     this.#startFitting()
   }
 
-  /** The request has been answered or cancelled. */
+  /** Call when the request has been answered or cancelled. */
   remove(upload: Upload): void {
     if (this.#started.delete(upload) || this.#waiting.delete(upload)) this.#startFitting()
   }
@@ -66,7 +72,7 @@ export class UploadQueue {
     }
     if (this.#waiting.size > 0 && this.#timer === null)
       this.#timer = setTimeout(() => this.#poll(), POLL_MS).unref()
-    // Starting one can cancel another, which comes back to this method.
+    // Starting one upload can cancel another and re-enter this method, so check that each is still in `#started`.
     for (const upload of starting) if (this.#started.has(upload)) upload.start()
   }
 

@@ -11,14 +11,14 @@ import type { WireValue } from './lua-wire.ts'
 import { andThen, type MaybePromise } from './maybe-promise.ts'
 import { PRELUDE } from './prelude.ts'
 
-/** About 10 ms of CPU time: what a script may use on the event loop. */
+/** The fuel that a script may use on the event loop: about 10 ms of CPU time. */
 export const INLINE_FUEL = 3_000_000
 /** Beyond this much compiled source, the interpreter is replaced. */
 const COMPILED_BYTES_MAX = 8 * 1024 * 1024
 const COMPILED_OVERHEAD_BYTES = 1024
 const LOG_LINES_MAX = 100
 const LOG_LINE_BYTES_MAX = 16 * 1024
-/** The prelude takes an empty error for an interruption. */
+/** The prelude treats an empty error as an interruption. */
 const INTERRUPT: WireValue = { kind: 'error', text: '' }
 const STOP = new Error('the job was stopped')
 const STOPPED: LuaOutcome = { kind: 'stopped' }
@@ -163,7 +163,7 @@ export class LuaEngine {
     }
   }
 
-  /** The prelude's requests. */
+  /** Handles a control request from the Lua prelude. */
   #control(instance: LuaInstance, [request, first = '', second = '', third]: ByteString[]): WireValue {
     if (request === 'abort') throw new RangeError(first)
     if (request === 'number') return numberText(first)
@@ -178,7 +178,7 @@ export class LuaEngine {
     return null
   }
 
-  /** The limits apply here, so that a worker thread cannot flood the event loop with messages. */
+  /** Enforces the log limits inside the engine, so that a worker thread cannot flood the event loop with messages. */
   #log(level: number, message: ByteString): void {
     const running = this.#running as Running
     running.logLines += 1

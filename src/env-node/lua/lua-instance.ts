@@ -21,18 +21,27 @@ import { FUEL_PER_TICK, meterWasm, TICK } from './meter-wasm.ts'
 
 const PAGE_BYTES = 64 * 1024
 const MEMORY_BYTES_MAX = 256 * 1024 * 1024
-/** The build's own C stack of 64 KiB would overflow into its static data. V8's stack limit is reached before this. */
+/**
+ * The size of the C stack that replaces the build's 64 KiB stack, which would overflow into its static data. V8's stack
+ * limit is reached before this one.
+ */
 const STACK_BYTES = 8 * 1024 * 1024
-/** In a suspendable instance each protected call gets a new V8 stack, so it must find `STACK_BYTES` of C stack free. */
+/**
+ * In a suspendable instance each protected call gets a new V8 stack, so the C stack needs `STACK_BYTES` free at the start of
+ * each such call.
+ */
 const SUSPENDABLE_STACK_BYTES = 2 * STACK_BYTES
 const FUEL_UNLIMITED = 0x7fff_ffff
 /** The build's instruction limit is set out of reach, because metering replaces it. */
 const INSTRUCTIONS_MAX = 0xffff_ffff
 /** The offset of the `readonly` flag in Lua's `Table` structure. */
 const READONLY_OFFSET = 8
-/** Doubles as the tick function: the prelude hides `redis.setresp`, so the module has no other use for it. */
+/**
+ * The import that metering reuses as its tick function. The prelude hides `redis.setresp`, so the module has no other use
+ * for it.
+ */
 const TICK_IMPORT = 'host_redis_setresp'
-/** The host computes SHA-1, outside the metered code. A call costs this, and one unit of fuel for each byte. */
+/** The fixed fuel cost of a SHA-1 call, which the host computes outside the metered code. Each byte costs one more unit. */
 const SHA1_CALL_FUEL = 500
 /** Unwinds to the innermost protected call. One object, because a new error would capture a stack trace. */
 const LONG_JUMP = new Error('longjmp')
@@ -156,7 +165,10 @@ export class LuaInstance {
     })
   }
 
-  /** Lua has no function for this: the build locks its globals before it runs any code. */
+  /**
+   * Sets a table's `readonly` flag directly in memory. The build locks its globals before it runs any code, and Lua has no
+   * function to unlock them.
+   */
   setReadonly(tableAddress: number, isReadonly: boolean): void {
     assert(this.#heap.readUInt32LE(tableAddress + READONLY_OFFSET) <= 1, 'unexpected layout of a Lua table')
     this.#heap.writeUInt32LE(Number(isReadonly), tableAddress + READONLY_OFFSET)
@@ -220,7 +232,8 @@ export class LuaInstance {
   }
 
   #grow(bytes: number): boolean {
-    // A Lua error could be caught, and would keep the script's earlier writes.
+    // Throw instead of failing the allocation: a script could catch the resulting Lua error, and its earlier writes would be
+    // kept.
     if (bytes > MEMORY_BYTES_MAX) throw new RangeError('not enough memory')
     const target = Math.min(MEMORY_BYTES_MAX, Math.max(bytes, 2 * this.#heap.length))
     this.#exports.memory.grow(Math.ceil((target - this.#heap.length) / PAGE_BYTES))
@@ -231,7 +244,7 @@ export class LuaInstance {
 
   #allocate(bytes: number): number {
     const { fuel } = this.#exports
-    // A tick would trap here, because JSPI cannot suspend a JavaScript frame.
+    // Disable metering during the allocation. A tick would trap here, because JSPI cannot suspend a JavaScript frame.
     const left = this.#isSuspendable ? fuel.value : null
     if (left !== null) fuel.value = FUEL_UNLIMITED
     const address = bytes < MEMORY_BYTES_MAX ? this.#exports.alloc(bytes) : 0

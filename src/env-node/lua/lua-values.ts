@@ -72,7 +72,7 @@ export function toResp3(value: LuaValue): WireValue {
   }
 }
 
-/** The tagged value that a script returned. */
+/** Decodes the tagged value that a script returned. */
 export function fromTagged(value: WireValue): LuaValue {
   if (typeof value !== 'object' || value === null) return value
   // Only the build itself replies with an untagged error.
@@ -99,7 +99,7 @@ export function fromTagged(value: WireValue): LuaValue {
   }
 }
 
-/** Redis' form of a number that C printed with `%.17g`. */
+/** Converts a number that C printed with `%.17g` to the format that Redis uses. */
 export function numberText(printed: string): string {
   return printed.endsWith('nan') ? 'nan' : formatDouble(Number(printed.replace('inf', 'Infinity')))
 }
@@ -111,14 +111,14 @@ function pairsOf(items: readonly LuaValue[]): (readonly [LuaValue, LuaValue])[] 
   ])
 }
 
-/** Not a regular expression, which would take quadratic time on line breaks that other text follows. */
+/** Uses a loop, because a regular expression would take quadratic time on a run of line breaks followed by other text. */
 function trimLineBreaks(text: string): string {
   let end = text.length
   while (text[end - 1] === '\n' || text[end - 1] === '\r') end--
   return text.slice(0, end)
 }
 
-/** A line break would end the reply early. Redis also stops at the first NUL. */
+/** Replaces line breaks, which would end the reply early, and truncates at the first NUL as Redis does. */
 function singleLine(text: string): string {
   return (text.split('\0', 1)[0] as string).replaceAll(/[\r\n]/g, ' ')
 }

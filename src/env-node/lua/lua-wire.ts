@@ -18,7 +18,7 @@ export type WireValue =
 const Type = { null: 0, integer: 1, string: 2, array: 3, status: 4, error: 5, raised: 6 } as const
 const HEADER_BYTES = 5
 const TWO_TO_32 = 0x1_0000_0000
-/** Below this, a loop is faster than a call into the runtime. */
+/** For fewer bytes than this, copying in a loop is faster than a call into the runtime. */
 const SHORT_BYTES = 48
 
 export function isWireArray(value: WireValue): value is readonly WireValue[] {

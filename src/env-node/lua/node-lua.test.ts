@@ -23,7 +23,7 @@ function replying(reply: LuaValue): LuaOutcome {
   return { kind: 'reply', reply }
 }
 
-test('all byte values cross in both directions', () => {
+test('all 256 byte values round-trip between Lua and the host', () => {
   const bytes = String.fromCharCode(...Array.from({ length: 256 }, (_, byte) => byte))
   assert.deepEqual(run('return redis.call(ARGV[1])', bytes), replying([bytes]))
 })
@@ -167,7 +167,7 @@ test('an error text loses only its trailing line breaks', () => {
   )
 })
 
-test('the host gets at most 100 log lines of 16 KiB', () => {
+test('the host receives at most 100 log lines, each truncated to 16 KiB', () => {
   const lengths: number[] = []
   const job = jobOf('for line = 1, 150 do redis.log(1, ARGV[1]) end', ['x'.repeat(17_000)])
   assert.deepEqual(

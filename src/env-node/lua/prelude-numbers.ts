@@ -1,7 +1,7 @@
 /**
  * The part of the prelude that gives numbers the behavior of a 64-bit Redis server. In WebAssembly a C `long` has
  * 32 bits, which truncates `string.format('%d')`, `tonumber` with a base, and the wide integers of `struct`.
- * Calls that 32 bits can serve go to the C functions unchanged.
+ * Calls whose values fit in 32 bits go to the C functions unchanged.
  */
 
 const FORMAT = String.raw`

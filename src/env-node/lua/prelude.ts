@@ -11,7 +11,10 @@ import { Tag } from './lua-values.ts'
 import { NUMBER_LIBRARIES } from './prelude-numbers.ts'
 
 const VERSION_NUMBER = REDIS_VERSION.split('.').reduce((number, part) => 256 * number + Number(part), 0)
-/** The reply is stored in the log entry, whose codec allows 32 levels, those of a transaction included. */
+/**
+ * The maximum nesting depth of a script's reply. The reply is stored in the log entry, whose codec allows 32 levels
+ * including those that a transaction adds.
+ */
 const REPLY_DEPTH_MAX = 24
 
 const SETUP = String.raw`

@@ -176,10 +176,7 @@ class AzureUpload implements PartUpload {
   /** The service has no abort call. It discards uncommitted blocks after a week. */
   async abandon(): Promise<void> {}
 
-  /**
-   * All block IDs of a blob must have the same length. The write's mark keeps concurrent writers' blocks
-   * apart.
-   */
+  /** All block IDs of a blob must have the same length. The write ID keeps the blocks of concurrent writers apart. */
   #id(number: number): string {
     return Buffer.from(`${this.#writeId}-${String(number).padStart(6, '0')}`).toString('base64')
   }

@@ -41,7 +41,7 @@ type State =
   | { readonly kind: 'open'; readonly untilMs: number; readonly openings: number }
   | { readonly kind: 'halfOpen'; inFlight: number; succeeded: number; readonly openings: number }
 
-/** The wait while all probes are in flight. */
+/** How long a caller waits before asking for admission again while all probes are in flight. */
 const PROBE_WAIT_MS = 100
 
 export class CircuitBreaker {
@@ -62,7 +62,7 @@ export class CircuitBreaker {
       saved?.kind === 'open'
         ? {
             kind: 'open',
-            // The saved state may be invalid or from other settings, and must not keep the breaker open
+            // Clamp the duration: the saved state may be invalid or come from other settings, and must not keep the breaker open
             // forever.
             untilMs: nowMs + Math.min(Math.max(0, saved.openForMs), settings.openMsMax),
             openings: saved.openings,

@@ -47,7 +47,7 @@ const COUNT = `
     const { version } = await store.head('count')
     const count = Number(await store.get('count'))
     try {
-      // The version is no newer than the count that was read, which is safe.
+      // The version was read before the count, so a write based on a stale count always fails its condition.
       await store.put('count', Buffer.from(String(count + 1)), { kind: 'ifVersion', version })
       done++
     } catch (error) {

@@ -37,7 +37,7 @@ import { untilAborted } from './until-aborted.ts'
 
 export const INCOMING_FOLDER = '~incoming'
 const LOCK_FILE = 'lock'
-/** An active stream modifies its file more often than this. */
+/** A temporary file that is unmodified for this long is considered abandoned. An active stream modifies its file more often. */
 const LEFTOVER_MS = 24 * 60 * 60 * 1_000
 /**
  * A directory is removed with its last object, so recreating it can race with deletes and need several

@@ -104,8 +104,8 @@ export type GuardWorld = {
 }
 
 /**
- * Errors that would affect any request, and so count against the breaker. Rejecting a single request does
- * not.
+ * Errors that would affect any request, and so count as failures in the circuit breaker. An error specific to one request
+ * does not count.
  */
 const TRIPS: ReadonlySet<string> = new Set([
   'connectionFailed',
@@ -116,7 +116,7 @@ const TRIPS: ReadonlySet<string> = new Set([
   'nameNotResolved',
   'serviceFailed',
 ])
-/** Errors that the caller may retry, but with which the guard has already given up. */
+/** Errors that the caller may retry later, but that the guard does not retry. */
 const FINAL: ReadonlySet<string> = new Set([
   'breakerOpen',
   'overloaded',
@@ -253,8 +253,8 @@ export class EndpointGuard {
   }
 
   /**
-   * This attempt's timeout: its transfer time, plus the first of the growing shares into which the remaining
-   * time is split.
+   * This attempt's timeout: its transfer time plus a share of the remaining time. The remaining attempts split that time
+   * into geometrically growing shares, and this attempt gets the smallest.
    */
   #shareMs(call: GuardedCall, attempt: number, endMs: number): number {
     const attemptsLeft = Math.max(1, this.#settings.attemptsMax - attempt + 1)

@@ -32,7 +32,7 @@ const PARTS_FOLDER = '~parts/'
 /** The most objects that the service composes in one request. */
 const COMPOSE_MAX = 32
 const LISTENERS_OF_CLIENT = 20
-/** Ends abandoned requests. */
+/** The SDK's request timeout, which ends abandoned requests that cannot be aborted. */
 const REQUEST_MS_MAX = 60_000
 
 export function createGoogleDriver(place: RemotePlace): ObjectDriver {
@@ -99,7 +99,7 @@ class GoogleDriver implements ObjectDriver {
     let query: object | null = {
       prefix,
       autoPaginate: false,
-      // `startOffset` is inclusive.
+      // Request one extra result, because `startOffset` is inclusive.
       maxResults: limit + 1,
       ...(after === '' ? {} : { startOffset: after }),
     }
@@ -181,7 +181,7 @@ class GoogleUpload implements PartUpload {
 async function beginAnswer(body: Readable, signal: AbortSignal): Promise<number> {
   // Ignore errors of an abandoned response.
   body.on('error', () => undefined)
-  // The client adds eleven listeners by itself, right after this event, and Node would warn of a leak.
+  // Raise the listener limit: the SDK adds eleven listeners right after this event, and Node.js would warn of a leak.
   body.once('response', (answer: Answer) => answer.setMaxListeners(LISTENERS_OF_CLIENT))
   const headed = once(body, 'response', { signal }) as Promise<[Answer]>
   // The SDK sends the request only on the first read.
@@ -204,8 +204,8 @@ async function upload(
 ): Promise<ObjectInfo> {
   const stream = file.createWriteStream({
     resumable: false,
-    // The SDK would validate after the upload and delete a mismatch. Sending the checksum makes the service
-    // reject it.
+    // Disable the SDK's validation, which runs after the upload and deletes a mismatched object. Send the checksum instead, so
+    // that the service rejects a corrupt upload.
     validation: false,
     metadata: {
       contentType: 'application/octet-stream',

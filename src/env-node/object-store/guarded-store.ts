@@ -30,8 +30,8 @@ import { uploadParts } from './upload-parts.ts'
 const OBJECT_READS: ReadonlySet<string> = new Set(['get', 'head'])
 
 /**
- * Operations whose success proves that the bucket exists. Others may not contact the service, or may ignore
- * it.
+ * Operations whose success proves that the bucket exists. Other operations may not contact the service, or may succeed
+ * although the bucket is missing.
  */
 const FINDS_BUCKET: ReadonlySet<string> = new Set(['get', 'head', 'list', 'put', 'putPart'])
 
@@ -65,8 +65,8 @@ class GuardedStore implements ObjectStore {
   readonly #cleanupAbort = new AbortController()
   readonly #streams = new Set<Promise<unknown>>()
   /**
-   * A missing object and a missing bucket can look the same. Once the bucket is confirmed, it must be the
-   * object.
+   * Services can report a missing object and a missing bucket with the same error. Once the bucket is known to exist, that
+   * error means a missing object.
    */
   #isBucketConfirmed = false
 
@@ -110,7 +110,7 @@ class GuardedStore implements ObjectStore {
     } catch (error) {
       // A range past the end of the object is empty.
       if (range !== undefined && isNamed(error, 'valueOutOfRange')) return Buffer.alloc(0)
-      // Some services report a missing bucket the same way; a listing distinguishes them.
+      // Some services report a missing bucket as a missing object. A listing fails only if the bucket is missing.
       if (isNamed(error, 'objectMissing') && !this.#isBucketConfirmed) await this.list('', { limit: 1 })
       throw error
     }

@@ -9,7 +9,7 @@ import type { ByteRange, ObjectInfo, PutCondition } from '../../env/object-store
 import type { OnBytes } from './endpoint-guard.ts'
 
 /**
- * The metadata key under which every write stores a unique mark, so that a write whose response was lost can
+ * The metadata key under which every write stores its unique write ID, so that a write whose response was lost can
  * be distinguished from another writer's. It is one lower-case word, which every service accepts.
  */
 export const WRITE_ID_KEY = 'holdfastwrite'
@@ -22,9 +22,7 @@ export interface ObjectDriver {
   /** The most keys per `delete` call. */
   readonly deleteMax: number
   put(key: string, bytes: Buffer, options: PutOptions, signal: AbortSignal): Promise<ObjectInfo>
-  /**
-   * Without a range it reads the whole object, and rejects a too large one before reading it (`refuseWhole`).
-   */
+  /** Without a range, reads the whole object. An oversized object is rejected before it is read (`refuseWhole`). */
   get(key: string, range: ByteRange | null, signal: AbortSignal, onBytes: OnBytes): Promise<Buffer>
   head(key: string, signal: AbortSignal): Promise<StoredObject>
   list(prefix: string, after: string, limit: number, signal: AbortSignal): Promise<readonly ObjectInfo[]>

@@ -13,7 +13,7 @@ import { fileURLToPath } from 'node:url'
 import { storageError } from '../../base/errors/errors.ts'
 import { assertObjectName } from '../../env/object-store.ts'
 
-/** Leaves space for the object names under it: every service limits a key to 1,024 bytes. */
+/** The maximum prefix length. It leaves space for object names, because every service limits a key to 1,024 bytes. */
 const PREFIX_MAX = 256
 
 export type RemoteKind = 's3' | 'azure' | 'google'
@@ -84,7 +84,7 @@ function parseRemote(url: URL): RemotePlace {
 }
 
 /**
- * Without an endpoint the value becomes part of the service's host name, and must not be able to select
+ * Validates a URL parameter that becomes part of the service's host name if no endpoint is given, so that it cannot select
  * another host.
  */
 function parseLabel(url: URL, name: string, endpoint: string | null): string | null {

@@ -33,7 +33,10 @@ export type ObjectStoresOptions = {
 export type SavedBreakers = Readonly<Record<string, SavedBreaker>>
 
 export interface NodeObjectStores extends ObjectStores {
-  /** For the next run of the process, so that it does not immediately call a service that was failing. */
+  /**
+   * Returns the circuit breaker states to restore after a restart, so that the process does not immediately call a service
+   * that was failing.
+   */
   saveBreakers(): SavedBreakers
 }
 

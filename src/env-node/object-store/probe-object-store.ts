@@ -26,7 +26,7 @@ export async function probeObjectStore(
   const startedMs = nowMs()
   const name = `${PROBE_PREFIX}${id}`
   const bytes = Buffer.from(`the first of probe ${id}`)
-  // If this fails, either there is nothing to delete or the store is unreachable.
+  // This write is outside the `try`: if it fails, either there is nothing to delete or the store is unreachable.
   const created = await store.put(name, bytes)
   try {
     const readsBack = (await store.get(name)).equals(bytes)

@@ -201,7 +201,7 @@ class S3Upload implements PartUpload {
       MultipartUpload: { Parts: inOrder(this.#parts).map(([PartNumber, ETag]) => ({ PartNumber, ETag })) },
     })
     await this.#client.send(command, { abortSignal })
-    // Ceph omits the ETag from that response.
+    // Read the ETag with a HEAD request, because Ceph omits it from the CompleteMultipartUpload response.
     const { Bucket, Key } = this.#place
     const found = await this.#client.send(new HeadObjectCommand({ Bucket, Key }), { abortSignal })
     return describeTagged(Key, found.ContentLength, found.ETag, found.LastModified)

@@ -58,7 +58,7 @@ export const SERVICE_ERRORS = {
   TooManyRequests: 'serviceBusy',
   rateLimitExceeded: 'serviceBusy',
   userRateLimitExceeded: 'serviceBusy',
-  // Concurrent writers. The retry learns which one won.
+  // Conflicts between concurrent writers. A retry reveals which writer won.
   ConditionalRequestConflict: 'serviceBusy',
   OperationAborted: 'serviceBusy',
   // Server errors.
@@ -103,7 +103,10 @@ export const HTTP_ERRORS = {
   504: 'serviceFailed',
 } as const satisfies Record<number, ErrorName>
 
-/** For a status without a row above, by its first digit: proxies and gateways add their own. */
+/**
+ * The fallback for an HTTP status that has no entry of its own, by its first digit. Proxies and gateways use nonstandard
+ * statuses.
+ */
 export const HTTP_CLASS_ERRORS: Readonly<Record<number, ErrorName>> = {
   4: 'requestRefused',
   5: 'serviceFailed',

@@ -108,7 +108,7 @@ describe('service errors', () => {
     })
   }
 
-  test('every row names an error of the catalogue', () => {
+  test('every table entry maps to an error that exists in the catalogue', () => {
     for (const name of [SERVICE_ERRORS, HTTP_ERRORS, GRPC_ERRORS].flatMap((table) => Object.values(table)))
       assert(isErrorName(name))
     assert.deepEqual(Object.keys(GRPC_NAMES), Object.keys(GRPC_ERRORS))

@@ -2,8 +2,8 @@
  * Determines the outcome of a write whose response was lost.
  *
  * The retry of such a write may be rejected because of the write itself: the name exists, since the first
- * attempt created it. So each write stores a mark on its object, with a unique ID and the version that it
- * replaced. After a rejection, the stored mark decides:
+ * attempt created it. So each write stores metadata on its object: a unique ID and the version that it replaced. After a
+ * rejection, the stored metadata decides:
  * - It has this write's ID: the write succeeded.
  * - It replaced the same version that this write would have: this write never took effect, and is rejected.
  * - Otherwise this write may have taken effect briefly, and the outcome is unknown.
@@ -64,7 +64,7 @@ export class WriteSettlement {
       const error = thrown as StorageError
       if (signal.aborted || AMBIGUOUS_ERRORS.has(error.name)) throw error
       this.#ambiguousAttempts--
-      // Nothing to determine if no earlier attempt is in doubt, or if the write will be retried.
+      // There is no outcome to determine if no earlier attempt can have taken effect, or if the write will be retried.
       if (this.#ambiguousAttempts === 0 || error.retryable) throw error
       const present = await this.#steps.inspect(signal)
       if (present?.writeId === this.#steps.writeId) return present.info

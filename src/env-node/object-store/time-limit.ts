@@ -1,4 +1,4 @@
-/** Timeouts and pauses on env's clock, so that a simulated clock can drive them. */
+/** Timeouts and pauses that use the injected `Clock`, so that a simulated clock can drive them. */
 import type { Clock } from '../../env/clock.ts'
 
 export interface TimeLimit {

@@ -1,4 +1,4 @@
-/** The thread that builds one index and ends: its memory goes with it. See index-builder.ts. */
+/** The worker thread that builds one index and then exits, which frees its memory. See index-builder.ts. */
 import assert from 'node:assert/strict'
 import { availableParallelism, constants, getPriority, setPriority } from 'node:os'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
@@ -8,7 +8,7 @@ import { createUsearchIndexes } from './usearch-index.ts'
 
 /** More threads gain little on one batch. */
 const THREADS_MAX = 16
-/** Leaves a build about a tenth of a contended core, so that it still finishes under constant load. */
+/** A build at this nice value gets about a tenth of a contended core, so it still finishes under constant load. */
 const NICE_INCREMENT = 10
 
 assert(parentPort !== null, 'this module must run in a worker thread')
@@ -25,7 +25,10 @@ try {
 }
 port.close()
 
-/** Only Linux has a nice value per thread, which the threads of usearch inherit. Elsewhere the call would slow the whole process. */
+/**
+ * Lowers the thread's priority on Linux, where the nice value is per thread and usearch's threads inherit it. On other
+ * platforms the call would slow the whole process.
+ */
 function lowerPriority(): void {
   if (process.platform !== 'linux') return
   try {

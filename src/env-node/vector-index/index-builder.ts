@@ -1,8 +1,8 @@
 /**
  * Builds indexes in a worker thread, which inserts each batch on all cores at low priority.
  *
- * The thread requests a batch and sleeps until it arrives, because the library takes vectors from a loop. At most one batch
- * of the caller's vectors is therefore duplicated in memory.
+ * The thread requests a batch and sleeps until it arrives, because the build reads its batches from a synchronous iterator.
+ * At most one batch of the caller's vectors is therefore duplicated in memory.
  *
  * The thread is terminated only while it waits for a batch: termination inside a usearch call aborts the process.
  */

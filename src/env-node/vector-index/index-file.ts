@@ -105,7 +105,10 @@ export function checkIndexFile(file: string, shape: IndexShape): IndexSections {
   }
 }
 
-/** The checksum is valid, so any difference was written that way. */
+/**
+ * Checks the format version and the shape. The checksum is already verified, so a mismatch means that the file was written
+ * with these values.
+ */
 function checkFooter(file: string, footer: Buffer, shape: IndexShape): void {
   const version = footer.readUInt32LE(8)
   if (version < VERSION_MIN || version > VERSION)

@@ -51,7 +51,7 @@ for (const [name, rowOf, signedShareMin] of [
       for (const [at, query] of queries.entries()) {
         const { rows } = index.search(query, 64, 128)
         assert.deepEqual(together[at]?.rows, rows)
-        // A search scans if the index declines its query.
+        // The index returns no rows for a query that it cannot answer; a real search then falls back to a scan.
         if (rows.length === 0) continue
         answered += 1
         const exact = table.nearest('IP', new Uint8Array(query.buffer), LIMIT, null)

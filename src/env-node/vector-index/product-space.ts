@@ -1,11 +1,12 @@
 /**
- * Adapts an inner-product graph to its vectors. The graph links each vector to those with which it has the largest products, which
- * fails in two cases:
+ * Adapts an inner-product graph to its vectors. The graph links each vector to those with which it has the largest products,
+ * which fails in two cases:
  *
- *   - The vectors point one way and differ in length, so they all link to the longest. That suits only queries that point the same
- *     way. The index declines the others, and the caller scans.
- *   - The vectors share a large offset, so they all link to the same few. The index then stores them centred, and appends components
- *     that give them equal lengths. A query is 0 in those, so all its products change by one constant and keep their order.
+ *   - The vectors have similar directions but different lengths, so they all link to the longest. That suits only queries in
+ *     the same direction. The index returns no candidates for other queries, and the caller falls back to a scan.
+ *   - The vectors share a large offset, so they all link to the same few. The index then stores them centred, and appends
+ *     components that give them equal lengths. A query is 0 in those, so all its products change by one constant and keep
+ *     their order.
  *
  * Stored as little-endian f32: the kind (0 neither, 1 and 2 the cases above), the bound, and the axis.
  */
@@ -13,21 +14,30 @@ import { type Candidates, type NearestIndex, NO_CANDIDATES } from '../../env/nea
 
 const Kind = { plain: 0, oneSided: 1, centred: 2 } as const
 
-/** The vectors point one way if two of them have at least this cosine on average. */
+/** The vectors count as having similar directions if their mean pairwise cosine exceeds this. */
 const MEAN_COSINE_MIN = 0.25
 /** Lengths are unequal if their 95th and 5th percentiles differ by this factor. */
 const LENGTH_RATIO_MIN = 1.5
 const CENTRED_LENGTH_RATIO_MIN = 2
-/** A query needs this share of the cosine with the mean direction that 95% of the vectors have. */
+/**
+ * The graph answers a query only if its cosine with the mean direction is at least this fraction of the vectors' 5th
+ * percentile cosine.
+ */
 const COSINE_SHARE_MIN = 0.8
-/** The mean counts as an offset if it holds this share of the vectors' squared length. */
+/** The mean counts as a shared offset if its squared length exceeds this fraction of the vectors' mean squared length. */
 const OFFSET_SHARE_MIN = 0.8
-/** One appended component would be much larger than the others, and widen the range of the 8-bit codes. */
+/**
+ * The number of components appended to equalise lengths. A single one would be much larger than the others, and would widen
+ * the range of the 8-bit codes.
+ */
 const APPENDED_COMPONENTS = 16
 
 export class ProductSpace {
   readonly #kind: number
-  /** One-sided: the lowest product of a unit query with the axis that the graph answers. Centred: the common squared length. */
+  /**
+   * For `oneSided`, the minimum product of a normalised query with the axis for the graph to answer it. For `centred`, the
+   * common squared length.
+   */
   readonly #bound: number
   /** One-sided: the mean of the normalised vectors. Centred: the mean of the vectors. */
   readonly #axis: Float32Array
@@ -81,7 +91,7 @@ export class ProductSpace {
     return this.#axis.length + (this.#kind === Kind.centred ? APPENDED_COMPONENTS : 0)
   }
 
-  /** A vector that exceeds the common length keeps its own. */
+  /** Centres the vectors and pads them to the common length. A vector that already exceeds that length is padded with zeros. */
   transformRows(vectors: Float32Array): Float32Array {
     if (this.#kind !== Kind.centred) return vectors
     const [mean, dimension] = [this.#axis, this.dimension]
@@ -96,7 +106,7 @@ export class ProductSpace {
     return entries
   }
 
-  /** Turns an index of the transformed vectors into one of the originals. */
+  /** Wraps an index of the transformed vectors, so that it can be searched like an index of the original vectors. */
   wrap(graph: Required<NearestIndex>): NearestIndex {
     if (this.#kind === Kind.plain) return graph
     return {

@@ -1,9 +1,9 @@
 /**
- * Scalar quantisation (SQ8): one signed byte per component, `round((component - centre) * scale)`. All dimensions share the scale, so
- * distances between codes are proportional to distances between vectors.
+ * Scalar quantisation (SQ8): one signed byte per component, `round((component - centre) * scale)`. All dimensions share the
+ * scale, so distances between codes are proportional to distances between vectors.
  *
  *   L2       Each dimension is centred on the middle of its range in a sample.
- *   COSINE   As L2, after normalising: the L2 distance of unit vectors has the order of their cosine.
+ *   COSINE   As L2, after normalising: L2 distance ranks unit vectors in the same order as cosine.
  *   IP       Not centred here (see product-space.ts). Each query has its own scale, which does not change the order.
  *
  * Stored little-endian: the scale (f32), the number of clipped vectors (u32), and the centre of each dimension (f32).
@@ -16,20 +16,23 @@ import type { IndexMetric, IndexShape } from '../../env/nearest-index.ts'
 
 const CODE_MAX = 127
 const HEADER_BYTES = 8
-/** Shorter vectors save little memory, and lie too close together for 8 bits. */
+/**
+ * The minimum dimension for quantisation. Vectors of lower dimension would save little memory, and lie too close together
+ * for 8 bits.
+ */
 const DIMENSION_MIN = 16
 /** Widens the sampled range for the vectors that the sample missed. */
 const HEADROOM = 1.1
 /** A vector counts as clipped if clipping moves it by more than this many code steps. */
 const CLIPPED_STEPS = 32
 const CLIPPED_SHARE_MAX = 0.005
-/** Clipping may move a query by this share of the distance to its farthest candidate. */
+/** The maximum distance by which clipping may move a query, as a fraction of the distance to its farthest candidate. */
 const QUERY_SHIFT_SHARE_MAX = 0.2
 /** The standard deviation, in code steps, that rounding two vectors adds to their difference along any direction. */
 const ROUNDING_NOISE = Math.sqrt(2 / 12)
-/** The rounding error of a score may be this share of the gap between a vector and its neighbours. */
+/** The maximum rounding error of a score, as a fraction of the gap between a vector and its neighbours. */
 const NOISE_SHARE_MAX = 0.02
-/** Fewer candidates can have similar scores by chance. */
+/** The rounding check needs at least this many candidates, because fewer can have similar scores by chance. */
 const COMPARED_CANDIDATES_MIN = 10
 /** The inner products of a query's candidates must span this many times their rounding error. */
 const PRODUCT_SPAN_MIN = 8
@@ -38,7 +41,10 @@ export type EncodedQuery = {
   readonly codes: Int8Array
   /** Converts a usearch distance between codes to an approximate score. */
   scoreOf(distance: number): number
-  /** False if clipping or rounding may have selected the candidates with these ascending usearch distances. */
+  /**
+   * False if clipping or rounding errors may have determined which candidates were found. `distances` are their usearch
+   * distances in ascending order.
+   */
   isReliable(distances: Float32Array): boolean
 }
 
@@ -111,7 +117,8 @@ export class ScalarQuantizer {
       const factor = factorOf(this.#metric, vector)
       const isClipped = this.#encode(vector, factor, this.#scale, codes, from) > CLIPPED_STEPS
       if (isClipped) this.#clippedCount += 1
-      // A zero vector would seem to have a cosine of 0.5 with every query, and the longest vectors have the largest products.
+      // Two cases make the codes unusable. For COSINE, a zero vector would appear to have a cosine of 0.5 with every query. For
+      // IP, clipping shortens the longest vectors, which are the best matches.
       this.#hasOutOfRange ||= factor === 0 || (isClipped && this.#metric === 'IP')
     }
     return codes
@@ -133,7 +140,7 @@ export class ScalarQuantizer {
         const farthest = distances.at(-1) ?? 0
         if (metric !== 'IP' && shift > QUERY_SHIFT_SHARE_MAX * Math.sqrt(farthest)) return false
         if (distances.length < COMPARED_CANDIDATES_MIN) return true
-        // Within one code step per dimension, rounding is a large part of a distance.
+        // Require an average distance of one code step per dimension. Below that, rounding error is a large part of the distance.
         if (metric !== 'IP') return farthest >= codes.length
         return farthest - (distances[0] as number) >= PRODUCT_SPAN_MIN * ROUNDING_NOISE * lengthOf(codes)
       },
@@ -145,7 +152,7 @@ export class ScalarQuantizer {
     return !this.#hasOutOfRange && this.#clippedCount <= count * CLIPPED_SHARE_MAX
   }
 
-  /** Whether the codes can order the neighbours of `vector`, whose scores span `gap`. */
+  /** Whether the codes are precise enough to rank the neighbours of `vector`, whose scores span `gap`. */
   resolves(vector: Float32Array, gap: number): boolean {
     const noise = ROUNDING_NOISE / this.#scale
     if (this.#metric === 'IP') return noise * lengthOf(vector) <= NOISE_SHARE_MAX * gap
@@ -175,7 +182,7 @@ function scaleFor(radius: number): number {
   return Number.isFinite(scale) && scale > 0 ? scale : 1
 }
 
-/** Normalises a vector for COSINE, where it is 0 for a zero vector. */
+/** The factor that normalises a vector for COSINE, or 0 for a zero vector. It is 1 for other metrics. */
 function factorOf(metric: IndexMetric, vector: Float32Array): number {
   if (metric !== 'COSINE') return 1
   const length = lengthOf(vector)

@@ -1,6 +1,6 @@
 /**
- * Whether a finished graph can be searched: vectors from all over it are looked for. HNSW can leave vectors that no search
- * reaches, above all in small collections of many tight clusters; they would be missing from answers forever.
+ * Measures the recall of a finished graph by searching it for a sample of its own vectors. HNSW can leave vectors
+ * unreachable, especially in small collections with many tight clusters, and those would never appear in results.
  */
 import type { IndexMetric, IndexShape, NearestIndex } from '../../env/nearest-index.ts'
 import type { ScalarQuantizer } from './scalar-quantizer.ts'
@@ -12,14 +12,17 @@ const EXPANSION = 200
 /** Rounding tolerances for a vector's cosine with itself, and for inner products after 8-bit quantisation. */
 const COSINE_ROUNDING = 1e-6
 const PRODUCT_ROUNDING = 2 ** -6
-/** The codes must tell a vector from this many neighbours, for all but this share of the sample. */
+/**
+ * The codes must be precise enough to rank this many neighbours of each sampled vector, except for a fraction
+ * `BLURRED_SHARE_MAX` of the sample.
+ */
 const NEIGHBOURS = 10
 const BLURRED_SHARE_MAX = 0.1
 
 export class SelfSearch {
   readonly #metric: IndexMetric
   readonly #dimension: number
-  /** Every how many vectors one is kept. */
+  /** The sampling interval: one in every `#step` vectors is kept. */
   readonly #step: number
   readonly #vectors: Float32Array[] = []
   #seen = 0
@@ -39,7 +42,7 @@ export class SelfSearch {
     this.#seen += count
   }
 
-  /** A sample itself. */
+  /** Keeps every vector of a batch that is already a sample. */
   takeAll(vectors: Float32Array): void {
     for (let at = 0; at < vectors.length; at += this.#dimension)
       this.#vectors.push(vectors.slice(at, at + this.#dimension))
@@ -55,7 +58,8 @@ export class SelfSearch {
     for (const vector of this.#vectors) {
       const { scores } = index.search(vector, 1 + NEIGHBOURS, EXPANSION)
       const [best] = scores
-      // The index declined the query. A scan finds every vector, but must stay rare.
+      // The index could not answer the query. The fallback scan would find the vector, so this is not a miss, but such scans must
+      // stay rare.
       if (best === undefined) {
         blurred += 1
         continue
@@ -67,14 +71,17 @@ export class SelfSearch {
     return { recall: 1 - missed / count, isBlurred: blurred > count * BLURRED_SHARE_MAX }
   }
 
-  /** Not by its row: others may be equal to it, and a longer vector has a larger product. */
+  /**
+   * Whether `score` is as good as the vector's score with itself. Comparing rows would not work: other vectors may be equal
+   * to it, and a longer vector has a larger inner product.
+   */
   #isAsNear(vector: Float32Array, score: number): boolean {
     switch (this.#metric) {
       case 'L2':
       case 'HAMMING':
         return score === 0
       case 'COSINE':
-        // A zero vector is near to nothing, itself included.
+        // A zero vector has no cosine with any vector, including itself, so it counts as found.
         return score >= 1 - COSINE_ROUNDING || vector.every((number) => number === 0)
       case 'IP':
         return score >= (1 - PRODUCT_ROUNDING) * vector.reduce((sum, number) => sum + number * number, 0)

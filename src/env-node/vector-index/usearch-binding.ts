@@ -1,4 +1,7 @@
-/** The part of usearch that Holdfast uses. Loading the addon and every call into it pass the exit gate (exit-gate.ts). */
+/**
+ * The part of usearch that Holdfast uses. Loading the addon and every call into it are guarded against process exit
+ * (exit-gate.ts).
+ */
 import { createRequire } from 'node:module'
 import type * as Usearch from 'usearch'
 import { nativeCall } from '../exit-gate.ts'

@@ -47,7 +47,7 @@ function* inBatches(vectors: Float32Array, dimension: number, size = 500): Gener
   }
 }
 
-/** Vectors around a few centres, always the same. */
+/** Deterministic vectors, clustered around a few centres. */
 function makeClusters(count: number, dimension: number, clusters: number): Float32Array<ArrayBuffer> {
   let state = 12_345
   const next = () => {
@@ -64,7 +64,7 @@ function makeClusters(count: number, dimension: number, clusters: number): Float
 }
 
 describe('an index', () => {
-  it('finds what an exact search finds, once candidates are ranked by exact scores', () => {
+  it('matches an exact search after its candidates are reranked by exact score', () => {
     const count = 3000
     const dimension = 32
     const vectors = makeClusters(count, dimension, 20)
@@ -91,7 +91,7 @@ describe('an index', () => {
         const query = table.read(row * 29)
         const candidates = index.search(toNumbers(type, query), 100, 100)
         const hits = table.nearestAmong(candidates.rows, metric, query, 10, null)
-        // Ties may be broken otherwise, so scores are compared.
+        // Ties may be broken differently, so compare scores instead of rows.
         const worst = table.nearest(metric, query, 10, null).scores[9] as number
         found += hits.scores.filter((score) =>
           metric === 'L2' || metric === 'HAMMING' ? score <= worst : score >= worst,
@@ -151,12 +151,12 @@ describe('an index', () => {
     }
     assert(recall(1) < recall(100) - 0.05, `${recall(1)}, ${recall(100)}`)
     assert.equal(index.search(vectors.subarray(0, 8), 3, 100).rows.length, 3)
-    // All of them but those that so thin a graph does not reach.
+    // The search returns all vectors, except the few that are unreachable in such a sparse graph.
     assert(index.search(vectors.subarray(0, 8), 9999, 1).rows.length > 1900)
     index.close()
   })
 
-  it('may be empty, or hold one vector, or rows with gaps', () => {
+  it('may be empty, hold a single vector, or have non-consecutive row numbers', () => {
     for (const rows of [Uint32Array.of(), Uint32Array.of(7), Uint32Array.of(3, 4_000_000_000)]) {
       const shape = { metric: 'COSINE', dimension: 3, count: rows.length } as const
       const file = path.join(folder, 'small')
@@ -201,7 +201,7 @@ describe('a quantised index', () => {
 
   for (const metric of ['L2', 'IP', 'COSINE'] as const)
     it(`stores a byte per component and finds the nearest rows by ${metric}`, () => {
-      // Neither centred nor of unit length, which the quantisation of usearch would need.
+      // The vectors are neither centred nor of unit length, which usearch's own quantisation would require.
       const all = makeClusters(count + 50, dimension, 20).map((number) => 10 * number + 1)
       const vectors = all.subarray(0, count * dimension)
       const { sizeBytes, selfRecall, isDistorted } = build(metric, vectors)
@@ -239,7 +239,7 @@ describe('a quantised index', () => {
       index.close()
     })
 
-  it('declines a query far outside the trained range', () => {
+  it('returns no candidates for a query far outside the trained range', () => {
     build('L2', makeClusters(count, dimension, 20))
     const index = indexes.open(file, shape)
     assert.equal(index.search(new Float32Array(dimension).fill(0.5), 5, 20).rows.length, 5)
@@ -247,7 +247,7 @@ describe('a quantised index', () => {
     index.close()
   })
 
-  it('declines a query whose candidates differ only by rounding', () => {
+  it('returns no candidates if their scores differ only by rounding error', () => {
     const query = makeClusters(1, dimension, 1)
     const candidatesOf = (metric: IndexMetric, vectors: Float32Array, queries: Float32Array[]): number[] => {
       assert.equal(build(metric, vectors).isDistorted, false)
@@ -263,7 +263,7 @@ describe('a quantised index', () => {
     assert.deepEqual(candidatesOf('IP', constantBias, [query, query.with(0, 500)]), [20, 0])
   })
 
-  it('orders close vectors far from the origin where it has no codes', () => {
+  it('ranks close vectors far from the origin correctly if their dimension is too low for quantisation', () => {
     const places = makeClusters(count, 2, 20).map((number) => 48 + number / 10)
     const flat = { ...shape, dimension: 2 }
     indexes.build(file, flat, inBatches(places, 2), { isQuantized: true })
@@ -273,7 +273,7 @@ describe('a quantised index', () => {
     index.close()
   })
 
-  it('reports vectors that its codes distort', () => {
+  it('reports distortion if its 8-bit codes represent the vectors poorly', () => {
     const changed = (change: (number: number, row: number) => number): Float32Array =>
       makeClusters(count, dimension, 20).map((number, at) => change(number, Math.floor(at / dimension)))
     const cases = [
@@ -346,14 +346,14 @@ describe('a corrupt file', () => {
     writeFileSync(corrupt, bytes)
     appendFileSync(corrupt, 'x')
     isRefused(shape)
-    // Its end is that of an index, but something was lost in the middle.
+    // The footer is intact, but bytes are missing from the middle of the file.
     writeFileSync(corrupt, Buffer.concat([bytes.subarray(0, 500), bytes.subarray(900)]))
     isRefused(shape)
     writeFileSync(corrupt, readFileSync(import.meta.filename))
     isRefused(shape)
   })
 
-  it('is distinguished from a version 1 file, which opens; a newer version is refused', () => {
+  it('is not reported for format version 1, which opens; a newer format version is rejected', () => {
     const { file, shape } = buildSmall('L2')
     const bytes = readFileSync(file)
     const newer = Buffer.from(bytes)
@@ -372,7 +372,7 @@ describe('a corrupt file', () => {
     assert.throws(() => indexes.open(corrupt, shape), /unsupported version 4/)
   })
 
-  it('is distinguished from an index of another shape', () => {
+  it('is reported with the stored shape if the expected shape differs', () => {
     const { file, shape } = buildSmall('L2')
     for (const other of [{ dimension: 5 }, { count: 59 }, { metric: 'IP' as const }])
       assert.throws(() => indexes.open(file, { ...shape, ...other }), /an index of L2, 4, 60, not of/)

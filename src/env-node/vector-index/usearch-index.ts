@@ -264,7 +264,8 @@ function candidatesOf(
 ): Candidates {
   if (encoded?.isReliable(distances) === false) return NO_CANDIDATES
   const found = Math.min(limit, keys.length)
-  // Keys have 64 bits, rows are their lower halves: a bigint for each would cost more than the rest.
+  // Keys have 64 bits, and the row is the lower half. Read it through a 32-bit view, because creating a bigint per key would
+  // dominate the cost.
   const halves = new Uint32Array(keys.buffer, keys.byteOffset, found * 2)
   const rows = new Uint32Array(found)
   const scores = distances.slice(0, found)
@@ -286,7 +287,7 @@ function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings, h
     quantization: metric === 'HAMMING' ? ScalarKind.B1 : scalarKind,
     connectivity: settings.connectivity,
     expansion_add: settings.expansionAdd,
-    // The least: a search then looks at as many candidates as it is asked for results.
+    // Use the minimum, so that the number of requested results determines how many candidates a search examines.
     expansion_search: 1,
     multi: false,
   })

@@ -71,7 +71,7 @@ const BAD_FIRST = error('ERR invalid first DB index')
 const BAD_SECOND = error('ERR invalid second DB index')
 const NOT_SUPPORTED = error('ERR SWAPDB of two different databases is not supported; use MOVE')
 
-/** SWAPDB index1 index2: a key record names its database, so a swap would have to rewrite every key */
+/** SWAPDB index1 index2. Each key record includes its database number, so a swap would have to rewrite every key. */
 export const swapdbCommand: KvCommandSpec = {
   info: {
     name: 'swapdb',

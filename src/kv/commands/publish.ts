@@ -1,7 +1,7 @@
 /**
- * PUBLISH and SPUBLISH inside a transaction or script: every replica announces the message when it applies the entry.
+ * PUBLISH and SPUBLISH inside a transaction or script: every replica publishes the message when it applies the entry.
  * Subscribers are not replicated state, so the reply is 0; the gateway or the script's leader replaces it with the count.
- * A gateway delivers other publications without the WAL.
+ * Outside transactions and scripts, a gateway delivers messages without the WAL.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KvCommandSpec } from '../command-spec.ts'

@@ -6,8 +6,8 @@ import { reclaimFields } from '../types/hash/hashes.ts'
 /**
  * HOLDFAST.REVISIONS key [key …]
  *
- * Gateways use it to implement WATCH. Replies with the revision of each key, or null for an absent key
- * without one or a hash that still stores expired fields; HOLDFAST.WATCH assigns one.
+ * Gateways use it to implement WATCH. Replies with the revision of each key, or null for an absent key that has no tombstone
+ * and for a hash that still stores expired fields. HOLDFAST.WATCH assigns a revision to such keys.
  */
 export const holdfastRevisionsCommand: KvCommandSpec = {
   info: {
@@ -33,7 +33,10 @@ export const holdfastRevisionsCommand: KvCommandSpec = {
   },
 }
 
-/** With a larger backlog, EXEC aborts until maintenance has caught up. */
+/**
+ * The maximum number of expired fields that WATCH deletes from one hash. If more have expired, EXEC aborts until maintenance
+ * has deleted them.
+ */
 const RECLAIMED_FIELDS_MAX = 1_000
 
 /**

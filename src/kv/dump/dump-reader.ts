@@ -1,4 +1,7 @@
-/** Reads the DUMP payloads of Redis 6.2 to 8 and of Valkey. The bytes come from clients: any input gives a value or null. */
+/**
+ * Reads the DUMP payloads of Redis 6.2 to 8 and of Valkey. The bytes come from clients, so malformed input returns null and
+ * never throws.
+ */
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
@@ -61,7 +64,7 @@ export function isIntact(payload: ByteString, acceptsNewer: boolean = true): boo
   return withoutPauses(checkIntact(payload, acceptsNewer))
 }
 
-/** The forms that cluster versions 1 and 2 accept. */
+/** Whether the payload holds a string or a hash, the only types that cluster versions 1 and 2 accept. */
 export function isStringOrHash(payload: ByteString): boolean {
   const type = payload.charCodeAt(0)
   return type === RdbType.string || type === RdbType.hash || type === RdbType.hashListpack
@@ -71,7 +74,7 @@ export function isExpiringHash(payload: ByteString): boolean {
   return FIELD_EXPIRY_TYPES.includes(payload.charCodeAt(0))
 }
 
-/** Null if no field of a hash outlives `timeMs`. */
+/** Removes the hash fields that have expired at `timeMs`. Returns null if no field remains. */
 export function* withoutExpiredFields(value: DumpedValue, timeMs: number): Pausing<DumpedValue | null> {
   if (value.kind !== 'hash' || value.expiries === undefined) return value
   const { expiries } = value
@@ -83,9 +86,9 @@ export function* withoutExpiredFields(value: DumpedValue, timeMs: number): Pausi
 }
 
 /**
- * Decodes an intact payload. Null: an unknown type, or malformed. `tooLong`: a compressed string would exceed
- * `stringBytesMax`, or the expanded value the write limit. `tooMany`: it has more than `elementsMax` elements.
- * `tooSimilar`: it exceeds `SIMILAR_NAMES`.
+ * Decodes a payload that has passed `checkIntact`. Returns null for an unknown type or malformed data. Returns `tooLong` if
+ * a compressed string would exceed `stringBytesMax` or the expanded value would exceed the write limit, `tooMany` if the
+ * value has more than `elementsMax` elements, and `tooSimilar` if it exceeds the `SIMILAR_NAMES` limit.
  */
 export function* decodeDump(
   payload: ByteString,
@@ -237,7 +240,7 @@ function expiringFields(input: RdbInput): Iterable<ExpiringField> {
 }
 
 function* packedExpiringFields(input: RdbInput): Generator<ExpiringField, void> {
-  // The earliest expiry, which the fields repeat.
+  // Skip the earliest expiry time, which is redundant: each field stores its own.
   input.take(8)
   const items: ByteString[] = []
   for (const item of listpack(input)) {

@@ -46,7 +46,7 @@ const NEWER_RDB_VERSIONS: Readonly<Record<number, number>> = {
 export const RDB_VERSION = FORMAT_VERSIONS.redisDump
 
 const PART_BYTES = 64 * 1024
-/** One call checksums this many parts, about a megabyte. */
+/** The number of parts (about a megabyte) that one call of `finish` checksums. */
 const PARTS_PER_CALL = 16
 
 /** Builds a payload incrementally, because checksumming many megabytes would block the event loop. */

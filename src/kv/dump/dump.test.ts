@@ -149,7 +149,7 @@ test('a compressed hash stops at its first duplicate field, before the element l
   assert.equal(readDump(seal(`\x10${compressedOnes(100)}`), BYTES_MAX, 4), null)
 })
 
-test('long names with one length and prefix are limited, except in cluster versions 1 and 2', () => {
+test('the number of long names with equal length and prefix is limited, except in cluster versions 1 and 2', () => {
   const encodings: Readonly<Record<string, (names: readonly string[]) => string>> = {
     set: (names) => `\x02${rdbLength(names.length)}${names.map(rdbString).join('')}`,
     hash: (names) => `\x10${rdbString(writeListpack(names.flatMap((name) => [name, 'v'])))}`,
@@ -172,7 +172,7 @@ test('long names with one length and prefix are limited, except in cluster versi
   }
 })
 
-test('the shared field names of a stream count once for each entry', () => {
+test('the shared field names of a stream count towards the size limit once per entry', () => {
   const stream = (length: number): string => {
     const entries = Array.from({ length }, (_, at) => [2n, BigInt(at), 0n, '', 4n]).flat()
     const block = writeListpack([BigInt(length), 0n, 1n, 'n'.repeat(1024 * 1024), 0n, ...entries])

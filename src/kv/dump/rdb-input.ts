@@ -15,12 +15,16 @@ export function malformed(): never {
   throw new MalformedBytes('malformed DUMP payload')
 }
 
-/** Compression lets a small payload stand for more elements than a node has memory for. */
+/**
+ * The maximum number of elements in a payload. Compression lets a small payload expand to more elements than fit in a node's
+ * memory.
+ */
 export const DUMP_ELEMENTS_MAX = 4_000_000
 
 /**
- * V8 hashes a long string by its length alone, so a `Map` compares it with every other key of that length. That takes
- * quadratic time if they also share a long prefix, which is what compresses best.
+ * Limits the number of long names with the same length and prefix. V8 hashes a long string by its length alone, so a `Map`
+ * compares it with every other key of that length. That takes quadratic time if the keys also share a long prefix, and such
+ * keys compress into a very small payload.
  */
 export const SIMILAR_NAMES = { countMax: 32, bytesMin: 16_000, prefixBytes: 256 } as const
 
@@ -29,7 +33,7 @@ export type DumpLimit = 'tooLong' | 'tooMany' | 'tooSimilar'
 export class RdbInput {
   readonly #bytes: ByteString
   readonly #stringBytesMax: number
-  /** Long names by length and prefix. */
+  /** The number of long names seen for each combination of length and prefix. */
   readonly #similarNames = new Map<string, number>()
   #elementsLeft: number
   #at = 0
@@ -48,7 +52,10 @@ export class RdbInput {
     if (this.#elementsLeft < 0) this.#exceed('tooMany')
   }
 
-  /** Counts a field, member, group or consumer name before it becomes the key of a `Map`. Without an element limit there is none on these. */
+  /**
+   * Counts a field, member, group or consumer name towards `SIMILAR_NAMES` before it becomes the key of a `Map`. The check
+   * is skipped if there is no element limit.
+   */
   countName(name: ByteString): ByteString {
     if (name.length < SIMILAR_NAMES.bytesMin || this.#elementsLeft === Number.POSITIVE_INFINITY) return name
     const key = `${name.length} ${name.slice(0, SIMILAR_NAMES.prefixBytes)}`
@@ -58,7 +65,7 @@ export class RdbInput {
     return name
   }
 
-  /** Counts bytes of the value that the payload does not hold literally. */
+  /** Counts bytes that decoding adds to the value, beyond those in the payload, towards the write limit. */
   countExpansion(bytes: number): void {
     this.#expandedBytes += bytes
     if (this.#expandedBytes > COMMAND_WRITE_BYTES_MAX) this.#exceed('tooLong')
@@ -89,7 +96,7 @@ export class RdbInput {
     return [...this.each(read, weight)]
   }
 
-  /** As `repeated`, but reads each item when it is asked for. */
+  /** Like `repeated`, but reads the items lazily. */
   *each<Item>(read: () => Item, weight: number = 1): Generator<Item, void, undefined> {
     for (let count = this.length(); count > 0; count--) {
       this.countElements(weight)

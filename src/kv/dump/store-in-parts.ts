@@ -20,7 +20,10 @@ import { type Pausing, visitAll } from './pauses.ts'
 import { storeValue } from './store-value.ts'
 import type { DumpedStream } from './stream-reader.ts'
 
-/** Appending to a tree costs little per element. A multiple of the leaf size, so that the leaves are full. */
+/**
+ * The number of elements appended per part. It can be large because appending to a tree is cheap, and it is a multiple of
+ * the leaf size so that the leaves are full.
+ */
 const APPENDED_ELEMENTS = 4_096
 
 type Edit = (transaction: KvTransaction, entry: KeyEntry) => void

@@ -12,7 +12,7 @@ import type { DumpedValue } from './dump-reader.ts'
 import { type Pausing, visitAll } from './pauses.ts'
 import type { DumpedStream } from './stream-reader.ts'
 
-/** The length of the longest value. Members of sets are limited as record keys instead. */
+/** The length of the longest value. Set members are excluded, because the record key limit applies to them instead. */
 export function* longestValue(value: DumpedValue): Pausing<number> {
   let longest = 0
   const note = ({ length }: ByteString): void => {

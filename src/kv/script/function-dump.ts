@@ -15,7 +15,7 @@ const FUNCTION_OPCODE = '\xf5'
 const PRERELEASE_OPCODE = '\xf6'
 const LENGTH_32 = '\x80'
 const FOOTER_BYTES = 10
-/** More than the function index has space for. */
+/** The maximum number of libraries in a payload, which is more than the function index can hold. */
 const LIBRARIES_MAX = 65_536
 const TOO_LARGE = error('ERR the libraries in the payload exceed the size limit')
 const BAD_PAYLOAD = error('ERR DUMP payload version or checksum are wrong')

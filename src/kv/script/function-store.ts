@@ -28,7 +28,7 @@ const INDEX_FULL = error(`ERR the names and descriptions of all functions exceed
 
 const sourceKey = (sha: ByteString): ByteString => scriptKey('l', sha)
 
-/** Every FCALL reads the index, and it rarely changes. */
+/** Caches the parsed index, because every FCALL reads it and it rarely changes. */
 let parsed: { readonly text: ByteString; readonly libraries: readonly Library[] } = {
   text: '[]',
   libraries: [],

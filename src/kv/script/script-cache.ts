@@ -13,12 +13,15 @@ const CACHE_BYTES_MAX = 64 * 1024 * 1024
 const EVICTED_AT_ONCE = 64
 
 const TOTALS_KEY = scriptKey('n', '')
-/** Separate from the source, so that the check before each call finds it in memory. */
+/**
+ * The key of a small record that marks a script as cached. It is separate from the source, so that the existence check
+ * before each call finds it in memory.
+ */
 const markerKey = (sha: ByteString): ByteString => scriptKey('s', sha)
 const sourceKey = (sha: ByteString): ByteString => scriptKey('c', sha)
 const queueKey = (position: number): ByteString => scriptKey('q', u64Bytes(position))
 
-/** The queue holds the positions from `first` up to `next`. */
+/** The eviction queue occupies the positions from `first` up to, but not including, `next`. */
 type Totals = { first: number; next: number; bytes: number }
 
 export function hasScript(transaction: KvTransaction, sha: ByteString): boolean | undefined {

@@ -22,7 +22,7 @@ import {
 import { flushScripts, hasScript, putScript, scriptSource } from './script-cache.ts'
 import { badUse, declaredKeys, SCRIPTS_VERSION, SHA_CHARACTERS } from './script-names.ts'
 
-/** The leader's own commands. Clients cannot call them. */
+/** Internal commands that only the leader issues. Clients cannot call them. */
 export const ScriptStep = {
   /** `sha source` */
   putScript: 'holdfast.script.put',
@@ -37,7 +37,10 @@ export const ScriptStep = {
 } as const
 
 const NOT_EVALUATED = error('ERR this node has no Lua runtime')
-/** A session stores error replies, so entries of earlier cluster versions must replay with the earlier text. */
+/**
+ * The cluster version that changed the error for FUNCTION FLUSH with too many arguments. Sessions store error replies, so
+ * entries of earlier versions must replay with the earlier text.
+ */
 const FLUSH_ARITY_VERSION = 4
 
 function spec(

@@ -26,7 +26,7 @@ export function needsLua(name: ByteString): boolean {
   return LUA_COMMANDS.has(name)
 }
 
-/** Goes through the leader's log, whatever its flags say. */
+/** Whether the command must go through the leader's log, regardless of its flags. */
 export function isLoggedScriptCommand(name: ByteString): boolean {
   return needsLua(name) || name === 'script|flush'
 }

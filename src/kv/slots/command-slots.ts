@@ -12,7 +12,7 @@ import { parseCursor } from '../scan.ts'
 import { SCRIPT_SLOT } from '../script/script-names.ts'
 import { slotOf } from '../slot.ts'
 
-/** Commands that name no key and cover all keys. */
+/** Commands that take no key argument and operate on the whole keyspace. */
 const ABOUT_ALL_KEYS: ReadonlySet<string> = new Set(['dbsize', 'flushall', 'flushdb', 'keys', 'randomkey'])
 
 export function isAboutAllKeys({ name }: CommandInfo): boolean {

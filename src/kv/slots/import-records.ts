@@ -35,7 +35,7 @@ import { changeSlots, rangeOfMove } from './scope.ts'
 import { type ImportRecords, Refusal } from './slot-command.ts'
 
 /**
- * How many more existing records than imported ones a step reads within its bounds. Any further ones take
+ * An import step reads at most this many more existing records than it imports. Any further records in its range need
  * another step.
  */
 const SURPLUS_MAX = 256
@@ -64,7 +64,7 @@ export function importRecords(transaction: KvTransaction, command: ImportRecords
     if (found.isKnown(key)) putRaw(transaction, key, before.get(key) ?? null, value, counts)
     before.delete(key)
   }
-  // The remaining records do not exist in the source group.
+  // Delete the remaining records, which do not exist in the source group.
   if (bounds !== null) for (const [key, value] of before) putRaw(transaction, key, value, null, counts)
   writeProgress(transaction, move, { ...progress, sequence: isAll ? sequence : progress.sequence, counts })
   return isAll ? 'ok' : Refusal.again
@@ -105,8 +105,8 @@ function readExistingKeys(transaction: KvTransaction, records: ImportRecords['re
 }
 
 /**
- * Removes about `limit` records of slots that have left, and drops the slots from the scope after the last
- * one. Returns the number removed.
+ * Removes about `limit` records of slots that have moved to another group, and drops those slots from the scope once their
+ * last record is removed. Returns the number removed, or `limit` if more work may remain.
  */
 export function clearSlots(transaction: KvTransaction, limit: number): number | undefined {
   const { scope } = transaction
@@ -129,7 +129,7 @@ export function clearSlots(transaction: KvTransaction, limit: number): number | 
   if (!isAll || found.some(({ records, isTruncated }) => isTruncated || records.length === limit))
     return limit
   transaction.changeScope(changeSlots(scope.ranges, first, last, null))
-  // Other ranges may be leaving too.
+  // Reply with `limit` so that the leader calls again, because other ranges may also be in the `leaving` state.
   return limit
 }
 

@@ -9,7 +9,7 @@ import { MOVE_FLOOR_KEY, moveProgressKey, readU64, u64Bytes } from '../record-ke
 import type { KvTransaction } from '../transaction.ts'
 
 export type MoveProgress = {
-  /** 0 if no epoch has begun, or FLUSHALL has ended it. */
+  /** The current attempt to copy the slots. 0 if no epoch has begun, or if FLUSHALL has ended it. */
   readonly epoch: number
   /** The sequence number of the last import. */
   readonly sequence: number
@@ -32,7 +32,10 @@ export function writeProgress(transaction: KvTransaction, move: number, progress
   transaction.write(META_PARTITION, moveProgressKey(move), progress === null ? null : format(progress))
 }
 
-/** Moves below this number that have no record here are over. Undefined if it is not in memory. */
+/**
+ * The floor of the move numbers: a lower-numbered move that has no record in this group is finished. Undefined if the floor
+ * is not in memory.
+ */
 export function moveFloor(transaction: KvTransaction): number | undefined {
   const stored = transaction.get(MOVE_FLOOR_KEY)
   return typeof stored === 'string' ? readU64(stored, 0) : stored === null ? 0 : undefined

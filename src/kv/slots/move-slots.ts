@@ -67,7 +67,7 @@ function receive(transaction: KvTransaction, command: BeginMove): Reply | undefi
   if (progress !== null) return progress.state === 'given up' ? Refusal.wrongState : 'ok'
   const scope = transaction.scope ?? bootstrapScope(command.founded)
   const isFree = scope.ranges.every((range) => range.last < first || range.first > last)
-  // A stalled driver that missed the end of the move must not restart it.
+  // A stalled leader that missed the end of the move must not restart it.
   if (move < floor || !isFree) return Refusal.wrongState
   transaction.changeScope(changeSlots(scope.ranges, first, last, { state: 'receiving', move, peer }))
   writeProgress(transaction, move, NOTHING_YET)
@@ -86,7 +86,7 @@ function send(transaction: KvTransaction, command: BeginMove): Reply | undefined
   if (known !== null) return known.state
   if (progress?.state === 'taken') return 'gone'
   const own = scope.ranges.find((range) => range.first <= first && range.last >= last)
-  // A stalled driver that missed the end of the move must not restart it.
+  // A stalled leader that missed the end of the move must not restart it.
   if (progress !== null || move < floor || own?.state !== 'serving') return Refusal.wrongState
   transaction.changeScope(changeSlots(scope.ranges, first, last, { state: 'sending', move, peer }))
   return 'sending'
@@ -126,7 +126,10 @@ function abandon(transaction: KvTransaction, move: number): Reply | undefined {
   return 'ok'
 }
 
-/** Deletes the records of moves below `floor`, whose outcomes all parties know. The floor replaces them. */
+/**
+ * Deletes the records of moves below `floor`, whose outcomes all parties know. The stored floor then marks those moves as
+ * finished.
+ */
 function forget(transaction: KvTransaction, floor: number): Reply | undefined {
   const known = moveFloor(transaction)
   const found = transaction.whole(moveProgressRange(floor, FORGET_BATCH_MAX))
@@ -136,7 +139,7 @@ function forget(transaction: KvTransaction, floor: number): Reply | undefined {
   return 'ok'
 }
 
-/** Begins an epoch. Slots imported in an earlier epoch are kept if their hashes match. */
+/** Begins a new copy attempt (epoch). Slots imported in an earlier epoch are kept if their hashes match. */
 function compare(transaction: KvTransaction, { move, epoch, hashes }: CompareSlots): Reply | undefined {
   const progress = progressOf(transaction, move)
   if (progress === undefined) return undefined
@@ -185,8 +188,8 @@ function become(
 }
 
 /**
- * Hashes of the wrong length belong to another move. Reject them, because a failed assertion would stop every
- * replica.
+ * Whether `hashes` holds one hash per slot. Hashes of the wrong length belong to another move, and are rejected instead of
+ * failing an assertion, which would stop every replica.
  */
 function isHashForEach({ first, last }: SlotRange, hashes: ByteString): boolean {
   return hashes.length === (last - first + 1) * HASH_BYTES

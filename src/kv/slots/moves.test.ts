@@ -174,7 +174,7 @@ assert(slotOf(OTHER) < HALF && SLOT >= HALF)
 
 describe('a moving slot range', () => {
   for (const isCold of [false, true]) {
-    test(`takes all its records along and leaves none behind, records ${isCold ? 'fetched on demand' : 'in memory'}`, () => {
+    test(`moves all its records to the target, records ${isCold ? 'fetched on demand' : 'in memory'}`, () => {
       const groups = makeGroups(isCold)
       const { source, target } = groups
       const untouched = createKvClient({ isCold })
@@ -204,7 +204,7 @@ describe('a moving slot range', () => {
     })
   }
 
-  test('is served by one group at any time, and the other redirects to it', () => {
+  test('is served by at most one group at a time, and the other group redirects to it', () => {
     const groups = makeGroups()
     const { source, target } = groups
     const slot = slotOf(OTHER)
@@ -236,7 +236,7 @@ describe('a moving slot range', () => {
     expect('refused', 4)
   })
 
-  test('takes its deduplication sessions along, so the target does not repeat a command', () => {
+  test('keeps its deduplication sessions, so the target does not repeat a command', () => {
     const groups = makeGroups()
     const tag: DedupTag = {
       id: 's'.repeat(16),
@@ -254,7 +254,7 @@ describe('a moving slot range', () => {
     assert.deepEqual(records, [])
   })
 
-  test('takes its logical time and revisions along, so expiry and watches stay correct', () => {
+  test('keeps its logical time and revisions, so expiry and watches stay correct', () => {
     const groups = makeGroups()
     const { source, target } = groups
     source.timeMs += 100_000
@@ -274,7 +274,7 @@ describe('a moving slot range', () => {
   })
 })
 
-describe('the driver of a move', () => {
+describe('the leader that coordinates a move', () => {
   test('can restart after many deletes, leaving no stale records and correct key counts', () => {
     const groups = makeGroups()
     const { source, target } = groups
@@ -316,7 +316,7 @@ describe('the driver of a move', () => {
     assert.deepEqual(move.begin(), ['ok', 'gone'])
   })
 
-  test('is rejected once another driver has begun a later epoch', () => {
+  test('is rejected once another leader has begun a later epoch', () => {
     const groups = makeGroups()
     groups.source.call('set', OTHER, 'old')
     const slot = slotOf(OTHER)
@@ -359,7 +359,7 @@ describe('the driver of a move', () => {
     assert.deepEqual(new Move(groups, 1, slot, slot).begin(), [Refusal.wrongState])
   })
 
-  test('cannot restart a finished move, however late it asks', () => {
+  test('cannot restart a finished move with a delayed request', () => {
     const groups = makeGroups()
     const { source, target } = groups
     const slot = slotOf(OTHER)
@@ -399,7 +399,7 @@ describe('FLUSHALL', () => {
     assert.deepEqual(move.takeOver(2), ['taken', 1])
   })
 
-  test('never touches frozen slots, whichever slots it names', () => {
+  test('is refused while any slot is frozen, even if it covers only other slots', () => {
     const groups = makeGroups()
     const { source } = groups
     source.call('set', OTHER, 'v')
@@ -415,7 +415,7 @@ describe('FLUSHALL', () => {
     assert.equal(showReply(source.call(OF_SLOTS, formatWithout(slot), 'flushall')), 'OK')
   })
 
-  test('and every other command on all keys must name the slots that it covers', () => {
+  test('and other whole-keyspace commands are refused unless they specify exactly the served slots', () => {
     const { source, target } = makeGroups()
     const slot = slotOf(OTHER)
     new Move({ source, target }, 1, slot, slot).begin()
@@ -521,7 +521,7 @@ test('the source keeps the records of frozen slots until it releases them', () =
   assert.equal(hashesOf(groups.source, slot, slot), before, 'records were deleted before the takeover')
 })
 
-test('the target of a move deletes the hash fields that expire later', () => {
+test('the target deletes hash fields that expire after the move', () => {
   const groups = makeGroups()
   const { source, target } = groups
   const pairs = Array.from({ length: 200 }, (_, at) => [`f${at}`, 'v']).flat()

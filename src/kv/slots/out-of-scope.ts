@@ -13,9 +13,8 @@ import { isAboutAllKeys, isScan, slotOfCursor, slotsOfCommand } from './command-
 import { formatSlots, rangeOfSlot, type Scope, servedSlots } from './scope.ts'
 
 /**
- * `holdfast.of SLOTS command …` runs the command only if this group serves exactly these slots. It wraps
- * commands on all keys, which run on several groups: without it, a slot that moves meanwhile could be counted
- * twice or not at all.
+ * `holdfast.of SLOTS command …` runs the command only if this group serves exactly these slots. It wraps whole-keyspace
+ * commands, which run on several groups: without it, a slot that moves meanwhile could be counted twice or not at all.
  */
 export const OF_SLOTS = 'holdfast.of'
 
@@ -68,8 +67,8 @@ function refusalOf(scope: Scope, args: readonly ByteString[]): ErrorReply | null
 }
 
 function servesExactly(scope: Scope, slots: string): boolean {
-  // Frozen records must stay as the target compared them, so no command on all keys may run, even one for
-  // other slots.
+  // Frozen records must not change after the target has compared them, so no whole-keyspace command may run, even one that covers
+  // only other slots.
   return scope.ranges.every(({ state }) => state !== 'frozen') && servedSlots(scope) === slots
 }
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 
-/** Operators see these under eRaft's names: Serving, BePulling (for two of them), Pulling and GCing. */
+/** The eRaft API reports these states as Serving, BePulling (both `sending` and `frozen`), Pulling and GCing. */
 export type SlotState = 'serving' | 'sending' | 'frozen' | 'receiving' | 'leaving'
 
 export type SlotRange = {

@@ -22,7 +22,7 @@ export type BeginMove = {
 export type StepOfMove =
   /** `forgetMoves` declares that all moves with a lower number are permanently over. */
   | { readonly kind: 'freezeSlots' | 'abandonSlots' | 'forgetMoves'; readonly move: number }
-  /** `counts` is the reply to `takeOverSlots`. */
+  /** `counts` holds the key counters from the target's reply to `takeOverSlots`. */
   | { readonly kind: 'releaseSlots'; readonly move: number; readonly counts: readonly number[] }
 
 /** `hashes` holds 8 bytes per slot, in slot order. */
@@ -50,8 +50,8 @@ export type ImportRecords = {
   /** Starts at 1 in each epoch and increases by one. */
   readonly sequence: number
   /**
-   * If set, `records` replaces everything in this key range. If null, each record stands alone, and a null
-   * value deletes it.
+   * If set, `records` replaces everything in this key range. If null, each record is applied individually, and a null value
+   * deletes it.
    */
   readonly bounds: { readonly from: ByteString; readonly to: ByteString } | null
   readonly records: readonly Found[]

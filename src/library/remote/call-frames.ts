@@ -10,7 +10,7 @@ import { ReplyError } from '../../client/resp-connection.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
 import { errorOf } from '../reply-error.ts'
 
-/** The lowest value of `proto-max-bulk-len`. */
+/** The maximum size of one chunk of a call. It equals the lowest allowed value of `proto-max-bulk-len`. */
 export const CHUNK_BYTES = 1024 * 1024
 
 export type EncodedCall = {

@@ -87,7 +87,7 @@ test('a write waits only for earlier reads that may touch its key', async (t) =>
   assert.deepEqual(await Promise.all(results), [null, 'OK', 'OK', [], 'OK'])
 })
 
-test('a read that follows a refused write is repeated after it', async (t) => {
+test('a read that follows a failed write is resent after that write', async (t) => {
   const { add, connection } = setUp(t)
   const results = [add('once', 'set', 'a'), add('read', 'get', 'a')]
   ;(await connection(0)).reply(UNAVAILABLE, 'old')
@@ -97,14 +97,14 @@ test('a read that follows a refused write is repeated after it', async (t) => {
   assert.deepEqual(await Promise.all(results), ['OK', 'new'])
 })
 
-test('a refused write is not repeated after a later write was applied', async (t) => {
+test('a failed write is not resent once a later write has been applied', async (t) => {
   const { add, connection } = setUp(t)
   const results = [add('once', 'set', 'a'), add('once', 'set', 'a')]
   ;(await connection(0)).reply(UNAVAILABLE, 'OK')
   assert.deepEqual(await Promise.all(results), ['noLeader', 'OK'])
 })
 
-test('a denial is final, and an unknown outcome if an earlier attempt may have been applied', async (t) => {
+test('a permission error is not retried, and is outcomeUnknown if an earlier attempt may have applied', async (t) => {
   const { add, connection } = setUp(t)
   const denied = { kind: 'error', text: 'NOPERM no' } as const
   const results = [add('once', 'set', 'a'), add('once', 'set', 'b')]
@@ -115,7 +115,7 @@ test('a denial is final, and an unknown outcome if an earlier attempt may have b
   assert.deepEqual(await Promise.all(results), ['NOPERM', 'outcomeUnknown'])
 })
 
-test('at the deadline, only a write that was sent has an unknown outcome', async (t) => {
+test('at the deadline, only a write that was already sent rejects with outcomeUnknown', async (t) => {
   const { add } = setUp(t, 200)
   const results = [add('once', 'set', 'a'), add('read', 'get', 'b'), add('once', 'set', 'b')]
   assert.deepEqual(await Promise.all(results), ['outcomeUnknown', 'deadlineExceeded', 'deadlineExceeded'])

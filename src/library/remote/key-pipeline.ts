@@ -2,12 +2,13 @@
  * Sends the key calls of one handle to one node at a time, in call order and without waiting for replies.
  *
  * After a failure, the calls without a result are resent in order to a node that answers, and request IDs deduplicate the
- * writes. Three rules keep the order through that:
+ * writes. Three rules preserve the call order when calls are resent:
  * - A write waits for earlier reads that may touch its keys, because a resent read must not see it.
  * - A read that follows a failed call is resent with it.
  * - A failed write is not resent once a later write has been applied. It rejects instead.
  *
- * The deadline counts from the later of a call's start and the last result, so a burst waits for as long as it makes progress.
+ * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
+ * results keep arriving.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -26,11 +27,11 @@ import type { RemoteHost } from './remote-host.ts'
 
 export type KeyRequest = {
   readonly name: string
-  /** The words of a Redis command, or an operation. */
+  /** The arguments of a Redis command, or an encoded HOLDFAST.CALL operation. */
   readonly message: readonly ByteString[] | EncodedCall
   readonly bytes: number
   readonly retry: 'read' | 'once' | 'unsafe'
-  /** The only key that it touches. Null: it may touch any. */
+  /** The only key that the request accesses. Null if it may access any key. */
   readonly key: ByteString | null
 }
 
@@ -53,7 +54,7 @@ type Entry = {
   failure: Error | undefined
 }
 
-/** Half of what a session of request IDs may have in progress. */
+/** The maximum number of requests in flight: half of the number that one write deduplication session allows. */
 const WINDOW_REQUESTS = 1_024
 const WINDOW_BYTES = 16 * 1024 * 1024
 const TICKS_PER_ATTEMPT = 4
@@ -73,7 +74,7 @@ export class KeyPipeline {
   #isChecking = false
   #lastFailure: Error | undefined
   #rounds = 0
-  /** Time is counted in timer callbacks, so that a stall of this process is not taken for one of the node. */
+  /** Time is counted in timer callbacks, so that a stall of this process is not mistaken for a stall of the node. */
   #ticks = 0
   #progressTick = 0
   #timer: NodeJS.Timeout | null = null
@@ -89,7 +90,7 @@ export class KeyPipeline {
     return this.#link?.host ?? null
   }
 
-  /** A command resolves with its reply, even an error reply; an operation with its result. */
+  /** For a Redis command, resolves with its reply, even an error reply. For an operation, resolves with its result. */
   add(request: KeyRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.#isIdle) this.#progressTick = this.#ticks
@@ -210,7 +211,7 @@ export class KeyPipeline {
     else this.#failed.push(entry)
   }
 
-  /** `error`: the result if no attempt can have been executed. */
+  /** Rejects the call with `outcomeUnknown` if an attempt may have been executed, and with `error` otherwise. */
   #giveUp(entry: Entry, reason: string, error: Error | undefined): void {
     entry.id?.release()
     const message = `${entry.request.name} may have been applied: ${reason}`
@@ -281,7 +282,10 @@ export class KeyPipeline {
     this.#proceed()
   }
 
-  /** Leaves a node only for one that does better: an election or a slow command delays every node alike. */
+  /**
+   * Switches to another node only if that node answers a probe and the current one does not, because an election or a slow
+   * command delays all nodes equally.
+   */
   async #checkHost(): Promise<void> {
     const link = this.#link
     if (link === null) return

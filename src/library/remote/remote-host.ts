@@ -20,10 +20,10 @@ import type { RemoteSettings } from './connect-options.ts'
 /** A connection that ignores pings for this many attempt timeouts is replaced. */
 export const SILENT_ATTEMPTS_MAX = 5
 export const PING = callWords(0, controlCall('ping'))
-/** The prefix of a reply that means "try another node" while a connection starts. */
+/** Matches an error reply during connection setup which means that the client should try another node. */
 const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
 
-/** Under memory pressure, a node stops reading from a connection with this much in progress. */
+/** Under memory pressure, a node stops reading from a connection that has more than this many request bytes in progress. */
 const BUSY_BYTES = 256 * 1024
 
 type Pending = PromiseWithResolvers<Outcome> & { readonly bytes: number }
@@ -95,7 +95,7 @@ export class RemoteHost implements Endpoint {
       })
     if (cause instanceof ReplyError && classifyErrorReply(cause.message) !== 'unavailable') return cause
     const message = `cannot connect to ${this.name}: ${describeFailure(cause)}`
-    // A certificate does not become valid within a deadline.
+    // Report a certificate error separately, because retrying until the deadline cannot fix it.
     const isCertificate = /CERT|SIGNATURE/.test((cause as NodeJS.ErrnoException).code ?? '')
     return isCertificate ? new UntrustedHostError(message, { cause }) : new NotSentError(message, { cause })
   }
@@ -134,7 +134,10 @@ export class RemoteHost implements Endpoint {
     this.#pending.delete(id)
   }
 
-  /** Counts intervals instead of time, so that a stall of this process is not taken for one of the node. */
+  /**
+   * Pings a silent connection, and closes it if it stays silent. Counts timer intervals instead of elapsed time, so that a
+   * stall of this process is not mistaken for a stall of the node.
+   */
   #watch(connection: RespConnection): NodeJS.Timeout {
     const { addresses, policy } = this.#settings
     const { attemptTimeoutMs, deadlineMs } = policy
@@ -144,7 +147,7 @@ export class RemoteHost implements Endpoint {
       seen = connection.chunksReceived
       if (silentIntervals === 1) connection.send(PING)
       if (silentIntervals < SILENT_ATTEMPTS_MAX) return
-      // A node that is busy with large calls stops reading, and so does not see the ping.
+      // A node that is busy with large calls stops reading and does not see the ping, so give it until the deadline.
       const isBusy = [...this.#pending.values()].reduce((sum, { bytes }) => sum + bytes, 0) > BUSY_BYTES
       if ((!isBusy && addresses.length > 1) || silentIntervals * attemptTimeoutMs >= deadlineMs)
         connection.close(new Error(`${this.name} does not reply`))

@@ -41,7 +41,7 @@ async function subscribeOn(
   { isPattern, names, onMessage }: SubscriptionRequest,
   { attemptTimeoutMs }: FailoverPolicy,
 ): Promise<RespConnection> {
-  // A node that is cut off from the others accepts a subscription, but would not receive their messages.
+  // Probe the node first: a partitioned node accepts a subscription, but would not receive messages from the other nodes.
   await host.probe()
   const connection = await host.open()
   connection.onReply = (reply) => {

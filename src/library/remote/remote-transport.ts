@@ -22,11 +22,20 @@ import { KeyPipeline } from './key-pipeline.ts'
 import { RemoteHost, UntrustedHostError } from './remote-host.ts'
 import { subscribeRemotely } from './remote-subscription.ts'
 
-/** Further calls wait in the client, where their deadline does not run. */
+/**
+ * The maximum number of operations in flight. Further calls are queued in the client, and their deadline starts when they
+ * leave the queue.
+ */
 const WINDOW_CALLS = 256
-/** For calls that may take any time, such as a backup, while their node answers pings. */
+/**
+ * The longest possible timer delay. It is the deadline of calls that may take any time while their node answers pings, such
+ * as a backup.
+ */
 const TIMER_MS_MAX = 2 ** 31 - 1
-/** Leaves room for other calls within the node's limit for a connection. Further waits poll. */
+/**
+ * The maximum number of blocking commands that wait on the node; further ones poll. It leaves capacity for other calls
+ * within the node's per-connection limit.
+ */
 const WAITS_MAX = 10_000
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
 
@@ -48,7 +57,7 @@ export class RemoteTransport implements Transport {
 
   constructor(settings: RemoteSettings) {
     const hosts = settings.addresses.map((address) => new RemoteHost(address, settings))
-    // The window limits the calls.
+    // Disable the failover limit on pending calls, because `WINDOW_CALLS` already bounds them.
     const policy = { ...settings.policy, pendingMax: Number.POSITIVE_INFINITY }
     this.#settings = settings
     this.#hosts = hosts
@@ -106,7 +115,7 @@ export class RemoteTransport implements Transport {
       this.#waits -= 1
       if (outcome?.[0] === 'answered' && !isError(outcome[1] as Reply)) return
     }
-    // The next attempt of the command fails over, or reports the error.
+    // Back off and return. The next attempt of the command fails over or reports the error.
     if (this.#closing === null)
       await delay(Math.random() * policy.backoffMaxMs, undefined, { signal }).catch(() => null)
   }
@@ -136,7 +145,8 @@ export class RemoteTransport implements Transport {
     for (const { length } of words) bytes += length
     const retry = native?.retry ?? 'once'
     const key = native?.hasOneKey === true ? (words[1] ?? null) : null
-    // A node closes a connection that exceeds `proto-max-bulk-len`, but answers an operation with an error.
+    // Send a large command as an operation: a node closes the connection if a plain command exceeds `proto-max-bulk-len`, but
+    // answers an operation with an error.
     const isNative = native !== undefined && bytes <= CHUNK_BYTES
     const message = isNative ? words : encodeCall('command', this.#settings.database, [words])
     return this.#keys.add({ name, message, bytes, retry, key })
@@ -174,7 +184,7 @@ export class RemoteTransport implements Transport {
       outcome = await this.#failover.run(request)
     } catch (error) {
       const last = (error as Error).cause as Outcome | undefined
-      // The node's own error says more than the deadline.
+      // Prefer the node's last error, which is more informative than a deadline error.
       const isExplained =
         error instanceof FailoverError &&
         Array.isArray(last) &&

@@ -8,7 +8,10 @@ import { resolveOptions } from '../../runtime/options/resolve-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import type { Listeners } from '../../runtime/start-runtime.ts'
 
-/** The other options concern a process or a cluster, or have a counterpart in `OpenOptions`. */
+/**
+ * Matches the server options that `settings` accepts. The other options concern a process or a cluster, or have a
+ * counterpart in `OpenOptions`.
+ */
 const SETTING =
   /^(max|min|backup|archive|snapshot|restore|scrub|resume|alert|hold|legacy|client)-|^(log-level|node-id|groups|password-file|drain-timeout|advertise-host|force-insecure-bind)$/
 

@@ -38,7 +38,7 @@ const lifecycle = {
     const keys = windowedKeys(node.openKeySession())
     executor = createExecutor({ node, toStoreUrl, principal: node.access.system, origin, keys })
     void node.failed.then((error) => post({ kind: 'failed', error: fieldsOf(error) }))
-    // Node.js would write the cache only at a clean exit, which many applications never make.
+    // Flush the compile cache now. Node.js would write it only on a clean exit, and many applications never exit cleanly.
     setImmediate(flushCompileCache)
     const { redis, milvus, http } = runtime.endpoints
     return { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }

@@ -1,4 +1,4 @@
-/** A value that does not fit its field. The caller adds where the value came from. */
+/** The error for a value that is invalid for its field. The caller adds the value's location to the message. */
 import { isTypedArray } from 'node:util/types'
 
 const SHOWN_CHARS_MAX = 40

@@ -38,7 +38,7 @@ export class ColumnBuilder {
     return this.#bytes
   }
 
-  /** `values`: one for each field. Throws a `BadValue` that names the field, and then adds nothing. */
+  /** Adds a row with one value per field. If a value is invalid, throws a `BadValue` that names the field, and adds nothing. */
   add(values: readonly unknown[]): void {
     const row = this.#fields.map((field, at) => convert(field, values[at]))
     this.#bytes += sizeOf(row)

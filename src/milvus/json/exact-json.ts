@@ -3,7 +3,10 @@ import { isTypedArray } from 'node:util/types'
 
 const { rawJSON } = JSON as unknown as { rawJSON: (text: string) => unknown }
 const DEPTH_MAX = 128
-/** The size limit of a JSON field. Converting millions of digits would take minutes. */
+/**
+ * The maximum number of digits in an integer, equal to the size limit of a JSON field. Converting millions of digits would
+ * take minutes.
+ */
 const DIGITS_MAX = 65_536
 
 /** Throws a `SyntaxError`. A reviver is ten times slower, so only a text with a large integer is parsed with one. */

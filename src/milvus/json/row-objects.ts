@@ -1,4 +1,4 @@
-/** The columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
+/** Converts the columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
 import { Buffer } from 'node:buffer'
 import { type DataType, vectorBytes } from '../../vector/schema.ts'
 import type { FieldDataMessage, IdsMessage, ScalarFieldMessage, VectorFieldMessage } from '../messages.ts'

@@ -1,6 +1,6 @@
 /**
- * A scalar as JSON or a file reader presents it → the value that a column message takes. A conversion is accepted only if it loses
- * nothing, such as "7" for an integer or 7 for a string. Throws `BadValue`.
+ * Converts a scalar from JSON or a file reader to the value for a column message. Only lossless conversions are accepted,
+ * such as "7" for an integer or 7 for a string. Throws `BadValue`.
  */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
@@ -111,7 +111,7 @@ function toGeometry(value: unknown): Uint8Array {
   return Buffer.from(value)
 }
 
-/** Bytes are JSON text, which is stored as it is. */
+/** A byte array is treated as JSON text and stored unchanged. */
 function toJson(field: Field, value: unknown): Uint8Array {
   let bytes: Uint8Array
   try {

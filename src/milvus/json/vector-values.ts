@@ -1,4 +1,4 @@
-/** A vector as JSON or a file reader presents it → its bytes. Throws `BadValue`. */
+/** Converts a vector from JSON or a file reader to its bytes. Throws `BadValue`. */
 import { Buffer } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
 import { DataType, type Field, vectorBytes } from '../../vector/schema.ts'

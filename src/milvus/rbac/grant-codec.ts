@@ -22,8 +22,9 @@ export function nameIn(entity: Entity): string {
 }
 
 /**
- * The v1 API has no levels, and the Node.js SDK cannot name a database in it. As in Milvus, a privilege that is wider than
- * the named object is therefore granted at its own level. `database` is the default.
+ * Decodes a grant of the v1 API, which has no privilege levels and in which the Node.js SDK cannot specify a database. As in
+ * Milvus, a privilege whose level is wider than the named object is therefore granted at the privilege's level. `database`
+ * is used if the grant specifies none.
  */
 export function decodeGrantV1(
   entity: GrantEntity,

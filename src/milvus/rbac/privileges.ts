@@ -1,13 +1,13 @@
 /** Milvus' privileges and built-in privilege groups. Privileges of unsupported features are included, so that existing scripts can grant them. */
 import type { PrivilegeGroup } from '../../auth/model.ts'
 
-/** In a grant: every database, collection, user or privilege. */
+/** The wildcard in a grant: it matches every database, collection, user or privilege. */
 export const ANY = '*'
 
 /** The scope that a grant must cover: all databases, all collections of one database, or one collection. */
 export type Level = 'Cluster' | 'Database' | 'Collection'
 
-/** Each level has three groups, and each of those includes the one before it. */
+/** Each level has three built-in privilege groups. Each group includes the privileges of the previous one. */
 const TIERS = {
   Collection: {
     ReadOnly: [
@@ -131,7 +131,7 @@ const LEGACY_GROUPS: readonly PrivilegeGroup[] = [
   },
 ]
 
-/** Collection privileges that the v1 grant API files under the object type Global. */
+/** Collection privileges to which the v1 grant API assigns the object type Global. */
 const GLOBAL_IN_V1: readonly string[] = [
   'DescribeCollection',
   'CreateAlias',

@@ -5,7 +5,7 @@ import { ANY, COLLECTION_PRIVILEGES, expandPrivilege, levelOf, type Privilege } 
 
 export type QualifiedName = { readonly database: string; readonly collection: string }
 
-/** The SDKs describe a collection before they write to it or search it. */
+/** Implied by every collection privilege, because the SDKs describe a collection before they write to it or search it. */
 const DESCRIBE: readonly Privilege[] = ['DescribeCollection', 'IndexDetail', 'DescribeAlias', 'ListAliases']
 
 const IMPLIED: Partial<Record<Privilege, readonly Privilege[]>> = {
@@ -27,7 +27,7 @@ export class Rights {
       for (const privilege of expandPrivilege(grant, groups) ?? []) this.#addGranted(privilege, grant)
   }
 
-  /** An omitted argument, like `*`, asks for all databases or names. */
+  /** An omitted `database` or `name` means `*`: the privilege is required on all databases or names. */
   allows(privilege: Privilege, database: string = ANY, name: string = ANY): boolean {
     if (this.isAdmin) return true
     const databases = this.#scopes.get(privilege)
@@ -51,7 +51,10 @@ export class Rights {
     return true
   }
 
-  /** Grants name collections, so giving a collection or its copy another name could add privileges on its rows. */
+  /**
+   * Whether the user has a collection privilege on `to` that it lacks on `from`. Grants refer to collections by name, so
+   * giving a collection or its copy the name `to` would then add privileges on its rows.
+   */
   gainsByNaming(from: QualifiedName, to: QualifiedName): boolean {
     return COLLECTION_PRIVILEGES.some(
       (privilege) =>
@@ -60,7 +63,10 @@ export class Rights {
     )
   }
 
-  /** A member of a group has no effect if the grant is narrower than the member's level. */
+  /**
+   * Adds one privilege of a grant. A privilege from a group is ignored if the grant's scope is narrower than the privilege's
+   * level.
+   */
   #addGranted(privilege: Privilege, { objectType, database, objectName }: Grant): void {
     const level = levelOf(privilege)
     if (level === 'Cluster') {

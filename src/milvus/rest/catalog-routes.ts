@@ -19,7 +19,7 @@ const DATABASE = { dbName: NAME }
 const PARTITION = { ...COLLECTION, partitionName: NAME }
 const PARTITIONS = { ...COLLECTION, partitionNames: NAME.array().min(1, 'must not be empty') }
 const ALIAS = { ...COLLECTION, aliasName: NAME }
-/** An alias names its collection, so Milvus ignores `collectionName`. */
+/** An alias already identifies its collection, so Milvus ignores `collectionName`. */
 const ALIAS_ALONE = { collectionName: OPTIONAL_TEXT, aliasName: NAME }
 
 const alterDatabase = command('AlterDatabase', { ...DATABASE, properties: VALUES }, (body) => ({

@@ -5,7 +5,7 @@ const SETTINGS_MAX = 65_536
 /** The members of a request that its route checks itself, stopping at the first error. */
 const PAYLOAD = /^(data|ids?|exprParams)$/i
 
-/** Refuses a body with too many values outside its payload, or with a number there that overflows a double. */
+/** Rejects a body that has too many values outside the `PAYLOAD` members, or a number outside them that overflows a double. */
 export function checkSettings(body: unknown): void {
   let count = 0
   const visit = (name: string, value: unknown, isRequest: boolean): void => {

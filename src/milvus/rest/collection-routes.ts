@@ -47,7 +47,7 @@ type Token = { readonly token: string } & Readonly<
 
 const LOAD_STATES = ['LoadStateNotExist', 'LoadStateNotLoad', 'LoadStateLoading', 'LoadStateLoaded'] as const
 const COMPACTION_STATES = ['UndefiedState', 'Executing', 'Completed']
-/** The Node.js SDK's types have one name where Milvus has a list. */
+/** Accepts one name or a list, because the Node.js SDK's types declare a single name where Milvus expects a list. */
 const ONE_OR_MORE = z.union(
   [z.string().transform((name) => [name]), z.array(z.string())],
   'expected a list of strings',

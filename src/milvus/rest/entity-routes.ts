@@ -34,7 +34,7 @@ type Row = Readonly<Record<string, unknown>>
 type Mutation = { readonly IDs: IdsMessage; readonly delete_cnt: string }
 
 export const LIMIT_DEFAULT = 100
-/** Checks only the list, because the schema decides what its items may be. */
+/** Checks only that the value is a non-empty list. The items are validated later against the collection's schema. */
 export const LIST = z.custom<unknown[]>(
   (value) => Array.isArray(value) && value.length > 0,
   'must be an array that is not empty',
@@ -138,7 +138,7 @@ export function readRequest(
   }
 }
 
-/** Integers may be given as strings, as responses have them without Accept-Type-Allow-Int64. */
+/** Integer IDs may be given as strings, because responses return them as strings unless Accept-Type-Allow-Int64 is set. */
 export function idsMessage(key: Field, ids: readonly unknown[]): IdsMessage {
   const keys = ids.map((id, at): Scalar => {
     try {
@@ -155,7 +155,10 @@ function filterRequest(body: { readonly filter: string; readonly exprParams: Row
   return { expr: body.filter, expr_template_values: templateValues(body.exprParams) }
 }
 
-/** Reads the current schema: the server could not tell a filter on the key of a dropped collection from a valid one. */
+/**
+ * Builds a filter on the primary key. Bypasses the schema cache, because the server could not detect that the filter uses
+ * the key field of a dropped collection.
+ */
 async function keysFilter(call: RestCall, collection: string, ids: readonly unknown[]): Promise<object> {
   const key = primaryKeyOf(await readSchema(call, collection))
   const { int_id, str_id } = idsMessage(key, ids)
@@ -217,7 +220,7 @@ function valuesOf(
   return written.map(({ name, isDynamic }) => {
     if (isDynamic) return extra.length === 0 ? null : Object.fromEntries(extra)
     if (Object.hasOwn(row, name)) return row[name]
-    // The column would set the stored value to null.
+    // Reject a missing field in a partial update: its column would overwrite the stored value with null.
     if (isPartial)
       throw new BadValue(`field '${name}' is missing; all rows of a partial update must have the same fields`)
     return null

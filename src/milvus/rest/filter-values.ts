@@ -1,4 +1,4 @@
-/** `exprParams`, the values for the `{names}` of a filter → Milvus' template values. */
+/** Converts `exprParams`, the values for the `{name}` placeholders of a filter, to Milvus' template values. */
 import { Buffer } from 'node:buffer'
 import { stringifyExactJson } from '../json/exact-json.ts'
 import type { TemplateArrayMessage, TemplateValueMessage } from '../messages.ts'

@@ -43,7 +43,7 @@ type IndexDescription = {
 const INDEX_STATES = ['IndexStateNone', 'Unissued', 'InProgress', 'Finished', 'Failed']
 const INDEX = { ...COLLECTION, indexName: NAME }
 
-/** Milvus' documentation has put the index type in each of three places. */
+/** Accepts the index type in three places, because Milvus' documentation has used each of them. */
 export const INDEX_PARAMS: z.ZodType<IndexRequest[]> = z.array(
   object({
     fieldName: NAME,
@@ -133,7 +133,7 @@ export async function listIndexes(call: RestCall, collectionName: string): Promi
   }
 }
 
-/** The value that several spellings of one setting have, if any. */
+/** Returns the value of a setting that has several spellings, or undefined if none is given. Throws if the values differ. */
 export function agreed<Value>(what: string, ...given: readonly (Value | undefined)[]): Value | undefined {
   const values = given.filter((value) => value !== undefined && value !== null && value !== '')
   const texts = values.map((value) => (typeof value === 'string' ? value : stringifyExactJson(value)))

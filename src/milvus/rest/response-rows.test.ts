@@ -16,7 +16,7 @@ test('a result above 64 MiB is refused before conversion', () => {
   assert.throws(() => responseRows({ allowsInt64: true } as RestCall, [column]), { code: 1102 })
 })
 
-test('a float is printed briefly and reads back as the same float', () => {
+test('a float is printed as a short decimal that parses back to the same float', () => {
   for (const value of [0.1, -3.14, 1e-30, 16_777_216, 3.4028235e38, 0.33333334])
     assert.equal(shortFloat(Math.fround(value)), value)
   const bits = Uint32Array.from({ length: 20_000 }, (_, at) => Math.imul(at, 0x9e37_79b1))

@@ -1,4 +1,4 @@
-/** The columns of a reply → rows as Milvus' REST API returns them. */
+/** Converts the columns of a reply to rows in the format of Milvus' REST API. */
 import { Buffer } from 'node:buffer'
 import { DataType } from '../../vector/schema.ts'
 import { idsFromMessage, rowsFromMessages } from '../json/row-objects.ts'
@@ -8,7 +8,7 @@ import type { RestCall } from './route.ts'
 
 type Row = Record<string, unknown>
 
-/** The JSON text is several times larger, and must fit into one string. */
+/** The maximum size of a result before conversion. Its JSON text is several times larger, and must fit into one string. */
 const RESULT_BYTES_MAX = 64 * 1024 * 1024
 /** Up to this power of ten a double is exact, so scaling by it rounds only once. */
 const EXACT_EXPONENT_MAX = 22

@@ -1,6 +1,6 @@
 /** A failed REST request. As in Milvus, most failures have HTTP status 200 and a nonzero `code` in the body. */
 
-/** Milvus' codes for failures that only REST has. Failures of the RPCs keep their own. */
+/** Milvus' error codes for failures that occur only in the REST API. RPC failures keep their own codes. */
 export const RestCode = {
   unavailable: 2,
   internal: 5,

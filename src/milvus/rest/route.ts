@@ -7,7 +7,7 @@ import { checkSettings } from './check-settings.ts'
 import { RestCode, RestError } from './rest-error.ts'
 
 export type KnownSchema = { readonly fields: readonly Field[]; readonly timestamp: string }
-/** By database and collection name. */
+/** Cached schemas, keyed by database and collection name. */
 export type SchemaCache = Map<string, KnownSchema>
 
 export type RestCall = {
@@ -31,7 +31,7 @@ export const OPTIONAL_TEXT = z.string().default('')
 export const FLAG = z.union([z.boolean(), z.stringbool()], 'expected true or false')
 export const VALUES = z.record(z.string(), z.unknown())
 export const COLLECTION = { collectionName: NAME }
-/** A number or its decimal text → the text, as in gRPC messages. */
+/** Accepts a number or a decimal string and returns the string, which is how gRPC messages represent 64-bit integers. */
 export const INT64 = z
   .union(
     [z.int(), z.bigint(), z.string().regex(/^-?\d{1,19}$/, 'expected an integer')],
@@ -48,7 +48,7 @@ export function unsupported(advice: string): z.ZodType {
   return z.unknown().refine(isEmpty, `is not supported: ${advice}`).optional()
 }
 
-/** Refuses unknown members. As in Milvus, names match in any case and null means absent. */
+/** An object schema that rejects unknown members. As in Milvus, names are case-insensitive and null means absent. */
 export function object<Shape extends z.ZodRawShape>(shape: Shape): z.ZodType<BodyOf<Shape>> {
   const names = new Map(Object.keys(shape).map((name) => [name.toLowerCase(), name]))
   const normalize = (value: unknown): unknown => {
@@ -102,7 +102,7 @@ export function named({ collectionName }: { readonly collectionName: string }): 
   return { collection_name: collectionName }
 }
 
-/** Values other than strings travel as JSON. */
+/** Converts an object to key-value pairs. Values other than strings are encoded as JSON. */
 export function toPairs(values: Readonly<Record<string, unknown>>): KeyValue[] {
   return Object.entries(values)
     .filter(([, value]) => value !== undefined && value !== null)

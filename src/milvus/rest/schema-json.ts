@@ -1,4 +1,4 @@
-/** Fields and functions as REST bodies and responses have them ↔ Milvus' messages. */
+/** Converts fields and functions between their form in REST bodies and responses and Milvus' messages. */
 import { z } from 'zod'
 import { DataType } from '../../vector/schema.ts'
 import { typeName } from '../data-types.ts'
@@ -67,7 +67,7 @@ export const FUNCTION: z.ZodType<FunctionSchemaMessage> = object({
   params: toPairs(params),
 }))
 
-/** The RPC refuses a value that does not fit the field's type. */
+/** Encodes a field's default value. The RPC later rejects a value that does not match the field's type. */
 function defaultOf(name: string, type: DataType, value: unknown): ValueFieldMessage {
   if (type === DataType.int64 || typeof value === 'bigint') {
     const { data } = INT64.safeParse(value)
@@ -100,7 +100,7 @@ export function describeField(field: FieldSchemaMessage): object {
   }
 }
 
-/** Milvus shows the protobuf union as Go names it. */
+/** Formats a default value as Milvus does: the members of the protobuf union have their Go names. */
 function describeDefault(value: ValueFieldMessage): object {
   return {
     Data: {

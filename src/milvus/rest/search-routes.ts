@@ -50,7 +50,7 @@ const RANKING = {
   }).optional(),
   functionChains: unsupported('use functionScore'),
   searchAggregation: unsupported('use groupingField'),
-  // Inside a hybrid search, the outer list decides.
+  // In a hybrid search, only the top-level `outputFields` applies; those of the inner searches are ignored.
   outputFields: NAMES,
 }
 
@@ -197,11 +197,11 @@ function parameterName(given: string): string {
   return name === 'topk' || name === 'top_k' ? 'limit' : name
 }
 
-/** The hits of all queries in one list; `topks` counts those of each. */
+/** Returns the hits of all queries in one list. `topks` has the number of hits of each query. */
 function response(call: RestCall, { results }: SearchReply, parameters: Parameters): object {
   const rows = responseRows(call, results.fields_data)
   const scores = unpackFloats(results.scores)
-  // A rounded score arrives as the next float away from zero, for clients that truncate.
+  // The RPC returns a rounded score as the next float away from zero, for clients that truncate, so round it again.
   const digits = Number(parameters['round_decimal'] ?? -1)
   const data = responseIds(call, results.ids).map((id, at) => {
     const score = shortFloat(scores[at] as number)

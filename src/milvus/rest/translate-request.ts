@@ -1,5 +1,5 @@
 /**
- * Milvus' REST API v2 (docs/reference/rest.md): the bytes of a request → RPCs → the text of the response.
+ * Milvus' REST API v2 (docs/reference/rest.md). Translates a request body into RPCs, and their replies into the response text.
  *
  * Failure model: rejects with a `RestError` for the client; any other error is a bug.
  */
@@ -29,7 +29,7 @@ export type RestRequest = {
 /** Calls a method of the Milvus service and resolves to its reply, whether that reports success or failure. */
 export type Rpc = (method: string, request: object) => Promise<unknown>
 
-/** By path below /v2/vectordb/. */
+/** The routes, keyed by their path below /v2/vectordb/. */
 export const ROUTES: Routes = {
   ...CATALOG_ROUTES,
   ...COLLECTION_ROUTES,
@@ -75,7 +75,7 @@ function parseBody(bytes: Uint8Array): unknown {
   }
 }
 
-/** A reply has its status in `status`, or is one. */
+/** Throws if the reply reports a failure. A reply either has a `status` field or is itself a status. */
 function succeeded(reply: unknown): unknown {
   const { code, reason } = (reply as { readonly status?: Status }).status ?? (reply as Status)
   if (code !== 0) throw new RestError(code, reason)

@@ -21,13 +21,13 @@ export type AclLogEntry = AclEvent & {
 
 const ENTRIES_MAX = 128
 const TEXT_BYTES_MAX = 1024
-/** An event joins an equal one among this many recent entries, if that was updated within `GROUPING_MS`. */
+/** An event is merged into an identical entry among this many recent entries, if that entry was updated within `GROUPING_MS`. */
 const GROUPING_ENTRIES = 10
 const GROUPING_MS = 60_000
 const REASONS = { command: 'command', role: 'command', key: 'key', channel: 'channel' } as const
 
 export class AclLog {
-  /** Since the process started. */
+  /** The number of events by reason since the process started. */
   readonly totals: Record<AclEvent['reason'], number> = { auth: 0, command: 0, key: 0, channel: 0 }
   readonly #wallMs: () => number
   #entries: AclLogEntry[] = []
@@ -73,7 +73,7 @@ export class AclLog {
   }
 
   addDenial({ reason, object }: Denial, where: Pick<AclEvent, 'context' | 'user' | 'client'>): void {
-    // Redis does not list a denied option of SORT.
+    // As in Redis, a denied SORT option is not logged.
     if (reason !== 'sort') this.add({ ...where, reason: REASONS[reason], object })
   }
 

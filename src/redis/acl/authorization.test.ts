@@ -56,7 +56,7 @@ test('the audit log has the commands that ran, and the parameters of CONFIG SET 
   ])
 })
 
-test('errors name a missing user name and the admin role', async () => {
+test('error messages report a missing user name and a missing admin role', async () => {
   const { call } = await begin()
   assert.match(await call('ACL SETUSER >app-secret on'), /^-ERR ACL SETUSER needs a user name/)
   assert.match(await call('AUTH app pw', 'HOLDFAST.PLACEMENT SHOW'), /it requires the admin role/)

@@ -38,13 +38,13 @@ export function authorize(
   if (entry.allowedBeforeAuth) return null
   const principal = principalOf(session, server)
   if (principal === null) return AUTHENTICATION_REQUIRED
-  // The status costs a clock read, so the requests of one chunk share it.
+  // Checking the principal's status reads the clock, so check it only once for all requests of an input chunk.
   if (session.confirmedAtMs !== readMs) {
     const { status } = principal
     if (status !== 'active') return status === 'revoked' ? AUTHENTICATION_REQUIRED : usersUnavailable()
     session.confirmedAtMs = readMs
   }
-  // The connection authorizes the wrapped command or operation.
+  // Skip the check for HOLDFAST.ONCE and HOLDFAST.CALL: the connection authorizes the wrapped command or operation.
   const denial = entry.run === 'once' || entry.run === 'call' ? null : check(principal, entry.info, args)
   if (denial !== null) {
     recordDenial(session, server, entry.info, denial, session.transaction.isOpen)
@@ -70,7 +70,7 @@ export function authorizeQueue(session: RedisSession, server: ServerFacts, queue
     }
     const refusal = authorizeQueued(session, server, command)
     if (refusal === null) return command
-    // The name changes, so that a denied SELECT does not choose the database of the following commands.
+    // Rename the command, so that a denied SELECT does not change the database of the following commands.
     return { args, entry: { ...entry, info: { ...info, name: 'denied' }, run: () => refusal } }
   })
 }
@@ -131,7 +131,10 @@ export function reauthorize(session: RedisSession<TableEntry>, server: ServerFac
   )
 }
 
-/** For a command of which only some forms need the admin role. Null if the user has it. */
+/**
+ * Checks the admin role for a command that needs it only in some forms. Returns the error reply, or null if the user has the
+ * role.
+ */
 export function requireAdminRole(
   session: RedisSession,
   server: ServerFacts,
@@ -153,7 +156,7 @@ export function mayReadKey({ principal }: Pick<RedisSession, 'principal'>, key: 
   return principal === null || principal.permissions.isAdmin || checkerOf(principal.permissions).mayRead(key)
 }
 
-/** For a caller without a connection, who must audit the refusal. Null if the command may run. */
+/** Checks a command for a caller that has no connection and must audit a denial itself. Returns null if the command may run. */
 export function refusalFor(
   principal: Principal,
   info: CommandInfo,
@@ -199,7 +202,7 @@ export function audit(
   server.access.audit(target === undefined ? event : { ...event, target })
 }
 
-/** As the audit log names a command: `CONFIG SET`. */
+/** The command's name in the audit log, such as `CONFIG SET`. */
 export function actionOf({ name }: CommandInfo): string {
   return name.toUpperCase().replace('|', ' ')
 }

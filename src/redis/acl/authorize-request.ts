@@ -19,7 +19,7 @@ export function refusalOf(
 ): ErrorReply | null {
   const nowMs = server.monotonicMs()
   for (const args of plainCommandsOf(request)) {
-    // The check and the state machine must see the same bytes.
+    // Reject arguments that are not byte strings, so that the ACL check and the state machine see the same bytes.
     if (!args.every((arg) => typeof arg === 'string' && !/[\u0100-\uffff]/.test(arg))) return NOT_BYTES
     const entry = table.describe(args[0] as ByteString) as TableEntry | null
     const refusal = entry === null ? unknownCommand(args) : authorize(session, server, entry, args, nowMs)

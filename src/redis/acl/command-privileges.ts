@@ -5,7 +5,10 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { lowerCase } from '../lower-case.ts'
 
-/** Bits. `any` is for metadata such as the type or length: a pattern with either permission suffices. */
+/**
+ * Key permissions, as bit flags. `any` is for metadata such as the type or length: a key pattern with either permission
+ * suffices.
+ */
 export const KeyAccess = { any: 0, read: 1, write: 2, readWrite: 3 } as const
 export type KeyAccess = (typeof KeyAccess)[keyof typeof KeyAccess]
 
@@ -14,7 +17,10 @@ export type Privilege =
   | { readonly kind: 'public' }
   | { readonly kind: 'command' }
   | { readonly kind: 'adminRole' }
-  /** A rule that names the command, and read access to all keys and channels: it reveals other users' requests. */
+  /**
+   * Requires a rule that names the command, and read access to all keys and channels, because the command reveals other
+   * users' requests.
+   */
   | { readonly kind: 'allData' }
   /** `others` applies to every key after the first. */
   | { readonly kind: 'keys'; readonly first: KeyAccess | AccessOfArguments; readonly others: KeyAccess }
@@ -136,21 +142,24 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
   [{ kind: 'keys', first: accessOfBitfield, others: readWrite }, 'bitfield'],
 ]
 
-/** By command name; a subcommand is `container|subcommand`. */
+/** The required privileges, keyed by command name. A subcommand's name is `container|subcommand`. */
 export const PRIVILEGES: ReadonlyMap<string, Privilege> = new Map(
   DECLARATIONS.flatMap(([privilege, ...lines]) =>
     lines.flatMap((line) => line.split(' ')).map((name) => [name, privilege] as const),
   ),
 )
 
-/** They affect all users, whatever the key patterns of the caller. */
+/** These commands are audited because they affect all users, regardless of the caller's key patterns. */
 const AUDITED: ReadonlySet<string> = new Set(
   `client|kill client|pause flushall flushdb monitor script|flush swapdb ${subcommands('function', 'delete flush load restore')}`.split(
     ' ',
   ),
 )
 
-/** Administrative actions for the audit log, without status queries. ACL changes and CONFIG SET record themselves. */
+/**
+ * Whether the command is an administrative action for the audit log. Status queries are not. ACL changes and CONFIG SET
+ * write their own audit records.
+ */
 export function isAudited(name: string): boolean {
   if (PRIVILEGES.get(name)?.kind === 'adminRole')
     return !/^acl\||\|(describe|jobs?|list|show|status)$/.test(name)

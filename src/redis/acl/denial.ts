@@ -11,7 +11,7 @@ export type Denial = {
   readonly position: number
 }
 
-/** For ACL DRYRUN. Other replies omit keys and channels, because clients log errors. */
+/** Describes a denial for ACL DRYRUN. Other replies omit keys and channels, because clients log errors. */
 export function explainDenial(user: ByteString, { reason, object }: Denial): ByteString {
   if (reason === 'sort') return `${object} option of SORT denied due to insufficient ACL permissions.`
   if (reason === 'key' || reason === 'channel')

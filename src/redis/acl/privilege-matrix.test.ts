@@ -1,4 +1,4 @@
-/** Every command of the table, sent by each kind of client. A command without a declared privilege fails here. */
+/** Sends every command in the table as each kind of client. The test fails for a command without a declared privilege. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
@@ -26,7 +26,7 @@ const hasChannels = ({ name }: CommandInfo): boolean => /^[ps]?(subscribe|publis
 const needsAdminRole = ({ name }: CommandInfo): boolean =>
   /^(holdfast\.\w+\|(?!help)|resume$|scrub$|acl\|(set|del)user$)/.test(name)
 
-/** `1` is valid as a key, a channel and a key count. */
+/** Builds a call of the command. Its arguments are `1`, which is valid as a key, a channel and a key count. */
 function callOf({ name, arity }: CommandInfo): string[] {
   if (name === 'holdfast.once') return [name, '0'.repeat(32), '1', '1', '1', 'set', '1', '1']
   if (name === 'xread') return [name, 'streams', '1', '0']
@@ -47,7 +47,7 @@ test('every command declares its privilege and its categories', () => {
   }
 })
 
-test(`${COMMANDS.length} commands are allowed or refused according to the client`, async () => {
+test(`each of ${COMMANDS.length} commands is allowed or denied according to the client's permissions`, async () => {
   const server = createStubServer(REDIS_COMMANDS, 'secret')
   let executed = 0
   /** Sends the commands on a new connection and returns the reply to the last. */
@@ -93,7 +93,7 @@ test(`${COMMANDS.length} commands are allowed or refused according to the client
       executed = 0
       const reply = await send(...before, callOf(info))
       const found = /^-(?:EXECABORT .*: )?(NOPERM|NOAUTH)(?! HELLO)/.exec(reply)?.[1] ?? 'allowed'
-      // Its operations are authorized instead (test/integration/connect-privileges.test.ts).
+      // HOLDFAST.CALL is authorized per operation, not as a command (test/integration/connect-privileges.test.ts).
       const isCall = info.name === 'holdfast.call'
       const expected =
         PUBLIC.includes(info.name) || allows(info) || (isCall && refusal !== 'NOAUTH') ? 'allowed' : refusal

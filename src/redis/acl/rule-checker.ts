@@ -13,7 +13,7 @@ import type { Denial } from './denial.ts'
 import type { Selector } from './selector.ts'
 import { parseStoredRules } from './user-rules.ts'
 
-/** The verdict of one selector on one command. `allowed` lists first arguments if only those are allowed. */
+/** Whether one selector allows one command. If it allows only certain first arguments, `allowed` lists them. */
 type Verdict = {
   readonly info: CommandInfo
   readonly privilege: Privilege
@@ -25,7 +25,10 @@ type Verdict = {
 type Pattern = { readonly glob: ByteString; readonly prefix: ByteString | null; readonly access: KeyAccess }
 
 const UNDECLARED: Privilege = { kind: 'adminRole' }
-/** When all selectors deny a command, the one that got furthest is reported. */
+/**
+ * Ranks the denial reasons in the order in which they are checked. If all selectors deny a command, the highest-ranked
+ * denial is reported.
+ */
 const PROGRESS: Readonly<Record<Denial['reason'], number>> = {
   command: 0,
   role: 1,
@@ -85,7 +88,8 @@ class SelectorCheck {
     const { privilege, allowed, soleKey } = this.#last
     if (soleKey !== null)
       return this.#selector.hasAllKeys ? null : this.#checkKey(args[1] as ByteString, soleKey, 0)
-    // No rule would help, so the error names the role. The ACL subcommands keep the error of Redis.
+    // No ACL rule can allow this command, so the error says that the admin role is required. ACL subcommands that the rules deny
+    // keep Redis' error text.
     if (privilege.kind === 'adminRole' && (allowed === true || !info.name.startsWith('acl|')))
       return { reason: 'role', object: info.name, position: 0 }
     if (allowed !== true && (allowed === false || !allowed.has(lowerCase(args[1] ?? ''))))

@@ -13,13 +13,19 @@ export type Selector = {
   readonly keys: Map<ByteString, KeyAccess>
   hasAllChannels: boolean
   readonly channels: Set<ByteString>
-  /** `+@all` as opposed to `-@all`. */
+  /** True if the command rules start from `+@all`, and false if they start from `-@all`. */
   startsWithAllCommands: boolean
-  /** From `get`, `config|get`, `select|1` or `@read` to whether it is allowed. The last matching entry decides. */
+  /**
+   * Maps a name such as `get`, `config|get`, `select|1` or `@read` to whether it is allowed. The last matching entry takes
+   * precedence.
+   */
   readonly commands: Map<ByteString, boolean>
 }
 
-/** Null accepts every name: stored rules were validated when they were set, possibly by a newer release. */
+/**
+ * The commands that a rule may name. Null accepts every name, because stored rules were validated when they were set,
+ * possibly by a newer release.
+ */
 export type KnownCommands = CommandCatalog | null
 
 export const RULE_SYNTAX_ERROR = 'Syntax error'
@@ -38,7 +44,7 @@ export function emptySelector(): Selector {
   }
 }
 
-/** Redis separates rules with these. */
+/** Whether the text contains white space or NUL, which Redis treats as separators between rules. */
 export function hasSeparator(text: ByteString): boolean {
   return /[ \t-\r]/.test(text) || text.includes('\0')
 }
@@ -113,7 +119,7 @@ function checkName(name: ByteString, isAllowed: boolean, catalog: CommandCatalog
   if (!isAllowed || !exists(parent)) return UNKNOWN_NAME
   if (parent.includes('|')) return FIRST_ARGUMENT_OF_SUBCOMMAND
   if (bar === name.length - 1 || hasSeparator(name)) return RULE_SYNTAX_ERROR
-  // `+select|1` allows a command with one first argument.
+  // A rule such as `+select|1` allows a command only with that first argument. It is valid only for commands without subcommands.
   return (catalog.describe(parent)?.subcommands.length ?? 0) > 0 ? UNKNOWN_NAME : null
 }
 
@@ -130,7 +136,7 @@ export function commandRules({ startsWithAllCommands, commands }: Selector): Byt
   return [startsWithAllCommands ? '+@all' : '-@all', ...rules]
 }
 
-/** As ACL LIST prints them. */
+/** The selector's rules, as ACL LIST prints them. */
 export function selectorRules(selector: Selector): ByteString[] {
   const reset = selector.hasAllChannels ? [] : ['resetchannels']
   return [...keyRules(selector), ...reset, ...channelRules(selector), ...commandRules(selector)]

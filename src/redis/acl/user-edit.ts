@@ -83,7 +83,7 @@ function joinSelectors(words: readonly ByteString[]): readonly ByteString[] | Er
   return error(`ERR Unmatched parenthesis in acl selector starting at '${redact(open[0])}'.`)
 }
 
-/** Also covers several modifiers that were sent as one argument by mistake. */
+/** Redacts a password or hash in a modifier, also if several modifiers were sent as one argument by mistake. */
 function redact(modifier: ByteString): ByteString {
   return modifier.slice(0, QUOTED_BYTES_MAX).replace(/(^|[\s(])([<>#!]).*/s, '$1$2(redacted)')
 }

@@ -6,7 +6,7 @@ import { applyRule, emptySelector, type KnownCommands, type Selector, selectorRu
 export type UserRules = {
   readonly root: Selector
   readonly selectors: Selector[]
-  /** Only reported: RESTORE validates every payload. */
+  /** The `skip-sanitize-payload` flag. It is reported but has no effect: RESTORE validates every payload. */
   skipsSanitizing: boolean
 }
 
@@ -37,7 +37,7 @@ export function printRules({ root, selectors }: UserRules): ByteString[] {
 }
 
 export function storedRules(rules: UserRules): ByteString[] {
-  // `%RW~* ~a` prints as `~* ~a`, which does not parse.
+  // Store `%RW~*` explicitly: `%RW~* ~a` would print as `~* ~a`, which does not parse.
   const selectors = [rules.root, ...rules.selectors]
   const [root, ...others] = selectors.map((selector) =>
     selectorRules(selector).map((rule) => (rule === '~*' && !selector.hasAllKeys ? '%RW~*' : rule)),
@@ -46,7 +46,10 @@ export function storedRules(rules: UserRules): ByteString[] {
   return [...flags, ...(root as ByteString[]), ...others.map((words) => `(${words.join(' ')})`)]
 }
 
-/** A rule that this release cannot parse might be a restriction, so the user then has no permissions. */
+/**
+ * Parses stored rules. If this release cannot parse one of them, the user gets no permissions, because that rule might be a
+ * restriction.
+ */
 export function parseStoredRules(stored: readonly ByteString[]): UserRules {
   const rules = emptyRules()
   return stored.every((rule) => applyUserRule(rules, rule, null) === null) ? rules : emptyRules()

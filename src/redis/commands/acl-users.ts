@@ -15,12 +15,18 @@ import type { RedisSession } from '../redis-session.ts'
 import type { ServerFacts } from '../server-facts.ts'
 
 const BAD_NAME = error("ERR Usernames can't contain spaces or null characters")
-/** The argument is probably a password, which must not become a name in ACL LIST and the audit log. */
+/**
+ * The error for a user name that starts with `>`. Such an argument is probably a password, which must not appear as a name
+ * in ACL LIST and the audit log.
+ */
 const MISSING_NAME = error(
   "ERR ACL SETUSER needs a user name before the password; a name cannot start with '>'",
 )
 const NO_SUCH_PASSWORD = 'The password you are trying to remove from the user does not exist'
-/** Parsing runs on the event loop. Twice the stored limits leaves space for modifiers that are not stored. */
+/**
+ * The maximum number of modifiers in ACL SETUSER, because parsing runs on the event loop. It is twice the stored limit, to
+ * allow for modifiers that are not stored.
+ */
 const MODIFIERS_MAX = 2 * ACCESS_LIMITS.rulesPerUser
 const MODIFIER_BYTES_MAX = 256 * 1024
 const TOO_MANY_MODIFIERS = error(

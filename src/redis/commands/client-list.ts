@@ -48,7 +48,10 @@ function readFilter(args: readonly ByteString[]): Filter | ErrorReply {
   return (session) => ids.has(session.id)
 }
 
-/** No client is a master or replica: peers do not use RESP. */
+/**
+ * Returns the filter for a client type. The master and replica types match no client, because nodes do not replicate over
+ * RESP.
+ */
 export function filterOfType(text: ByteString): Filter | ErrorReply {
   const type = lowerCase(text)
   if (type === 'normal') return ({ subscribed }) => subscribed === null

@@ -12,7 +12,7 @@ const NEGATIVE_TIMEOUT = error('ERR timeout is negative')
 const BAD_PAUSE_MODE = error('ERR CLIENT PAUSE mode must be WRITE or ALL')
 const BAD_UNBLOCK_REASON = error('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
 const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
-/** Longer pauses are clamped, because timer delays are limited. */
+/** The maximum duration of a pause. Longer pauses are clamped, because timer delays are limited. */
 const PAUSE_MS_MAX = 24 * 3_600_000
 
 const PLAIN: readonly CommandFlag[] = ['noscript', 'loading', 'stale']

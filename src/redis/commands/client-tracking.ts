@@ -10,7 +10,7 @@ import { type RedisSession, redirectIdOf, userOf } from '../redis-session.ts'
 import type { ServerFacts } from '../server-facts.ts'
 import type { TrackingMode, TrackingOptions } from '../tracking/tracking-table.ts'
 
-/** Per client. Every change of a key is compared with every prefix. */
+/** The maximum number of prefixes per client, because every changed key is compared with every prefix. */
 const PREFIXES_MAX = 1_024
 const PREFIX_BYTES_MAX = 1_024
 
@@ -129,7 +129,7 @@ const setTracking: RedisCommandHandler = (session, args, server) => {
   const options = optionsOf(request, session.tracker?.options ?? null)
   if ('kind' in options) return options
   const tracker = server.tracking.enable(session, options)
-  // In a transaction this command runs after the reads, which were therefore not tracked.
+  // In a transaction this command runs after the reads, which were therefore not tracked, so invalidate the client's whole cache.
   if (session.lastCommand !== 'client|tracking') server.tracking.clearCacheOf(tracker)
   return OK
 }

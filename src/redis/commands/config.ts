@@ -10,7 +10,10 @@ import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-comm
 import type { ServerFacts } from '../server-facts.ts'
 
 const ADMIN_FLAGS: readonly CommandFlag[] = ['admin', 'noscript', 'loading', 'stale']
-/** The password of the built-in admins. Reading or setting it would make any user an admin. */
+/**
+ * The parameter that holds the built-in admins' password. It requires the admin role, because a user who could read or set
+ * it could log in as an admin.
+ */
 const ADMIN_PASSWORD = 'requirepass'
 const NO_CONFIG_FILE = error('ERR The server is running without a config file')
 
@@ -71,7 +74,7 @@ const CONFIG_SET: RedisCommandSpec = {
     const denied = setsPassword ? requireAdminRole(session, server, CONFIG_SET.info) : null
     if (denied !== null) return denied
     const fault = server.configuration.set(changes)
-    // An unknown name may be a misplaced password.
+    // Audit only known parameter names, because an unknown name may be a misplaced password.
     const names = changes
       .map(([name]) => lowerCase(name))
       .filter((name) => server.configuration.get(name) !== null)

@@ -23,7 +23,7 @@ export const HOLDFAST_CALL: RedisCommandSpec = {
 
 export type ParsedCall = {
   readonly kind: 'call'
-  /** 0: the reply keeps its place in the reply order. */
+  /** The call ID. If it is 0, the reply is sent in request order; otherwise it is sent as soon as the call ends. */
   readonly id: number
   readonly operation: string
   readonly database: string

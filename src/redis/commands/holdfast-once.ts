@@ -64,7 +64,10 @@ export function parseTag([session = '', ...numbers]: readonly ByteString[]): Ded
   return { id: Buffer.from(session, 'hex').toString('latin1'), startedMs, sequence, lowestUnacknowledged }
 }
 
-/** A blocking command or a keyspace-wide one may take several log entries, and a sequence number covers only one. */
+/**
+ * Whether the command is a write that takes one log entry, which is all that a sequence number covers. Blocking and
+ * keyspace-wide commands may take several.
+ */
 function isSingleWrite({ run, isRead, info }: TableEntry): boolean {
   return run === null && !isRead && !info.flags.includes('blocking') && !isAboutAllKeys(info)
 }

@@ -114,7 +114,7 @@ function residentFields(bytes: number): Field[] {
   ]
 }
 
-// Every acknowledged write is durable, which Redis reports as "AOF, fsync always".
+// Reports AOF with `fsync always`, the Redis equivalent of every acknowledged write being durable.
 function persistenceFields(server: ServerFacts): Field[] {
   return [
     ['loading', flag(server.isLoading())],

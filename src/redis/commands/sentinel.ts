@@ -12,7 +12,7 @@ import {
 import { addressOf, type SentinelView, sentinelViewOf } from '../sentinel-view.ts'
 
 const NO_SUCH_MASTER = error('ERR No such master with that name')
-// Errors, because some clients try the next sentinel only after an error.
+// These conditions are reported as errors, because some clients try the next sentinel only after an error.
 const NOT_KNOWN_YET = error('MASTERDOWN this node does not know its cluster yet; ask another sentinel')
 const NO_MAJORITY = error('MASTERDOWN this node cannot reach a majority; ask another sentinel')
 
@@ -32,7 +32,7 @@ function describeInstance(
     port: node.port,
     runid: node.id,
     flags: isDown ? `s_down,${role},disconnected` : role,
-    // rueidis looks for this field instead of the flag.
+    // The rueidis client checks this field instead of the `s_down` flag.
     ...(isDown && { 's-down-time': 0 }),
     ...more,
   }

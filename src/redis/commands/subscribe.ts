@@ -18,7 +18,10 @@ function describe(name: string, arity: number, kind: SubscriptionKind, summary: 
   })
 }
 
-/** Redis counts channels and patterns together, and shard channels apart. */
+/**
+ * Builds a confirmation with the subscription count. As in Redis, channels and patterns are counted together, and shard
+ * channels separately.
+ */
 function confirmation(
   command: string,
   name: ByteString | null,

@@ -1,7 +1,8 @@
 /**
- * NOLOOP. Changes arrive without their author, so each write of a NOLOOP client suppresses one change of its key for
- * that client. If that hides another client's earlier change, the client's own change is delivered in its place.
- * This is safe only if the write really changes the key, so the suppression is cancelled unless the reply proves it.
+ * Implements NOLOOP. Change events do not identify the writer, so each write of a NOLOOP client suppresses one change event
+ * of its key for that client. If that hides another client's earlier change, the client's own change is delivered in its
+ * place. This is safe only if the write really changes the key, so the suppression is cancelled unless the reply proves that
+ * it did.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
@@ -12,7 +13,10 @@ type Proof = (reply: Reply, args: readonly ByteString[]) => boolean
 const succeeded: Proof = (reply) => !isError(reply)
 const counted: Proof = (reply) => typeof reply === 'number' && reply > 0
 const deletedAll: Proof = (reply, args) => reply === args.length - 1
-/** With GET the reply is the old value, and an absolute expiry in the past may store nothing. */
+/**
+ * Whether SET's reply proves a change. It does not with GET, where the reply is the old value, or with EXAT and PXAT, where
+ * an expiry in the past may store nothing.
+ */
 const stored: Proof = (reply, args) =>
   reply !== null && !isError(reply) && !args.slice(3).some((word) => /^(get|[ep]xat)$/.test(lowerCase(word)))
 
@@ -51,7 +55,7 @@ export class OwnWrites<Client> {
     return true
   }
 
-  /** The clients that must not be told of this change of the key. */
+  /** Returns the clients for which this change of the key is suppressed, and consumes one suppression of each. */
   takeAuthors(key: ByteString): readonly Client[] {
     const counts = this.#expected.get(key)
     if (counts === undefined) return NO_AUTHORS

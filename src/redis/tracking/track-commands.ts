@@ -54,7 +54,7 @@ function suppressOwnChange(
   request: DataRequest,
   respond: Respond,
 ): Respond {
-  // A repeated request id returns the stored reply and changes nothing.
+  // Suppress nothing for a request with a request ID: a retry returns the stored reply without changing the key.
   if (request.kind !== 'command' || request.tag !== undefined) return respond
   const provesChange = CHANGE_PROOFS.get(request.info.name)
   if (provesChange === undefined) return respond

@@ -12,9 +12,12 @@ import type { Subscriber } from '../subscriptions.ts'
 import { OwnWrites } from './own-writes.ts'
 
 const TRACKING_BYTES_MAX = 128 * 1024 * 1024
-/** The estimated memory of one client's interest in one key, without the key's bytes. */
+/** The estimated memory for tracking one key for one client, excluding the key's bytes. */
 const ITEM_BYTES = 256
-/** Eviction frees a batch, because finding the oldest entry of a Map is slow after many deletions. */
+/**
+ * Eviction shrinks the table to this fraction of its limit. It frees a batch at a time, because finding the oldest entry of
+ * a Map is slow after many deletions.
+ */
 const EVICTION_TARGET = 15 / 16
 const MESSAGE_KEYS_MAX = 1_024
 const INVALIDATION_CHANNEL = '__redis__:invalidate'
@@ -151,15 +154,16 @@ export class TrackingTable {
   }
 
   /**
-   * `flush` sends a null message, as Redis does. After a `gap`, in which changes may have been missed, clients are sent
-   * all their keys instead: node-redis keeps the value of a read that is in flight when a null message arrives.
+   * Invalidates all tracked keys. For a `flush`, clients are sent a null message, as in Redis. After a `gap`, in which
+   * changes may have been missed, they are sent all their keys instead, because node-redis keeps the value of a read that is
+   * in flight when a null message arrives.
    */
   invalidateAll(cause: 'flush' | 'gap'): void {
     this.ownWrites.clear()
     this.#byKey.clear()
     this.#items = 0
     this.#bytes = 0
-    // A push can close a connection, so the table is emptied before the first one.
+    // Empty the table before sending the first invalidation, because a push can close a connection.
     const cached = [...this.#trackers].map((tracker) => ({ tracker, keys: [...tracker.keys] }))
     for (const { tracker } of cached) tracker.keys.clear()
     for (const { tracker, keys } of cached) {

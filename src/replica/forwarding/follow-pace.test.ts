@@ -23,7 +23,7 @@ function make() {
   return { raft, stall, pace, isClose: () => pace.isCloseTo(LEADER, 3) }
 }
 
-test('a replica is close if it follows this leader in this term, is intact, and has applied nearly everything', () => {
+test('a replica is close to its leader if it follows it in this term, is not under repair and has little apply lag', () => {
   const cases: [Record<string, unknown>, boolean][] = [
     [{}, true],
     [{ commit: 21 }, false],
@@ -40,7 +40,7 @@ test('a replica is close if it follows this leader in this term, is intact, and 
   }
 })
 
-test('a replica that fell behind or stalled is not relied on for one second', () => {
+test('a replica that fell behind or stalled does not count as close to its leader for one second', () => {
   const { stall, pace, isClose } = make()
   const ticksUntilClose = (): number => {
     for (let ticks = 0; ; ticks++) {

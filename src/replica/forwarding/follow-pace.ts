@@ -7,9 +7,12 @@ import type { Raft } from '../../raft/raft.ts'
 import type { GroupOptions } from '../group-options.ts'
 import type { Stalls } from '../stall.ts'
 
-/** If the WAL or the state machine stalls for this long, outcomes would arrive too late. */
+/**
+ * If the WAL or the state machine stalls for this long, the replica counts as behind, because its log would show the outcome
+ * of forwarded commands too late.
+ */
 const STALL_MS = 300
-/** How long the replica is not relied on after it falls behind. */
+/** After the replica falls behind, `isCloseTo` returns false for this long. */
 const PAUSE_MS = 1_000
 
 export class FollowPace {

@@ -21,8 +21,8 @@ export type StreamId = {
 export type SizedCommand<Command> = { readonly command: Command | null; readonly bytes: number }
 
 /**
- * Why a stream was permanently closed. `behind` means that the gateway's replica lags and should not be
- * relied on.
+ * Why a stream was permanently closed. `behind` means that the gateway's replica lags, so the gateway should not wait for
+ * its own log to show the outcome of commands.
  */
 export type ClosedBy = 'overloaded' | 'unhealthy' | 'behind'
 

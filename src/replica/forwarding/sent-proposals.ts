@@ -25,11 +25,11 @@ export class SentProposals<Command, Reply> {
   readonly #gateway: ReplicaId
   readonly #incarnation: number
   /**
-   * Shared by all replicas that this process creates, so that stream numbers are unique within an
-   * incarnation.
+   * Returns the next stream number. All replicas that this process creates share the counter, so that stream numbers are
+   * unique within an incarnation.
    */
   readonly #nextStream: () => number
-  /** In ascending order of number, and therefore of term. */
+  /** Sorted by ascending stream number, and therefore by term. */
   #streams: SentStream<Command, Reply>[] = []
 
   constructor(gateway: ReplicaId, incarnation: number, nextStream: () => number) {
@@ -57,14 +57,15 @@ export class SentProposals<Command, Reply> {
   }
 
   /**
-   * Resolves the marks of the entry about to be applied. Returns null if this gateway sent none of its
-   * commands.
+   * Matches the proposal marks of the entry about to be applied to the callers that wait for its commands. Returns null if
+   * this gateway sent none of them.
    */
   takeMarked(term: Term, marks: readonly ProposalMarker[]): Waiters<Reply> | null {
     let own: (Sender<Reply> | undefined)[] | null = null
     for (const { gateway, incarnation, stream: number, first, ordinal, count } of marks) {
       if (gateway !== this.#gateway || incarnation !== this.#incarnation) continue
-      // A process that started from an old copy of the disk can share its incarnation with an earlier one.
+      // Ignore marks from a term before the oldest tracked stream. They belong to an earlier process, which can have the same
+      // incarnation if this one started from an old copy of the disk.
       if (term < (this.#streams[0]?.term ?? term)) continue
       // A command of a later stream is being applied, so the leader has dropped whatever remains of earlier
       // streams.
@@ -72,8 +73,8 @@ export class SentProposals<Command, Reply> {
       const stream = this.#streams[0]
       if (stream?.number !== number) continue
       assert(stream.term === term, 'a stream belongs to one term')
-      // The leader accepted these commands and then dropped them. Later ones are being applied, so they
-      // cannot follow.
+      // Fail the unresolved commands before `first`. The leader accepted and then dropped them, and they cannot appear in the log
+      // after the later commands that are being applied now.
       failAll(stream.resolveBefore(first), { kind: 'unknown' })
       own ??= []
       while (own.length < ordinal + count) own.push(undefined)
@@ -94,8 +95,8 @@ export class SentProposals<Command, Reply> {
   }
 
   /**
-   * A snapshot that ends in this term replaced the log. It may or may not include the commands of streams up
-   * to that term.
+   * Call when a snapshot that ends in `term` has replaced the log. Fails the commands of streams up to that term as unknown,
+   * because the snapshot may or may not include them.
    */
   skipTo(term: Term): void {
     this.#failStreams((stream) => stream.term <= term, { kind: 'unknown' })

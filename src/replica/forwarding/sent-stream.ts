@@ -30,7 +30,7 @@ export class SentStream<Command, Reply> {
   readonly number: number
   readonly leader: ReplicaId
   readonly term: Term
-  /** Consecutive by position. Commands before `#head` are resolved. */
+  /** The sent commands, at consecutive stream positions. Those before `#head` have a known outcome. */
   #sent: Sent<Command, Reply>[] = []
   #head = 0
   #lastPlace = 0
@@ -95,7 +95,8 @@ export class SentStream<Command, Reply> {
     const resolved = this.#sent.slice(this.#head, end)
     this.#head = end
     this.#taken = Math.max(this.#taken, Math.min(place, this.#lastPlace + 1))
-    // Compact early, because the array retains the callers, but rarely enough for amortised O(1).
+    // Drop the resolved commands once they fill half of the array. That releases their callers early and keeps the cost amortised
+    // O(1).
     if (this.#head * 2 >= this.#sent.length) {
       this.#sent = this.#sent.slice(this.#head)
       this.#head = 0

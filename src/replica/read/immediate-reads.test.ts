@@ -26,7 +26,7 @@ test('answers from memory once all committed entries are applied', async () => {
   assert.equal(reads.read(GET), 'v')
 })
 
-test('is unavailable without a sole-voter read index, or while apply lags', async () => {
+test('immediate reads are available only on a sole voter that has applied all committed entries', async () => {
   const world = await makeWorld()
   world.granted = null
   assert.equal(world.reads.begin(), false)

@@ -5,8 +5,8 @@
  * without a heartbeat round (Raft thesis §6.4), and only has to be applied. One read index and one clock
  * reading serve all reads until the caller returns to the event loop, since nothing can change meanwhile.
  *
- * A long read, or one that needs data from disk, takes the normal path (reader.ts). So do all reads once this
- * turn's have used `SLICE_MS`, so that other events can run.
+ * A long read, or one that needs data from disk, takes the normal path (reader.ts). Once immediate reads have used
+ * `SLICE_MS` of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -65,7 +65,7 @@ export class ImmediateReads<Command, Reply> {
       const outcome = this.#machine.query(this.#view, command, this.#context)
       return outcome.kind === 'done' ? outcome.reply : undefined
     } catch {
-      // The read throws again in `Reader`, which reports the error.
+      // Fall back to `Reader`, where the read throws again and the error is reported.
       return undefined
     }
   }

@@ -106,7 +106,7 @@ test('a few long reads run at a time, in order, and all are answered', async () 
   )
 })
 
-test('a read that must wait for logical time ends immediately with the time it needs', async () => {
+test('a read that must wait for logical time ends immediately and reports the time that it needs', async () => {
   const world = await makeWorld()
   await apply(world.store, records(2_000, 'v'))
   world.tour(CLOCK_MS)

@@ -37,11 +37,11 @@ const FIRST_PAGE_RECORDS = 64
 export type LongRead<Command, Reply> = {
   readonly command: Command
   readonly responder: Responder<Reply>
-  /** As in reader.ts. */
+  /** The read uses the local state, which may be stale: see `PendingRead.isPeek` in reader.ts. */
   readonly isPeek: boolean
   /**
-   * The clock when the read first started. It is fixed, so that the logical time the read waits for cannot
-   * advance.
+   * The wall clock time when the read first started. It is fixed, so that the logical time that the read waits for does not
+   * keep moving ahead.
    */
   readonly clockMs: number
   readonly seed: number
@@ -69,7 +69,7 @@ export class LongReadRunner<Command, Reply> {
   readonly #callbacks: LongReadCallbacks<Command, Reply>
   #waiting: LongRead<Command, Reply>[] = []
   readonly #running = new Set<LongRead<Command, Reply>>()
-  /** Includes cancelled reads whose snapshots are not closed yet. */
+  /** The number of reads with an open snapshot, including cancelled reads whose snapshots are not closed yet. */
   #open = 0
 
   constructor(

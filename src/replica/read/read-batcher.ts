@@ -15,7 +15,7 @@ import type { StateStore } from '../state/state-store.ts'
 
 /** The number of batches per turn, which matches the engine's read threads. */
 const BATCHES_PER_TURN = 3
-/** Fewer keys do not justify a separate batch. */
+/** The minimum number of keys that justifies a separate batch. */
 const BATCH_KEYS_MIN = 16
 
 export type ReadBatchCallbacks<Read> = {

@@ -154,7 +154,7 @@ test('waiting rounds run in the order they were granted', async () => {
   assert.deepEqual(world.outcomes, ['first: v', 'second: v'])
 })
 
-test('reads fail immediately and exactly once with no leader, a dropped round, or failAll', async () => {
+test('reads fail immediately and once if there is no leader, their round is dropped or failAll is called', async () => {
   const world = makeWorld(await openEngine())
   world.canAsk = false
   world.read('no leader')
@@ -229,7 +229,7 @@ for (const isLate of [false, true]) {
     const gated = createGatedEngine(await openEngine())
     const world = makeWorld(gated.engine)
     await apply(world.store, 'old', 1)
-    // The writer knows that the key was absent, but the cache does not.
+    // Pass the key's old value (absent) directly to the write, so that the cache does not learn it.
     const fetched = { ...(await world.store.fetch(['b'], [])), values: new Map([['c', null]]) }
     gated.isOpen = false
     gated.isLate = isLate

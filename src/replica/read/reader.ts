@@ -27,10 +27,14 @@ import { nextSeed } from './read-seed.ts'
 /** How long one slice of granted reads may block the event loop. */
 const SLICE_MS = 4
 /**
- * Engine round trips per read, after which it runs on a frozen state. Enough for all but the largest reads.
+ * The limit on engine round trips per read, which is enough for all but the largest reads. A read that needs more continues
+ * on an engine snapshot.
  */
 const IO_BATCHES_MAX = 4
-/** Concurrent range fetches. More than the engine runs at once, but bounded to limit their total memory. */
+/**
+ * The limit on concurrent range fetches, which bounds their total memory. It is higher than the number that the engine runs
+ * at once.
+ */
 const RANGE_READS_MAX = 16
 const READS_PER_CLOCK_READ = 64
 /** If a granted read waits this long for its index, the replica is far behind. */
@@ -47,8 +51,8 @@ type PendingRead<Command, Reply> = {
   /** Fixed per read, so that its random choices are the same each time it runs. */
   readonly seed: number
   /**
-   * Fixed for a long read that waited for logical time. With a fresh clock it would find a new reason to wait
-   * each time.
+   * The wall clock time at which a long read first started, kept while it waits for logical time. With a fresh clock
+   * reading, each rerun would have to wait for a later logical time.
    */
   readonly clockMs?: number
 }
@@ -60,7 +64,7 @@ type Round<Command, Reply> = {
   readonly reads: readonly PendingRead<Command, Reply>[]
   readonly onIndex: ((index: LogIndex) => void) | null
   index: LogIndex | null
-  /** Monotonic time. Set together with `index`. */
+  /** The monotonic time at which the round was granted. Set together with `index`. */
   grantedMs: number
   nextRead: number
 }
@@ -88,7 +92,7 @@ export class Reader<Command, Reply> {
   readonly #world: ReaderWorld
   readonly #readsMax: number
   readonly #callbacks: ReaderCallbacks
-  /** Shared by all reads served from memory, which is safe because it never fetches. */
+  /** The view that all reads served from memory share. Sharing is safe because this view never fetches from the engine. */
   readonly #memoryView: ExecutionView
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
@@ -99,7 +103,10 @@ export class Reader<Command, Reply> {
   #untilTime: TimedRead<Command, Reply>[] = []
   #isTimeAsked = false
   #isYielding = false
-  /** No replica is applying entries any more, so reads use the current state. */
+  /**
+   * Set by `freeze`: no replica applies entries any more, so reads use the current state without waiting for their read
+   * index.
+   */
   #isFrozen = false
   #lastContext = 0
   #lastSeed: number
@@ -162,7 +169,7 @@ export class Reader<Command, Reply> {
     return true
   }
 
-  /** Reports the index of the next round, unless that round fails or a later call replaces `onIndex`. */
+  /** Passes the read index of the next round to `onIndex`, unless that round fails or a later call replaces `onIndex`. */
   askIndex(onIndex: (index: LogIndex) => void): void {
     this.#onIndex = onIndex
   }
@@ -221,8 +228,8 @@ export class Reader<Command, Reply> {
   }
 
   /**
-   * Logical time has advanced to an earlier clock reading. Reruns the waiting reads against the current
-   * clock.
+   * Call when logical time has advanced as `onNeedTime` requested. The wall clock may have moved on since, so the waiting
+   * reads are rerun against its current value.
    */
   timeAdvanced(): void {
     this.#isTimeAsked = false
@@ -357,8 +364,8 @@ export class Reader<Command, Reply> {
       view.refresh()
       const outcome = this.#query(read, view, this.#context(clockMs))
       if (outcome === null) return
-      // A flush can invalidate the records fetched so far, so under heavy writes the read might never have
-      // all of them.
+      // Continue on an engine snapshot after too many fetches. A flush can invalidate the records fetched so far, so under heavy
+      // writes the read might never have all of them.
       if (outcome.kind === 'walk' || (outcome.kind === 'need' && ioBatches === IO_BATCHES_MAX))
         return this.#walk(read, clockMs)
       if (outcome.kind !== 'need') return this.#settle(read, outcome)

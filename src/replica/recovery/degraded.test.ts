@@ -43,7 +43,7 @@ async function diverge(cluster: ReplicaCluster, victim: ClusterNode): Promise<vo
 
 async function assertNeverWrong(cluster: ReplicaCluster, victim: ClusterNode, forMs: number): Promise<void> {
   for (let waitedMs = 0; waitedMs < forMs; waitedMs += 20) {
-    // Some reads block on data that the replica never receives.
+    // Bound the wait, because some reads block on data that the replica never receives.
     const isOver = cluster.wait(20)
     assert.notEqual(await Promise.race([query(victim, { kind: 'get', key: 'rogue' }), isOver]), 'wrong')
     await isOver
@@ -112,7 +112,7 @@ test('a diverged leader sends no snapshot', () => {
     await setMembers(cluster, { voters: voters.map(({ id }) => id), learners: [late.id] })
     cluster.crash(late)
     await append(cluster, 100, voters)
-    // No other voter can take over.
+    // Fill the disks of the other voters, so that none of them can take over.
     for (const node of voters) {
       if (node === leader) continue
       node.engineFaults = (call) => (call === 'write' ? full() : null)
@@ -135,7 +135,7 @@ test('a leader that cannot send the snapshot that its only follower needs steps 
     cluster.crash(late)
     await append(cluster, 100)
     await cluster.wait(500)
-    // The link breaks when the snapshot hits the corruption, so the leadership transfer is lost.
+    // Break the link when the snapshot reads the corrupt data, so that the leadership transfer message is lost.
     leader.engineFaults = () => {
       cluster.network.block(leader.host, sound.host)
       cluster.network.block(sound.host, leader.host)

@@ -1,6 +1,6 @@
 /**
- * Keeps the Raft messages that reveal a rolled-back disk (raft/conflicts.ts) from the consensus core, and reports
- * when this node's data is the part that must be replaced (docs/internals/design/stale-directories.md).
+ * Filters out Raft messages that reveal a rolled-back disk (raft/conflicts.ts) before they reach the Raft core, and reports
+ * when it is this node's data that must be replaced (docs/internals/design/stale-directories.md).
  */
 import type { GroupId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
@@ -22,7 +22,10 @@ type ConflictWorld = { readonly transport: Transport; readonly logger: Logger }
 export class LogConflicts {
   readonly #world: ConflictWorld
   readonly #onStaleData: OnStaleData
-  /** The last term in which each group logged a conflict; the sender repeats it with every heartbeat. */
+  /**
+   * The last term in which each group logged a conflict. Each conflict is logged once per term, although the sender repeats
+   * it with every heartbeat.
+   */
   readonly #loggedTerms = new Map<GroupId, number>()
   #isStale = false
 
@@ -40,7 +43,10 @@ export class LogConflicts {
     })
   }
 
-  /** False: drop the message. Stale data must not vote, acknowledge or serve reads in any group. */
+  /**
+   * Returns false if the message must be dropped. A node with stale data must not vote, acknowledge entries or serve reads
+   * in any group.
+   */
   admits(group: AnyGroup, message: Message): boolean {
     if (this.#isStale) return false
     const conflict = group.isRunning ? group.raft.findConflict(message) : null
@@ -75,7 +81,10 @@ export class LogConflicts {
     }
   }
 
-  /** The follower repeats its acknowledgement after each heartbeat, which retries a lost request. */
+  /**
+   * Tells a follower that its log is ahead of the leader's. A lost request needs no retry timer: the follower acknowledges
+   * again after each heartbeat, which triggers another request.
+   */
   #notifyFollower({ id, raft }: AnyGroup, { from }: Message): void {
     this.#world.transport.request(
       RequestKind.followerAhead,

@@ -48,7 +48,7 @@ async function reopened(losses: readonly LogCorruption[]): Promise<CorruptionOf>
   return reported
 }
 
-test('a group missing from the reopened WAL has lost everything if the WAL reports a loss', async () => {
+test('a group missing from the reopened WAL is reported as lost if the WAL has lost records', async () => {
   const corruptionOf = await reopened([loss])
   assert.deepEqual(corruptionOf(whole), null, 'later records show that the group is intact')
   assert.deepEqual(corruptionOf(torn), corruption)

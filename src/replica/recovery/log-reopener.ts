@@ -23,7 +23,10 @@ export type LogReopenerCallbacks = {
   readonly onReopened: (corruptionOf: CorruptionOf) => void
 }
 
-/** A linked list from older to newer reopenings, so that nodes without a watcher are garbage-collected. */
+/**
+ * A node of a linked list of WAL reopenings. Links point from older to newer, so nodes that no watcher holds are
+ * garbage-collected.
+ */
 type Reopening = { readonly corruptionOf: CorruptionOf; next: Reopening | null }
 
 export class LogReopener {
@@ -58,8 +61,8 @@ export class LogReopener {
   }
 
   /**
-   * Returns the latest corruption found after this call. For a replica that is being opened from the current WAL and
-   * cannot be notified yet.
+   * Returns a function that reports the latest corruption found after this call. It serves a replica that is being opened
+   * from the current WAL and cannot be notified yet.
    */
   watchCorruption(): CorruptionOf {
     const from = this.#latest
@@ -75,7 +78,7 @@ export class LogReopener {
     const last = this.#reopening
     await last
     if (!this.#isReopening || this.#isStopped) return
-    // Otherwise a concurrent caller has started an attempt.
+    // Start an attempt unless a concurrent caller has already started one.
     if (this.#reopening === last) {
       this.#timer?.cancel()
       this.#failedAttempts = 0
@@ -124,7 +127,10 @@ export class LogReopener {
     this.#retryLater(againInMs)
   }
 
-  /** A group missing from the WAL has lost everything if there are losses of unknown groups. Otherwise it had no records. */
+  /**
+   * Reopens the WAL and returns each group's corruption. A group that is missing from the WAL counts as entirely lost if the
+   * WAL has lost records of unknown groups. Otherwise that group had no records.
+   */
   async #reopen(): Promise<CorruptionOf> {
     const { log } = this.#world
     // A failure may be reported again after the WAL has already recovered.

@@ -1,4 +1,7 @@
-/** A second loss during a repair can expose older records. The log is then long enough, but not what the replica wrote. */
+/**
+ * A second WAL loss during a repair can expose older records that had been overwritten. The log then has the expected
+ * length, but differs from what the replica wrote.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -43,7 +46,10 @@ function begin(position: WrittenState['base']): LogRecord[] {
   ]
 }
 
-/** A replica under repair that holds `entries`. The WAL frame `lost` is corrupt, so its log shows `older`. */
+/**
+ * Creates a replica under repair that holds `entries` in memory. The WAL frame with the records `lost` is corrupt, so
+ * reading the WAL returns only the records `older`.
+ */
 async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: readonly Entry[]) {
   const sim = createSimDisk({ random: createSimRandom('uncovered') })
   const before = await openLogOn(sim)
@@ -105,7 +111,7 @@ test('the base from before a replica was reset does not reappear in a repaired l
   assert.deepEqual([found.base, found.entries.length, found.corruption], [START, 3, null])
 })
 
-test('recovery is refused if the log shows other entries than the replica acknowledged', async () => {
+test('recovery is refused if the WAL holds different entries from those that the replica acknowledged', async () => {
   assert.match(String((await afterLostReplacement([1, 2, 2])).loss), /the WAL lost records of this replica/)
   assert.equal(
     (await afterLostReplacement([1, 1, 1])).loss,
@@ -114,7 +120,7 @@ test('recovery is refused if the log shows other entries than the replica acknow
   )
 })
 
-test('recovery is refused if the log shows the base from before a reset (seed 615984)', async () => {
+test('recovery is refused if the WAL exposes a log base from before the replica was reset (seed 615984)', async () => {
   const earlier = begin({ index: makeLogIndex(400), term: makeTerm(2) })
   const { loss } = await afterSecondLoss(earlier, [{ kind: 'dropGroup', group }, ...begin(START)], [])
   assert.match(String(loss), /the WAL lost records of this replica/)

@@ -21,7 +21,7 @@ import { RepairReporter } from './repair-report.ts'
 const ALL_LOST = { ...UNKNOWN_PLACE, isVoteLost: true, detail: 'no record of the group is left' }
 
 export class LogRepair {
-  /** The repair only fills a replica that moved back to this node, so it is not reported as corruption. */
+  /** True if the replica is only catching up after it moved back to this node, so the repair is not reported as corruption. */
   readonly isReturning: boolean
   readonly #group: GroupId
   readonly #raft: Raft
@@ -32,7 +32,7 @@ export class LogRepair {
   #isRepairing: boolean
   /** The WAL reports a loss for this group, and will until the `repaired` record is durable. */
   #isCorruptionKnown: boolean
-  /** A loss that has yet to be rewritten. The rewrite waits during a snapshot install. */
+  /** A WAL loss whose records have yet to be rewritten from memory. The rewrite waits while a snapshot is being installed. */
   #loss: LogCorruption | null = null
 
   constructor(
@@ -70,7 +70,7 @@ export class LogRepair {
   /** Whether memory holds records that the WAL lacks. `found` is null if no record of the group is readable. */
   hasMoreThan(found: RecoveredGroup | null): boolean {
     if (found === null) return true
-    // During a repair the log is always marked corrupt, so check whether it has lost more.
+    // During a repair the log is always marked corrupt, so check whether it has lost further records.
     return (this.#raft.isRepairing ? this.lossIn(found) : found.corruption) !== null
   }
 
@@ -84,10 +84,14 @@ export class LogRepair {
     return this.#persister.rewriteStopped(written, corruption)
   }
 
-  /** Compares index and term, since a loss may expose overwritten entries. A match implies equal prefixes (Raft §5.3). */
+  /**
+   * Whether the WAL still holds the last persisted entry. Compares both index and term, because a loss may expose
+   * overwritten entries. If that entry matches, all earlier ones do (Raft §5.3).
+   */
   #holdsLastPersisted({ base, entries }: RecoveredGroup): boolean {
     const { persistedIndex } = this.#raft.status()
-    // The base is either a snapshot that was just written, and so is applied, or an exposed base from before a reset.
+    // A base beyond the persisted index is valid only if it is applied, which means that it belongs to a snapshot that was just
+    // written. Otherwise the loss has exposed a base from before the replica was reset.
     if (persistedIndex < base.index) return base.index <= this.#raft.appliedIndex
     const shown = persistedIndex === base.index ? base : entries[persistedIndex - base.index - 1]
     // The terms of entries below an accepted snapshot are not in memory.
@@ -96,9 +100,9 @@ export class LogRepair {
   }
 
   /**
-   * Call after the WAL was reopened, with this group's corruption. Rewrites the whole log even if corruption was
-   * already known: a further loss may have exposed an older base, term or entry that the pending appends would not
-   * follow.
+   * Call after the WAL was reopened, with this group's corruption. Rewrites the whole log even if corruption was already
+   * known, because a further loss may have exposed an older base, term or entry that is inconsistent with the pending
+   * appends.
    */
   resume(corruption: LogCorruption | null): void {
     this.#loss ??= corruption
@@ -115,7 +119,8 @@ export class LogRepair {
 
   #restoreOrWait(loss: LogCorruption): void {
     const written = this.#raft.written()
-    // The snapshot's record must not be written first. Alone in the WAL, it would look like an intact log without the vote.
+    // A snapshot is being installed, so suspend appends until the log can be rewritten. If the snapshot's base record were
+    // written first, the WAL would appear to hold an intact log that has no vote.
     if (written === null) return this.#persister.hold(lostLog(loss.detail))
     this.#loss = null
     this.#persister.restore(written, this.#isRepairing ? loss : null)

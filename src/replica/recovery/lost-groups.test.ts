@@ -5,7 +5,7 @@ import { cleanUpEngines } from './lost-groups.ts'
 
 const LOSS = { path: 'log/2', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'missing' }
 
-test('an interrupted replica creation after a WAL loss stops only a node without peers', async () => {
+test('after a WAL loss, an empty engine unknown to the WAL is removed, but fails startup without peers', async () => {
   const engines = createMemoryEngineStore()
   await (await engines.open('group-5')).close()
   await assert.rejects(cleanUpEngines(engines, new Set(), [LOSS], true), /lost all records of group 5/)

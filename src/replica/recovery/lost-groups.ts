@@ -28,7 +28,7 @@ export async function replaceEngine(
  *
  * Removes engines that are unknown to the WAL and have nothing applied. If the WAL is intact, they are left from an
  * interrupted creation and nothing was acknowledged. Otherwise a vote or an acknowledgement may be lost, and peers
- * recreate the replica under repair. If the node `isAlone`, no peer can do that, so this throws.
+ * recreate the replica under repair. If the node has no peers (`isAlone`), this throws instead.
  */
 export async function cleanUpEngines(
   engines: EngineStore,

@@ -36,7 +36,7 @@ export type RecoveryContext = StateTransferWorld & {
   readonly isStopped: () => boolean
   /** Replicas whose own state could not be copied. The copy is not retried. */
   readonly unreadable: WeakSet<AnyGroup>
-  /** Why data may not grow at present, or null if it may. */
+  /** Why writes that add data are rejected at present, or null if they are accepted. */
   readonly shortage: () => StorageError | null
   /** Routes the group's incoming snapshots to `refill`, or back to the replica if it is null. */
   readonly onRefill: (group: GroupId, refill: StateTransfer | null) => void
@@ -50,7 +50,8 @@ export async function recoverReplica(context: RecoveryContext, replica: AnyGroup
   if (context.log.status.kind !== 'running') {
     throw storageError('storageNeedsOperator', { message: 'the WAL must be reopened first' })
   }
-  // Regardless of the replica's health now, a corrupt or diverged engine is reopened only if it is the last copy.
+  // A corrupt or diverged engine is replaced, whatever the replica's current health. It is reopened only if it is the last copy,
+  // that is, if it belongs to a sole voter that has failed.
   const isLastCopy = isSoleVoter && health.kind === 'failed'
   const isStateBad = fault !== null && fault.kind !== 'refused' && !isLastCopy
   if (!isStateBad) await context.probe()
@@ -192,7 +193,7 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
     .open(id, (engine) => recoveredState(engine, found, self, logger))
     .catch((error: unknown) => {
       const fault = toReplicaFault('the engine cannot be reopened', error)
-      // Even without a state, the replica still provides a vote and a copy of the log to peers that have one.
+      // Open the replica without a state if it has peers and an intact log: it still provides a vote and a copy of the log.
       if (fault === null || isSoleVoter || found.corruption !== null) throw explainCorruption(id, error)
       return factory.openStateless(found, fault)
     })
@@ -205,7 +206,8 @@ async function readWhole({ log, groups }: RecoveryContext, replica: AnyGroup): P
   const { id, logRepair } = replica
   let found = await readBack(log, id)
   if (logRepair.hasMoreThan(found) && (await logRepair.rewriteRetired(found))) {
-    // The same corruption may affect other groups, and a crash may come long before the next scrub.
+    // Rewrite the logs of the other groups too: the same corruption may affect them, and the node may crash before the next
+    // scrub.
     for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
     found = await readBack(log, id)
   }

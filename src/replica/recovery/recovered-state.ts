@@ -2,7 +2,8 @@
  * The state from which a replica recovers without a process restart (docs/internals/design/storage-failures.md).
  *
  * Peers rely on everything that the replica has acknowledged, and only a process restart tells them that it may have
- * lost data. So its log must hold everything that it wrote (`lossIn`), and the engine at least the compacted entries.
+ * lost data. So its log must hold everything that it wrote (`lossIn`), and its engine must have applied at least the
+ * compacted entries.
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
@@ -27,7 +28,8 @@ export async function recoveredState(
     throw new EngineFault('corruption', `group-${found.group}`, message)
   }
   const state = await recoverGroupState(engine, found, self, logger)
-  // With known corruption, the running repair continues: peers know of it and have filled part of the log.
+  // Only a newly detected loss is an error. If the corruption was already known, the running repair continues: peers know of it
+  // and have filled part of the log.
   const isNewLoss = found.corruption === null && state.raft.mayVoteFrom !== null
   if (isNewLoss) throw lostLog('it ends before what was applied')
   return state

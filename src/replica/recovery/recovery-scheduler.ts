@@ -79,7 +79,7 @@ export class RecoveryScheduler {
     const task = this.#tasks.get(group)
     if (task === undefined) return
     task.timer?.cancel()
-    // Another waiter may have started a new attempt as soon as the first ended.
+    // Wait in a loop, because another caller may start a new attempt as soon as the previous one ends.
     while (task.running !== null) await task.running
     task.timer?.cancel()
     if (this.#tasks.get(group) === task) this.#tasks.delete(group)
@@ -123,7 +123,7 @@ export class RecoveryScheduler {
   }
 
   #begin(group: GroupId, task: RecoveryTask): Promise<void> {
-    // An attempt that failed while `tryNow` waited for it has scheduled a retry.
+    // Cancel any scheduled retry, such as that of an attempt that failed while `tryNow` waited for it.
     task.timer?.cancel()
     task.running ??= this.#attempt(group, task).finally(() => {
       task.running = null
@@ -138,7 +138,7 @@ export class RecoveryScheduler {
     try {
       await this.#renew(group)
       logger.warning('replica recovered', { group, attempts: task.attempts + 1 })
-      // A fault reported meanwhile may belong to the new replica.
+      // Schedule another attempt if a fault was reported during this one, because that fault may belong to the new replica.
       if (task.reports === reports) this.#tasks.delete(group)
       else this.#schedule(group, task)
     } catch (thrown) {

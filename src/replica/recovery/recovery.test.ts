@@ -37,7 +37,7 @@ test('a sole replica with a full disk serves reads, rejects writes and then reco
     assert.equal(await query(node, { kind: 'get', key: 'k3' }), '53 '.padEnd(100, '.'))
     const { health } = groupOf(node) ?? assert.fail()
     assert.equal(health.kind, 'unfit')
-    // Logical time stops when writes do, so a retry would not help.
+    // Logical time stops advancing when writes stop, so a read that waits for it fails instead of asking for a retry.
     assert.equal(await query(node, { kind: 'after', timeMs: node.clock.wallMs() }), '!unhealthy')
     node.engineFaults = null
     await cluster.wait(6_000)
@@ -186,7 +186,7 @@ for (const role of ['leader', 'follower'] as const) {
   })
 }
 
-test('an engine found corrupt at startup is replaced, and the log counts towards the quorum', () => {
+test('an engine found corrupt at startup is replaced, and the replica counts towards the quorum meanwhile', () => {
   const cluster = new ReplicaCluster(35, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -219,7 +219,7 @@ test('a leader that finds corruption while sending a snapshot lets the third rep
     await cluster.found(3)
     await append(cluster, 120)
     const leader = await cluster.leader()
-    // The first choice for a leadership transfer.
+    // The victim is the leader's first choice for a leadership transfer.
     const victim = cluster.nodes[leader.id % 3] as ClusterNode
     const before = [leader, victim].map(groupOf)
     for (const node of [leader, victim]) {
@@ -266,7 +266,7 @@ test('a replica keeps voting while its engine cannot be reopened', () => {
   })
 })
 
-test('an unfit replica does not delay the election when the leader goes silent', () => {
+test('a replica with a faulty engine does not delay the election when the leader stops responding', () => {
   const cluster = new ReplicaCluster(50, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -275,7 +275,7 @@ test('an unfit replica does not delay the election when the leader goes silent',
     const [degraded, fit] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
     fail(degraded, (call) => isWriting(call) || call === 'open', full)
     await append(cluster, 20)
-    // By now recovery attempts, which reset the known leader, are rare.
+    // Wait until backoff has made recovery attempts rare, because each attempt resets the known leader.
     await cluster.wait(20_000)
     leader.isUp = false
     leader.clock.kill()

@@ -189,7 +189,7 @@ for (const lost of ['term', 'vote']) {
   })
 }
 
-test('a replica under repair recovers from memory when the WAL has no record of it', () => {
+test('a replica under repair recovers from memory when the WAL has lost all its records', () => {
   const cluster = new ReplicaCluster(4)
   return cluster.run(async () => {
     const { one: victim, other } = await foundThree(cluster, 5)
@@ -210,7 +210,7 @@ test('a replica under repair recovers from memory when the WAL has no record of 
   })
 })
 
-test("a snapshot's late WAL record is not a loss for a replica that failed on the next one", () => {
+test("a snapshot's delayed WAL record does not count as a WAL loss after the next snapshot install fails", () => {
   const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
   return cluster.run(async () => {
     const { one: victim } = await foundThree(cluster, 60)
@@ -277,7 +277,10 @@ for (const hasCorruption of [false, true]) {
   })
 }
 
-/** A replica under repair whose entry at `index` was overwritten by the frames at `places`. One peer is unreachable. */
+/**
+ * Creates a replica under repair whose entry at `index` was overwritten by the WAL frames at `places`. One peer is
+ * unreachable.
+ */
 async function replaceEntryDuringRepair(cluster: ReplicaCluster) {
   const { leader: victim, one, other } = await foundThree(cluster, 3)
   for (const { host } of [one, other]) cluster.network.block(victim.host, host)

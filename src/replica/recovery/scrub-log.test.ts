@@ -78,7 +78,7 @@ for (const size of [1, 3]) {
           const { corrupt, waiting } = await scrub(node)
           assert.deepEqual(waiting, [])
           if (corrupt.length > 0) found += 1
-          // Corruption in the frame being written is found by the next scrub.
+          // Corruption in the frame that was being written is found only by a later scrub.
           if ((await scrub(node)).corrupt.length > 0) assert.deepEqual((await scrub(node)).corrupt, [])
         }
         await writing

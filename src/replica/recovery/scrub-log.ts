@@ -29,7 +29,7 @@ export async function scrubLog(
   }
   if (corrupt.length > 0) {
     for (const { id, raft } of groups.values()) if (raft.isRepairing) waiting.add(id)
-    // The first call may join a running collection that still saw the corrupt segment as in use.
+    // Collect twice, because the first call may join a running garbage collection that still saw the corrupt segment as in use.
     for (let round = 0; round < 2; round++) await log.collectGarbage()
   }
   return { corrupt, waiting: [...waiting] }

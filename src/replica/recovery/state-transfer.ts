@@ -4,7 +4,7 @@
  *
  * The leader sends a normal snapshot stream (docs/internals/formats/snapshot-stream.md) and retries what was lost. A
  * state that ends before the start of the replica's log is rejected. After a leader change, the request is repeated. A
- * replica that has left consensus learns of no leader, so it asks the members in turn.
+ * replica that no longer takes part in consensus does not know the leader, so it asks the members in turn.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
@@ -51,7 +51,7 @@ export type StateTransferTarget = {
 }
 
 export class StateTransfer {
-  /** Snapshots are routed only to healthy targets. */
+  /** Always healthy, because snapshot requests are routed only to healthy targets. */
   readonly health: GroupHealth = { kind: 'healthy' }
   readonly receiver: RaftSnapshotReceiver
   readonly #world: StateTransferWorld

@@ -30,12 +30,15 @@ export type SnapshotDispatchWorld = {
 
 /** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
 type Transfer = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
-/** A peer that has received a snapshot and still needs the entries after `from`, which it reached at `sinceMs`. */
+/**
+ * A peer that has received a snapshot and still needs the entries after index `from`. `sinceMs` is when its log reached that
+ * index.
+ */
 type Served = { readonly from: LogIndex; readonly sinceMs: number }
 
-/** How long entries are retained for such a peer while it acknowledges none. */
+/** How long entries are retained for a peer that has received a snapshot but acknowledges no entries. */
 const SILENT_MS_MAX = 5_000
-/** The same if it answers heartbeats: it may still be installing the snapshot. */
+/** How long entries are retained if that peer still answers heartbeats, because it may still be installing the snapshot. */
 const INSTALL_MS_MAX = 60_000
 
 export class RaftSnapshotDispatch {
@@ -72,8 +75,8 @@ export class RaftSnapshotDispatch {
   }
 
   /**
-   * The log must keep the entries after this index, or a peer that is receiving a snapshot, or the entries
-   * written meanwhile, would need another. Null if there is no such peer.
+   * The log must keep the entries after this index for peers that are receiving a snapshot or catching up after one.
+   * Otherwise they would need another snapshot. Null if there is no such peer.
    */
   get neededAfter(): LogIndex | null {
     if (this.#transfers.size + this.#served.size === 0) return null
@@ -82,7 +85,7 @@ export class RaftSnapshotDispatch {
     return from.length === 0 ? null : (Math.min(...from) as LogIndex)
   }
 
-  /** Follows each served peer until it has been sent the whole log, or makes no progress. */
+  /** Tracks each peer that has received a snapshot, until it has been sent the whole log or stops making progress. */
   #trackServed(): void {
     const { progress, lastIndex } = this.#raft.status()
     const nowMs = this.#world.clock.monotonicMs()

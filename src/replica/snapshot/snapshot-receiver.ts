@@ -46,7 +46,10 @@ export class RaftSnapshotReceiver {
   readonly #dependencies: SnapshotReceiverDependencies
   #receiving: Receiving | null = null
   #complete: ReceivedRaftSnapshot | null = null
-  /** Serializes the work, so that chunks are staged in arrival order regardless of the engine's timing. */
+  /**
+   * The end of a promise chain that serializes the work, so that chunks are staged in arrival order regardless of the
+   * engine's timing.
+   */
   #tail: Promise<void> = Promise.resolve()
   #isStopped = false
   #chunksTaken = 0

@@ -44,8 +44,8 @@ const ATTEMPTS_MAX = 30
 const ATTEMPT_PAUSE_MS = 200
 const SEND_BUFFER_POLL_MS = 5
 /**
- * Covers sending a message, writing it to the receiver's engine, and the reply. Retrying is harmless: chunks
- * that arrived meanwhile are not resent.
+ * The timeout for sending a message, writing it to the receiver's engine and receiving the reply. Retrying is harmless:
+ * chunks that arrived meanwhile are not resent.
  */
 const ANSWER_TIMEOUT_MS = 3_000
 /**
@@ -123,7 +123,8 @@ class Transfer {
       if (accepted !== null) return accepted ? applied.position.index : null
       // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
-      // The receiver judges by the leader's current size. After deletes it would accept this older, larger view.
+      // Abandon the transfer if the receiver is short of space. It estimates a snapshot's size from the leader's current data, so
+      // after deletes it would accept this older, larger snapshot.
       if (failures > 0 && this.#dependencies.isReceiverFull?.() === true) break
       await sleep(this.#dependencies.clock, ATTEMPT_PAUSE_MS)
     }

@@ -274,7 +274,7 @@ function tamper(node: TestNetworkNode, kind: number, change: (bytes: Buffer) => 
   }
 }
 
-test('the digest detects a byte changed before framing, and nothing is installed or left behind', () => {
+test('the digest detects a byte corrupted before the frame checksum is computed, and the snapshot is discarded', () => {
   const wire = createTestNetwork(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(500, 'one'))
@@ -390,7 +390,7 @@ test('a transfer from an older leader does not replace one from a newer leader',
   })
 })
 
-test('a snapshot carries the index of its engine view, even if the sender applies more entries', (context) => {
+test('a snapshot carries the applied index of its engine snapshot, even if the sender applies more entries', (context) => {
   const wire = createTestNetwork(1)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))

@@ -21,7 +21,7 @@ function digestOfSingle(key: string): string {
   return hash.digest()
 }
 
-test('an empty stretch is skipped until a record is written into it', () => {
+test('a range known to be empty is skipped until a record is written into it', () => {
   const emptyRanges = new EmptyRanges()
   emptyRanges.learn('x', 'x5')
   assert.equal(emptyRanges.beginOf('x', 'y'), 'x5')
@@ -34,7 +34,7 @@ test('an empty stretch is skipped until a record is written into it', () => {
   assert.equal(emptyRanges.beginOf('x', 'y'), 'x')
 })
 
-test('only the most recent stretches are kept', () => {
+test('only the most recent empty ranges are kept', () => {
   const emptyRanges = new EmptyRanges()
   for (let at = 0; at < 10; at++) emptyRanges.learn(`x${at}`, 'y')
   assert.equal(emptyRanges.beginOf('x9', 'z'), 'y')

@@ -3,8 +3,8 @@
  * fields of a deleted hash. The engine keeps a tombstone for each deleted record until compaction, and every read from
  * the start of the range would scan all of them, as well as the unflushed deletions.
  *
- * Only stretches that were observed to be empty are kept, and a write into one drops it, so a skipped stretch never
- * holds a record. Only the few most recent stretches are kept.
+ * A range is remembered only after it was observed to be empty, and is forgotten when a record is written into it, so a
+ * skipped range never holds a record. Only the few most recent ranges are kept.
  */
 import type { ByteString } from '../../base/bytes.ts'
 
@@ -23,7 +23,10 @@ export class EmptyRanges {
     this.#emptyRanges = [{ from, to }, ...others].slice(0, RANGES_MAX)
   }
 
-  /** Where a read of the range at `from` can start instead, capped at `end`. */
+  /**
+   * Returns the key at which a read that starts at `from` can start instead, skipping a known empty range. The result is at
+   * most `end`.
+   */
   beginOf(from: ByteString, end: ByteString): ByteString {
     const found = this.#emptyRanges.find((emptyRange) => emptyRange.from === from)
     if (found === undefined) return from

@@ -7,7 +7,10 @@ import { makeEngineKeys } from './engine-records.ts'
 
 const RECORDS = 1_000
 
-/** Reads a range whose first `deleted` records have unflushed deletions. `reads`: the limit of each page. */
+/**
+ * Reads a range whose first `deleted` records have unflushed deletions. The result's `reads` lists the record limit of each
+ * engine read.
+ */
 async function readBehind(deleted: number, limit: number) {
   const engine = await createMemoryEngineStore().open('e')
   const keys = makeEngineKeys({ data: 1, meta: 1 })

@@ -8,7 +8,10 @@ import type { Engine } from '../../env/engine.ts'
 import type { EngineKeys } from './engine-records.ts'
 
 export type IoBatchLimits = {
-  /** The number of reads in the first batch, which then doubles. Value sizes are unknown until they are read. */
+  /**
+   * The number of reads in the first batch. Each later batch is twice as large. The first is small because value sizes are
+   * unknown until they are read.
+   */
   readonly firstReads: number
   /** A fetch stops once it exceeds this size. The remaining keys may only be prefetches, and can be fetched later. */
   readonly bytesMax: number
@@ -37,7 +40,7 @@ export type FetchedRange = {
   readonly valueOf: (key: ByteString) => ByteString | undefined
 }
 
-/** The current engine keys of the state, and the changes that the engine does not have yet. */
+/** What a fetch needs to know about the state: its engine key encoding, and the changes that the engine does not have yet. */
 export type FetchedFor = {
   readonly keys: EngineKeys
   /** An upper bound on the unflushed deletions in [from, last]. */
@@ -113,7 +116,8 @@ async function fetchRange(
     const exhausted = isExhausted(asked, found)
     let isTruncated = !exhausted && bytesOf(records) > bytesMax
     if (isTruncated) {
-      // Overwritten and deleted records do not count towards the limit, and may be most of the bytes.
+      // Recompute the size without records that have unflushed writes or deletions. They do not count towards the limit, and may
+      // be most of the bytes.
       isTruncated = bytesOf(records.filter(({ key }) => !state.isChanged(key))) > bytesMax
       records = records.map((record) =>
         state.isChanged(record.key) ? { key: record.key, value: '' } : record,
@@ -122,7 +126,8 @@ async function fetchRange(
     const last = records.at(-1)?.key ?? range.from
     if (exhausted || isTruncated || records.length - state.deletionsIn(begin, last) >= range.limit)
       return { range, records, exhausted, isTruncated, valueOf: lookUpIn(records) }
-    // Many records were deleted, as when a range is consumed from its start. Grow the pages to keep them few.
+    // Many records were deleted, as when a range is consumed from its start. Read a larger page next, to limit the number of
+    // engine reads.
     from = `${last}\x00`
     limit = Math.max(limit, records.length)
   }

@@ -27,7 +27,7 @@ export type AppliedRecord = {
   readonly scope: ByteString
 }
 
-/** Records under other epochs are garbage. */
+/** The current epochs, which prefix the engine keys of data and metadata records. Records under other epochs are garbage. */
 export type Epochs = { readonly data: number; readonly meta: number }
 
 /** Builds engine keys for one pair of epochs; a new one is made when an epoch changes. */
@@ -116,7 +116,7 @@ export function decodeApplied(value: ByteString): AppliedRecord {
   const machineVersion = reader.varint()
   const epochs = { data: reader.u32(), meta: reader.u32() }
   const membership = Uint8Array.from(reader.bytes())
-  // Records of earlier builds end here.
+  // Records written by earlier releases end here, so the remaining fields are optional.
   const scope = reader.remaining === 0 ? '' : reader.byteString()
   const commandsAhead = reader.remaining === 0 ? 0 : reader.varint()
   reader.expectEnd()

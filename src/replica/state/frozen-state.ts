@@ -82,11 +82,11 @@ export class FrozenState implements MachineView {
     }
   }
 
-  /** Returns only a prefix of the keys if the values are large. */
+  /** Reads the values of `keys`. If the values are large, returns results for only the first few keys. */
   async values(keys: readonly ByteString[]): Promise<readonly Found[]> {
     const { values } = await fetchOnce(this.#snapshot, { keys: this.#keys, ...NOTHING_NEWER }, 0, keys, [])
     const found: Found[] = []
-    // A key may be requested twice.
+    // Iterate over `keys` rather than the map, because a key may be requested twice.
     for (const key of keys) {
       const value = values.get(key)
       if (value === undefined) break

@@ -17,13 +17,16 @@ type KeyedLocations = { isKeyAt(location: number, key: ByteString): boolean }
 export const NO_LOCATION = 0
 const PROBES_MAX = 64
 const TABLE_SLOTS_FIRST = 8
-/** Hash and location. */
+/** A slot holds two 32-bit words: the hash and the location. */
 const SLOT_WORDS = 2
 const SLOT_BYTES = 8
 /** The load factor above which a table is doubled. */
 const FULL_NUMERATOR = 3
 const FULL_DENOMINATOR = 4
-/** A run of `PROBES_MAX` occurs by chance only in a table whose load factor exceeds 1 / `CHANCE_DIVISOR`. */
+/**
+ * A table counts as sparse up to a load factor of 1 / `CHANCE_DIVISOR`. In a sparse table, `PROBES_MAX` consecutive
+ * collisions do not occur by chance.
+ */
 const CHANCE_DIVISOR = 3
 
 const MULTIPLIER = 0x2c1b3c6d
@@ -61,7 +64,7 @@ export class LocationIndex {
   #counts: Uint32Array
   #bytes = 0
 
-  /** 2^tableBits tables. */
+  /** Creates 2^tableBits tables. */
   constructor(keyed: KeyedLocations, tableBits: number) {
     assert(tableBits >= 0 && tableBits <= 16)
     this.#keyed = keyed
@@ -96,8 +99,9 @@ export class LocationIndex {
   }
 
   /**
-   * The key must be absent. Returns false if no slot is found. In a sparse table that indicates adversarial keys. In a
-   * fuller one it is chance, so the table grows: every lookup of an uncached key would cost an engine read.
+   * Inserts a key, which must be absent. Returns false if no slot is found within the probe limit. In a sparse table, that
+   * indicates adversarial keys. In a fuller table it can happen by chance, so the table grows and the insert is retried,
+   * because every lookup of an uncached key costs an engine read.
    */
   insert(hash: number, location: number): boolean {
     assert(location > NO_LOCATION && location >>> 0 === location)
@@ -189,13 +193,13 @@ function place(table: Uint32Array, hash: number, location: number): boolean {
   return false
 }
 
-/** Backward-shift deletion: moves displaced entries into the gap that a removal left. */
+/** Backward-shift deletion: moves later entries of the probe sequence into the gap that a removal left. */
 function closeGap(table: Uint32Array, removed: number): void {
   const mask = table.length / SLOT_WORDS - 1
   let gap = removed
   for (let slot = (gap + 1) & mask; table[slot * SLOT_WORDS + 1] !== NO_LOCATION; slot = (slot + 1) & mask) {
     const hash = table[slot * SLOT_WORDS] as number
-    // Its home slot lies cyclically in (gap, slot], so it must stay after the gap.
+    // Skip an entry whose home slot lies cyclically in (gap, slot]: it must stay after the gap.
     if (((slot - hash) & mask) < ((slot - gap) & mask)) continue
     table[gap * SLOT_WORDS] = hash
     table[gap * SLOT_WORDS + 1] = table[slot * SLOT_WORDS + 1] as number

@@ -98,7 +98,8 @@ test('the overlay and the engine read like one map, across flushes and clears', 
             ['\x00m', '\x00n'],
           ] as const) {
             const found = world.range(from, to, limit, limit + slack)
-            // Undefined means that deletions cancelled the records read from the engine. A longer read must succeed.
+            // Undefined means that unflushed deletions removed too many of the records read from the engine. A read with a higher
+            // limit must succeed.
             if (found !== undefined) assert.deepEqual(found, world.expected(from, to, limit))
             const enough = limit + world.overlay.deletionsIn(from, to)
             assert.deepEqual(world.range(from, to, limit, enough), world.expected(from, to, limit))

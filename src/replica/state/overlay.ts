@@ -46,7 +46,7 @@ export class Overlay {
 
   set(key: ByteString, value: ByteString | null, hash = hashOf(key), partition = 0): SetResult {
     const records = isMetaKey(key) ? this.#active.meta : this.#active.data
-    // Replaced values stay counted until the flush: an upper bound is what the limit needs.
+    // The size of a replaced value stays counted until the flush, because the memory limit needs only an upper bound.
     this.#active.bytes += key.length + (value === null ? 0 : value.length) + ENTRY_OVERHEAD_BYTES
     return records.set(key, hash, value, partition)
   }
@@ -59,7 +59,7 @@ export class Overlay {
 
   clearData(): void {
     this.#active.data = new RecordTable()
-    // The running flush writes to the old epoch, whose data is already garbage.
+    // Drop the data of the flushing layer too. The running flush writes it to the old epoch, which is already garbage.
     if (this.#flushing !== null) this.#flushing.data = new RecordTable()
   }
 
@@ -84,7 +84,7 @@ export class Overlay {
     this.#active = makeLayer()
   }
 
-  /** Oldest first, so that a later call for a key wins. */
+  /** Visits the writes, oldest layer first, so the last call for a key has its current value. */
   forEach(visit: (key: ByteString, value: ByteString | null) => void): void {
     for (const layer of [this.#flushing, this.#active]) {
       layer?.meta.forEach(visit)
@@ -116,7 +116,8 @@ export class Overlay {
 
   /**
    * Merges the overlay with the engine's records of the same range, visiting only the result and the tombstones within it.
-   * `exhausted`: the engine had no more. Undefined when tombstones left fewer than `range.limit` and the engine may have more.
+   * `exhausted` means that the engine has no more records in the range. Returns undefined if tombstones leave fewer than
+   * `range.limit` records and the engine may have more.
    */
   merge(
     range: KeyRange,
@@ -131,7 +132,7 @@ export class Overlay {
     return cut(mergeSorted(fromEngine, changes, range.limit), range.limit, exhausted)
   }
 
-  /** Oldest first, so that newer layers overwrite. */
+  /** Returns the tables that can hold the key, oldest first, so that newer layers take precedence. */
   #layersFor(key: ByteString): RecordTable[] {
     const isMeta = isMetaKey(key)
     const layers = this.#flushing === null ? [this.#active] : [this.#flushing, this.#active]

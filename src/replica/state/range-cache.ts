@@ -3,13 +3,13 @@
  * a hash are read repeatedly.
  *
  * Only ranges within one partition are cached, so a write has few ranges to check and invalidate. Eviction is
- * second-chance FIFO: the oldest range goes, unless it was used since it was added or last spared.
+ * second-chance FIFO: the oldest range is evicted, unless it was used since it was added or last given a second chance.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 
 const RECORDS_MAX = 128
-/** Each write scans the cached ranges of its partition. */
+/** The limit on cached ranges per partition. It is low because each write scans the cached ranges of its partition. */
 const RANGES_PER_PARTITION_MAX = 32
 /** One range may take at most 1 / `RANGE_DIVISOR` of the cache. */
 const RANGE_DIVISOR = 16
@@ -54,7 +54,7 @@ export class RangeCache {
 
   /** `records`: the range's current contents. */
   keep({ from, to, limit, partition }: KeyRange, records: readonly KeyValue[]): void {
-    // A result that reaches the limit may be incomplete.
+    // Do not cache a result that reaches the limit, because it may be incomplete.
     if (partition === undefined || records.length >= limit || records.length > RECORDS_MAX) return
     let bytes = OVERHEAD_BYTES
     for (const { key, value } of records) bytes += key.length + value.length + OVERHEAD_BYTES

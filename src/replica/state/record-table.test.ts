@@ -7,7 +7,7 @@ const SEED = 20260211
 const KEYS = 300
 
 test('behaves like an insertion-ordered map, regardless of hash collisions', () => {
-  // Few distinct hashes make runs exceed the probe limit, so that some keys get no slot.
+  // With few distinct hashes, probe sequences exceed the probe limit, so that some keys get no slot.
   const hash = fc.constantFrom(0, 1, 7, 15, 0xffff_ffff)
   const write = fc.tuple(fc.integer({ min: 0, max: KEYS - 1 }), fc.option(fc.string({ maxLength: 2 })))
   fc.assert(

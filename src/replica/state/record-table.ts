@@ -32,7 +32,10 @@ export class RecordTable {
   readonly #keys: ByteString[] = []
   readonly #hashes: number[] = []
   readonly #values: (ByteString | null)[] = []
-  /** By position: the partition of a record that was rewritten since `takeRewritten`, or `NOT_REWRITTEN`. */
+  /**
+   * Indexed by record position: the record's partition if it was rewritten since the last `takeRewritten`, and otherwise
+   * `NOT_REWRITTEN`.
+   */
   readonly #partitions: number[] = []
   #rewritten: number[] = []
   #slots = NO_SLOTS
@@ -63,7 +66,7 @@ export class RecordTable {
     this.#hashes.push(hash)
     this.#values.push(value)
     this.#partitions.push(NOT_REWRITTEN)
-    // Keep the table at most half full, so that runs stay short and most misses take one probe.
+    // Keep the table at most half full, so that probe sequences stay short and most misses take one probe.
     if (this.#keys.length * SLOT_WORDS * 2 > this.#slots.length) this.#grow()
     else this.#place(this.#keys.length)
     return 'added'

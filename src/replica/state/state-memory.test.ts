@@ -40,7 +40,7 @@ test('a write that supplies its old value needs no lookup and updates the hash',
   assert.throws(() => memory.write(replace('5', '3'), false, null), /differs from the stored value/)
 })
 
-test('a record that is rewritten within a batch reaches the hash and the cache with its last value', () => {
+test('if a record is rewritten within a batch, the state hash and the cache get its last value', () => {
   const memory = new StateMemory({ applied: FRESH, hash: new StoredHash() }, 1024 * 1024)
   let before: string | null = null
   const write = (...values: (string | null)[]): void => {

@@ -152,7 +152,7 @@ export class StateMemory {
     return this.#emptyRanges.beginOf(range.from, range.to)
   }
 
-  /** Caches fetched values. The fetch must be current: no flush has begun since. */
+  /** Caches fetched values. The fetch must be current: no flush may have begun since it started. */
   keep(fetched: Fetched): void {
     for (const [key, value] of fetched.values) {
       if (this.#overlay.get(key) === undefined) this.#cache.set(key, value)
@@ -198,7 +198,7 @@ export class StateMemory {
     return this.#nextEpoch - 1
   }
 
-  /** The changes that the engine lacks of the state at `applied`, by engine key. */
+  /** Returns the changes that the engine still needs to reach the state at `applied`, by engine key. */
   unflushedChanges(applied: AppliedRecord): ReadonlyMap<ByteString, ByteString | null> {
     const changes = new Map<ByteString, ByteString | null>([[APPLIED_KEY, encodeApplied(applied)]])
     this.#overlay.forEach((key, value) => changes.set(this.#keys.of(key), value))
@@ -213,9 +213,10 @@ export class StateMemory {
   }
 
   /**
-   * Call once the engine has the batch. Data was cached when it was written, while its slot was in the CPU cache.
-   * Metadata, which nearly every command rewrites, is cached once per batch. Large metadata records are not cached:
-   * they are written once and read only by scans, and would evict hot values.
+   * Call once the engine has the batch. Adds the batch's metadata to the value cache: nearly every command rewrites
+   * metadata, so it is cached only once per batch. Data records were already cached when they were written, while their
+   * index slot was in the CPU cache. Large metadata records are not cached: they are written once and read only by scans,
+   * and would evict hot values.
    */
   endBatch({ layer }: Batch): void {
     layer.meta.forEach((key, value, hash) => {
@@ -225,7 +226,10 @@ export class StateMemory {
     this.#overlay.endFlush()
   }
 
-  /** The operations that make the records under `applied.epochs` the state and delete the superseded ones. */
+  /**
+   * Returns the engine operations that switch the state to the records under `applied.epochs` and delete the superseded
+   * records.
+   */
   installOperations(applied: AppliedRecord, hash: StoredHash): readonly EngineOperation[] {
     const operations: EngineOperation[] = supersededRanges(this.#keys.epochs, applied.epochs).map(
       (range) => ({ kind: 'deleteRange', ...range }),
@@ -246,7 +250,10 @@ export class StateMemory {
     this.#clearedEpochs = []
   }
 
-  /** Returns undefined if deletions since the fetch leave too few bytes to end the range at its size limit. */
+  /**
+   * Merges the overlay into a fetch that stopped at the range's size limit. Returns undefined if, after deletions since the
+   * fetch, the result reaches neither the size limit nor the record limit.
+   */
   #mergeTruncated(range: KeyRange, records: readonly KeyValue[]): readonly KeyValue[] | undefined {
     const to = `${records.at(-1)?.key ?? range.from}\x00`
     const merged = this.#overlay.merge({ ...range, to }, records, true)
@@ -304,7 +311,7 @@ export class StateMemory {
       )
       return write.before
     }
-    // A lookup must not evict another old value that `unknownOldValues` found in the cache.
+    // Use `peek`, because this lookup must not evict another old value that `unknownOldValues` found in the cache.
     const known = changed !== undefined ? changed : this.#cache.peek(write.key, hash)
     return known !== undefined || fetched === null ? known : fetchedValue(fetched, write.key)
   }

@@ -280,7 +280,7 @@ test('stopping at an entry boundary flushes everything', async () => {
   assert.deepEqual(sorted(found.records), [{ key: 'a', value: '1' }])
 })
 
-test('a fetch that flushes keep invalidating blocks the next flush and succeeds', async () => {
+test('a fetch that is repeatedly invalidated by flushes blocks the next flush and then succeeds', async () => {
   const gated = createGatedEngine(await createMemoryEngineStore().open('e'), false)
   const { store } = open(gated.engine, { ...LIMITS, flushRecords: 1 })
   const fetching = store.fetch(['cold'], [])
@@ -307,7 +307,7 @@ function KNOWN_ABSENT(store: StateStore) {
     : null
 }
 
-test('the store is full while the engine is slow, by record count and by size', async () => {
+test('the store reports full, by record count and by size, while the engine is slow', async () => {
   const gated = createGatedEngine(await createMemoryEngineStore().open('e'), false)
   const { store } = open(gated.engine)
   const fill = (from: number, count: number, value: string): void => {
@@ -338,7 +338,7 @@ test('the store is full while the engine is slow, by record count and by size', 
   assert.equal(store.isFull, false)
 })
 
-test('a failed engine receives no more writes, and the state continues in memory', async () => {
+test('a failed engine receives no more writes, and later writes are kept in memory', async () => {
   let fault: EngineFault | null = null
   let writes = 0
   const engines = createMemoryEngineStore({
@@ -549,7 +549,7 @@ function putKnown(store: StateStore, key: string, value: string, before: string 
 }
 
 for (const isLate of [true, false]) {
-  test(`a read overtaken by a write and its flush returns the write (read ${isLate ? 'late' : 'early'})`, async () => {
+  test(`a read sees a write that was applied and flushed during its fetch (read ${isLate ? 'late' : 'early'})`, async () => {
     const slow = withSlowReads(await createMemoryEngineStore().open('e'), isLate)
     const { store } = open(slow.engine, { ...LIMITS, cacheBytes: 0 })
     putKnown(store, 'a', '1', null)

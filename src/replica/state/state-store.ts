@@ -55,9 +55,9 @@ export type StateStoreLimits = {
 
 /** After flushes have invalidated a fetch this many times, it blocks further flushes. */
 const FREE_ATTEMPTS = 3
-/** While flushes are blocked, only a clear can invalidate a fetch. */
+/** The limit on attempts per fetch. It is generous, because only a clear can invalidate a fetch while flushes are blocked. */
 const FETCH_ATTEMPTS_MAX = 100
-/** Records per batch when atomicity is not needed. */
+/** The number of records per engine write when a snapshot is staged, which needs no atomicity. */
 const STAGED_RECORDS_PER_BATCH = 1_000
 
 export type FlushPoint = { readonly position: LogPosition; readonly membership: Uint8Array }
@@ -86,7 +86,10 @@ export class StateStore {
   /** The number of fetches that are blocking flushes. */
   #holds = 0
   #isInstalling = false
-  /** The applied record that the engine holds with the install flag. Null once a batch without the flag has begun. */
+  /**
+   * The applied record that the last snapshot install wrote to the engine with the install flag set. Null once a batch that
+   * clears the flag has begun.
+   */
   #installed: AppliedRecord | null = null
   #isStopped = false
   #failure: Error | null = null
@@ -126,7 +129,7 @@ export class StateStore {
     return this.#timeMs
   }
 
-  /** The scope after the latest applied command. */
+  /** The state machine's scope (opaque data, see base/machine.ts) after the latest applied command. */
   get scope(): ByteString {
     return this.#scope
   }
@@ -183,12 +186,12 @@ export class StateStore {
     )
   }
 
-  /** The state is exactly that after the applied entry. */
+  /** Whether the state is exactly at an entry boundary, with no command of the next entry applied. */
   get isBetweenEntries(): boolean {
     return !this.#isMidEntry && this.#applied.commandsAhead === 0
   }
 
-  /** Covers everything in which replicas could differ. */
+  /** The digest that replicas compare. It covers the state hash and the scope, which is everything in which they could differ. */
   digest(): string {
     return this.#memory.digest() + this.#scope
   }
@@ -245,7 +248,7 @@ export class StateStore {
     const { firstReads, bytesMax } = this.#limits.ioBatches ?? IO_BATCH_LIMITS
     const ioBatches = { firstReads: this.#firstReads, bytesMax }
     const fetched = await fetchOnce(this.#engine, this.#memory, this.#flushCount, keys, ranges, ioBatches)
-    // Large values tend to come together, so start the next fetch small.
+    // Large values tend to be read together, so after an oversized fetch, start the next one with a single read.
     if (fetched.bytes > bytesMax) this.#firstReads = 1
     else this.#firstReads = Math.min(firstReads, this.#firstReads * 2)
     return fetched
@@ -283,7 +286,7 @@ export class StateStore {
     this.#watchers.notify(writes, clearsData, isScopeNew)
   }
 
-  /** While it is set, a read could see a part of a command's writes. */
+  /** Whether only some of a command's writes are in memory, so that a read now could see a partial command. */
   get isPartlyWritten(): boolean {
     return this.#isPartlyWritten
   }
@@ -294,7 +297,7 @@ export class StateStore {
     if (hasEnded) this.#wakeIdle()
   }
 
-  /** Rejects if the command will never be written completely. */
+  /** Resolves once no command is partly written. Rejects if the current command will never be written completely. */
   async untilWholeCommand(): Promise<void> {
     while (this.#isPartlyWritten) {
       if (this.#abandoned !== null) throw this.#abandoned
@@ -403,7 +406,7 @@ export class StateStore {
     try {
       await this.#engine.persist()
     } catch (error) {
-      // The engine takes no more writes after any other fault.
+      // Any error other than a deferred flush fails the store, because the engine accepts no more writes after it.
       if (!(error instanceof FlushDeferred)) this.#fail(error)
       throw error
     }
@@ -413,13 +416,14 @@ export class StateStore {
   /** An engine snapshot of the applied state, for sending a Raft snapshot. */
   async snapshot(): Promise<{ readonly view: EngineSnapshot; readonly keys: EngineKeys }> {
     await this.flushAll()
-    // Another flush may intervene, so only the applied record inside the view tells its position.
+    // Another flush may complete before the snapshot is taken, so the caller must read the position from the applied record
+    // inside the snapshot.
     return { view: await this.#engine.snapshot(), keys: this.#memory.keys }
   }
 
   /**
-   * Like `snapshot`, but reads under the snapshot's own epochs. It covers every write that watchers have seen so far,
-   * so a partly applied entry must finish first.
+   * Like `snapshot`, but returns a state that reads with the epochs stored in the engine snapshot. It covers every write
+   * that watchers have seen so far, so it waits for a partly applied entry to finish.
    */
   async freeze(): Promise<FrozenState> {
     await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
@@ -467,8 +471,8 @@ export class StateStore {
   }
 
   /**
-   * Makes the records staged under `applied.epochs` the state, in one batch that is durable on return. Nothing may be
-   * applied until it settles. A partly applied entry is discarded.
+   * Switches the state to the records staged under `applied.epochs`, in one batch that is durable on return. No entry may be
+   * applied until the returned promise settles. A partly applied entry is discarded.
    */
   async install(applied: AppliedRecord, hash: StoredHash): Promise<void> {
     assert(
@@ -492,14 +496,14 @@ export class StateStore {
   }
 
   /**
-   * Call once the WAL has the base record of the snapshot at `index`. From then on, a log that ends earlier has lost
-   * data. Another snapshot may have been installed during the sync, in which case this does nothing.
+   * Clears the install flag. Call it once the WAL has the base record of the snapshot at `index`; from then on, recovery
+   * treats a log that ends earlier as data loss. Does nothing if another snapshot was installed during the WAL sync.
    */
   confirmInstall(index: LogIndex): void {
     const installed = this.#installed
     if (installed?.position.index !== index || this.#failure !== null || this.#isStopped) return
     this.#installed = null
-    // `#write` records and reports a failure.
+    // Ignore the rejection: `#write` has already recorded and reported the failure.
     this.#write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(installed) }]).catch(() => undefined)
   }
 

@@ -146,7 +146,7 @@ for (const [what, bytes] of [
   })
 }
 
-test('the absence of a key is cached until a clear', () => {
+test('the absence of a key is cached until the cache is cleared', () => {
   const cache = new ValueCache(1_000)
   cache.set('k', null)
   assert.equal(cache.get('k'), null)

@@ -17,13 +17,19 @@ import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { hashOf, LocationIndex, NO_LOCATION } from './location-index.ts'
 
-/** A location packs a segment number and an offset in units into 32 bits, which addresses 32 GiB of short values. */
+/**
+ * A location packs a segment number and an offset, in units of this many bytes, into 32 bits. That addresses 32 GiB of short
+ * values.
+ */
 const UNIT_BYTES = 8
 const UNIT_BITS = 15
 const SEGMENT_BYTES_MAX = UNIT_BYTES << UNIT_BITS
 const SEGMENT_BYTES_MIN = 256
 const SEGMENTS_MAX = 2 ** (32 - UNIT_BITS) - 1
-/** A small cache uses smaller segments, so that it does not evict half of its contents at once. */
+/**
+ * The minimum number of segments. A small cache uses smaller segments, so that it does not evict half of its contents at
+ * once.
+ */
 const SEGMENTS_MIN = 8
 /** The memory overhead of a segment. */
 const SEGMENT_OVERHEAD_BYTES = 256
@@ -31,7 +37,7 @@ const SEGMENT_OVERHEAD_BYTES = 256
 const SHARED_DIVISOR = 4
 /** Records larger than 1 / `KEPT_DIVISOR` of the cache are not cached. */
 const KEPT_DIVISOR = 4
-/** The most that one call of `limit` releases. */
+/** The maximum number of bytes that one call of `limit` releases. */
 const RELEASE_BYTES_MAX = 2 * SEGMENT_BYTES_MAX
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
@@ -62,14 +68,14 @@ export class ValueCache {
   #limitBytes: number
   readonly #segmentBytes: number
   readonly #index: LocationIndex
-  /** Indexed by segment number. Numbers start at 1, so that no location equals NOWHERE. */
+  /** Indexed by segment number. Numbers start at 1, so that no location equals `NO_LOCATION`. */
   #segments: (Segment | LongValue | null)[] = [null]
   #freeNumbers: number[] = []
   /** Oldest first. */
   readonly #order = new Set<Segment | LongValue>()
   #current: Segment | null = null
   #segmentsBytes = 0
-  /** The last lookup. A write command reads the same key several times. */
+  /** The key and result of the last lookup, which are kept because a write command reads the same key several times. */
   #lastKey: ByteString | null = null
   #lastValue: ByteString | null = null
 
@@ -202,7 +208,8 @@ export class ValueCache {
     if (segment === null || segment.end + bytes > this.#segmentBytes) segment = this.#nextSegment()
     if (segment === null) return NO_LOCATION
     const at = segment.end
-    // At least half of a recycled segment is free, and a shared record is smaller than that.
+    // The record always fits: at least half of a recycled segment is free, and any record stored in a shared segment is smaller
+    // than that.
     assert(at + bytes <= this.#segmentBytes)
     segment.end += bytes
     segment.words[at >>> 2] = key.length
@@ -270,7 +277,8 @@ export class ValueCache {
     const isCurrent = segment === this.#current
     this.#moveUsed(segment, this.#current)
     if (isCurrent && segment.end > 0) {
-      // The move cleared its used flags, so the next pass frees it.
+      // The current segment still holds its used records, so requeue it. The move cleared their used flags, so the next eviction
+      // pass frees it.
       this.#order.add(segment)
       return
     }

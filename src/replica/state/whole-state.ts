@@ -19,7 +19,10 @@ import type { StateStore } from './state-store.ts'
 import { StoredHash } from './stored-hash.ts'
 
 const PAGE_BYTES = 256 * 1024
-/** The engine reads one more record in the same I/O batch, to detect the end of the range. */
+/**
+ * The record limit of a page. It is one below 256, because the engine reads one more record in the same I/O batch to detect
+ * the end of the range.
+ */
 const PAGE_RECORDS_MAX = 255
 
 export class WholeState {
@@ -76,12 +79,12 @@ export class WholeState {
         const last = page.at(-1)
         if (last === undefined) return
         reading = this.#view.range({ from: `${last.key}\x00`, to, limit: nextLimit(page) })
-        // The error surfaces when the promise is awaited.
+        // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
         reading.catch(() => undefined)
         yield page.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value }))
       }
     } finally {
-      // A caller that stops early closes the view, which must not happen during a read.
+      // Wait for the prefetch: a caller that stops early closes the engine snapshot, which must not happen during a read.
       await reading.catch(() => undefined)
     }
   }

@@ -15,7 +15,10 @@ export type WriteWatcher = {
   readonly onInstalled?: () => void
 }
 
-/** Nearly all keys differ from the prefixes within this many characters. */
+/**
+ * The number of leading characters in the quick check of a key against the watched prefixes. Nearly all keys differ from
+ * them within this many.
+ */
 const BEGIN_CHARS = 2
 
 export class WriteWatchers {

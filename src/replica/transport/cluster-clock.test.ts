@@ -48,7 +48,7 @@ test('a node uses its own clock, clamped to within half a second of the median',
       const node = makeNode(own)
       for (const [at, peer] of peers.entries()) node.hear(at + 1, peer)
       const all = [own, ...peers].sort((left, right) => left - right)
-      // The two are equal unless the number of clocks is even.
+      // `earliest` and `latest` are equal unless the number of clocks is even.
       const [earliest, latest] = [peers.length >> 1, all.length >> 1].map((at) =>
         Math.min(Math.max(own, (all[at] as number) - 500), (all[at] as number) + 500),
       ) as [number, number]
@@ -85,7 +85,7 @@ test('a clock jump is corrected at once, and its start and end are each logged o
   assert.match(node.lines.join('\n'), /skew detected.*skew resolved/s)
 })
 
-test("a peer's clock counts until it is removed, even if all peers are silent", () => {
+test("a peer's clock counts towards the median until the peer is removed, even if all peers are silent", () => {
   const node = makeNode(0)
   node.hear(1, -YEAR_MS)
   node.pass(3_600_000)
@@ -117,7 +117,7 @@ test('when two clocks diverge, the one that jumped is corrected, however long th
   }
 })
 
-test('a forward jump is in doubt until a peer reports its clock, or for five seconds', () => {
+test('after a forward clock jump, the time is uncertain until a peer reports its clock or five seconds pass', () => {
   const ends: readonly [(node: ReturnType<typeof makeNode>) => void, number][] = [
     [(node) => node.hear(1, YEAR_MS), YEAR_MS],
     [(node) => node.hear(1, 0), 500],

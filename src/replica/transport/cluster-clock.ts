@@ -10,11 +10,17 @@ import type { Logger } from '../../env/logger.ts'
 
 /** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
 const TOLERANCE_MS = 500
-/** Smaller corrections are not logged and cause no doubt. Otherwise a clock at the tolerance would flap. */
+/**
+ * Corrections below this size are not logged and do not make the time uncertain. Otherwise both would flap for a clock at
+ * the edge of the tolerance.
+ */
 const LARGE_CORRECTION_MS = 500
 /** A peer is ignored if its last reading is this much older than the latest reading of any peer. */
 const SILENT_MS = 60_000
-/** How long a doubt lasts if no peer resolves it. Shorter than a gateway's write timeout. */
+/**
+ * How long the time stays uncertain after a forward jump if no peer reports its clock. Shorter than a gateway's write
+ * timeout.
+ */
 const UNCERTAIN_MS_MAX = 5_000
 const NEVER = Number.NEGATIVE_INFINITY
 
@@ -30,7 +36,7 @@ export class ClusterClock implements Clock {
   readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()
   /** The local clock is the median while it lies within these bounds. Null if no peer has reported. */
   #middle: Bounds | null = null
-  /** The median's offset from the monotonic time at the last reading of a peer. */
+  /** The median clock's offset from the local monotonic time, as of the latest reading from a peer. */
   #medianMs: number | null = null
   /** When the local clock was first seen far ahead; `NEVER` once a peer has confirmed that. Null if it is not ahead. */
   #aheadSinceMs: number | null = null
@@ -63,8 +69,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * The local clock has just jumped ahead, and perhaps all clocks have, for example after the host was suspended. Until
-   * the peers report, `wallMs` may be far in the past, and a TTL based on it would expire at once.
+   * Whether the time is uncertain because the local clock has just jumped ahead. All clocks may have jumped, for example
+   * after the host was suspended. Until the peers report their clocks, `wallMs` may then be far in the past, and a TTL based
+   * on it would expire at once.
    */
   isInDoubt(): boolean {
     if (this.#middle === null) return false

@@ -4,7 +4,10 @@ import type { Clock } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'
 import type { Hello } from './peer-connection.ts'
 
-/** Several times the longest interval between two connection attempts of a running peer. */
+/**
+ * How long a foreign peer is remembered: several times the longest interval between two connection attempts of a running
+ * peer.
+ */
 const RETENTION_MS = 15_000
 const PEERS_MAX = 64
 
@@ -24,7 +27,10 @@ export class ForeignPeers {
     this.#clock = clock
   }
 
-  /** For a node without a cluster, every member is foreign. */
+  /**
+   * Records the sender of a hello if it is a member of another cluster. If this node has no cluster yet, that applies to a
+   * member of any cluster.
+   */
   observe({ from, nodeId, clusterId, address }: Hello, ownClusterId: string): void {
     if (from === null) return
     const key = `${address.host}:${address.port}`

@@ -1,5 +1,5 @@
 /**
- * The newest process of each peer that this process has met. The incarnation in a node's identity orders its
+ * Tracks the newest known incarnation (process) of each peer. The incarnation in a node's identity orders its
  * processes: it is incremented and synced at every start (docs/internals/formats/identity.md).
  *
  * A message of an earlier process must never be delivered after one of a later process, because the disk may have

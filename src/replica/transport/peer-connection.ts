@@ -17,7 +17,10 @@ import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX,
 export type OnResponse = (body: ByteReader | null) => void
 
 export const PROTOCOL_VERSION: number = FORMAT_VERSIONS.peerProtocol
-/** Smaller frames arrive before the heartbeats queued behind them are missed. */
+/**
+ * `onLargePart` is called once this much of an incomplete frame is buffered. Smaller frames do not delay the heartbeats
+ * queued behind them long enough to matter.
+ */
 const LARGE_PART_BYTES = 256 * 1024
 const STATUS_ANSWERED = 0
 const STATUS_REFUSED = 1
@@ -147,7 +150,8 @@ export class PeerConnection {
       this.send(frame)
       return
     }
-    // The peer would close the connection, which would fail all other requests on it.
+    // Reject the request instead of sending an oversized frame. The peer would close the connection, which would fail all other
+    // requests on it.
     this.#callbacks.onProblem(`rejected a response of ${frame.length} bytes that exceeds the frame limit`)
     this.respond(id, null)
   }
@@ -235,7 +239,7 @@ export class PeerConnection {
     if (askedMs <= this.#speaker.clock.monotonicMs()) this.#callbacks.onClock?.(hello, { wallMs, askedMs })
   }
 
-  /** A wrong clock may show a time before 1970. */
+  /** Writes the local wall clock time, clamped to zero because a wrong clock may show a time before 1970. */
   #writeClock(writer: ByteWriter): void {
     writer.u64(Math.max(0, this.#speaker.clock.ownWallMs()))
   }

@@ -35,11 +35,11 @@ const ROUND_TRIP_SAMPLES = 16
  * nothing, and TCP alone would retry for 15 minutes.
  */
 const SILENT_PINGS_MAX = 6
-/** The limit while the peer sends keepalives: it is alive, but has not read the pings yet. */
+/** Replaces `SILENT_PINGS_MAX` while the peer sends keepalives, which show that it is alive but has not read the pings yet. */
 const BUSY_PINGS_MAX = 20
 /** Above this many unsent bytes, messages are dropped and requests fail: the peer is reading too slowly. */
 const BUFFERED_BYTES_MAX = 128 * 1024 * 1024
-/** Bulk transfers wait above this. */
+/** Bulk transfers wait while more than this many bytes are unsent. */
 const BULK_BUFFERED_BYTES_MAX = 1024 * 1024
 
 export type PeerLinkCallbacks = {
@@ -102,7 +102,10 @@ export class PeerLink {
     return this.#roundTrips.summary()
   }
 
-  /** A pong echoes whole milliseconds, so the exact time is used when it answers the last ping. */
+  /**
+   * Records a round-trip time. A pong echoes the ping's time in whole milliseconds, so the exact send time is used instead
+   * if it answers the last ping.
+   */
   onPong(askedMs: number): void {
     if (this.#pingedMs === null) return
     const sentMs = Math.abs(this.#pingedMs - askedMs) <= 1 ? this.#pingedMs : askedMs
@@ -199,7 +202,8 @@ export class PeerLink {
   #onHello(hello: Hello): void {
     if (hello.from === this.#peer) {
       this.#failures = 0
-      // Both connections have the same lifetime, because the peer treats any close as a hint that this node died.
+      // The keepalive connection opens and closes together with this connection, because the peer treats any closed connection as
+      // a hint that this node died.
       this.#stopKeepalives = this.#world.keepalive?.add({
         address: this.#address,
         hello: (this.#connection as PeerConnection).helloFrame(),
@@ -207,7 +211,8 @@ export class PeerLink {
       })
       return
     }
-    // A joining node does not know its replica ID yet when its peers first learn of it.
+    // Log a node without a replica ID only at debug level: a joining node does not know its ID yet when its peers first learn of
+    // it.
     this.#world.logger[hello.from === null ? 'debug' : 'warning']('unexpected node at a peer address', {
       address: this.#address,
       expected: this.#peer,

@@ -137,7 +137,7 @@ test('requests fail when their connection closes, and both sides are notified', 
   })
 })
 
-test('a lost connection is re-established, and messages meanwhile are reported as dropped', () => {
+test('a lost connection is re-established, and messages sent in between are reported as dropped', () => {
   const wire = createTestNetwork(5)
   return wire.run(async () => {
     const [one, two] = await pair(wire)

@@ -60,7 +60,7 @@ export class Transport {
   readonly #incarnations = new Incarnations()
   readonly #speaker: Speaker
   readonly #foreignPeers: ForeignPeers
-  /** The connections of `requestAt`. */
+  /** The temporary connections that `requestAt` has opened. */
   readonly #temporary = new Set<PeerConnection>()
   #identity: TransportIdentity
   #listener: Listener | null = null
@@ -130,7 +130,10 @@ export class Transport {
     }
   }
 
-  /** See `ClusterClock.isInDoubt`. The peers' next clock readings resolve it. */
+  /**
+   * Whether the cluster time is uncertain after a local clock jump, until the peers next report their clocks: see
+   * `ClusterClock.isInDoubt`.
+   */
   get isTimeUncertain(): boolean {
     return this.#world.clock.isInDoubt()
   }
@@ -139,7 +142,7 @@ export class Transport {
     return this.#links.get(peer)?.isUp ?? false
   }
 
-  /** Recent pings on the current connection; null if there are none. */
+  /** The round-trip times of recent pings on the current connection; null if there are none. */
   roundTrip(peer: ReplicaId): DurationSummary | null {
     return this.#links.get(peer)?.roundTrip ?? null
   }
@@ -194,7 +197,8 @@ export class Transport {
     write: (writer: ByteWriter) => void,
     onResponse: OnResponse,
   ): () => void {
-    // Without a replica ID, or the peer would take the close for a hint that this node died.
+    // Omit the replica ID from the hello. Otherwise the peer would treat the closing of this connection as a hint that this node
+    // died.
     const anonymous = { ...this.#speaker, hello: () => ({ ...this.#hello(), from: null }) }
     const connection: PeerConnection = this.#connect(address, anonymous, {
       onHello: () =>
@@ -294,7 +298,10 @@ export class Transport {
     connection.limits?.attach({ isAuthenticated: () => peer.hello !== null })
   }
 
-  /** A node that has not joined yet accepts hellos of any cluster, so its members would be mixed up with others. */
+  /**
+   * Reports a peer's address, but only for members of this node's cluster. A node that has not joined yet accepts hellos
+   * from any cluster, and replica IDs of different clusters would be confused.
+   */
   #learnAddress({ from, clusterId, nodeId, address }: Hello): void {
     const { replicaId, clusterId: ownClusterId } = this.#identity
     if (from === null || from === replicaId || clusterId !== ownClusterId) return

@@ -31,7 +31,7 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
 type Files = readonly (readonly [name: string, text: string])[]
 type Assets = ReadonlyMap<string, Asset>
 
-/** The function caches a successful load, and retries after a failed one. */
+/** Returns a loader that caches a successful load, and tries again on the next call after a failed one. */
 export function makeAssetLoader(): () => Promise<Assets> {
   let loading: Promise<Assets> | null = null
   return () => {

@@ -1,4 +1,4 @@
-/** The process's side of HOLDFAST.DIAGNOSTICS. One profile runs at a time, and shutdown ends it. */
+/** Implements HOLDFAST.DIAGNOSTICS for this process. One profile runs at a time, and shutdown ends it. */
 import { storageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { DiagnosticsRequest } from '../../redis/diagnostics-request.ts'
@@ -7,7 +7,7 @@ import { processReport } from './process-report.ts'
 import { RecentLog } from './recent-log.ts'
 
 export class Diagnostics {
-  /** The node must log through this for its lines to appear in reports. */
+  /** The node must use this logger, or its log lines do not appear in reports. */
   readonly logger: Logger
   readonly #resolved: ResolvedOptions
   readonly #log = new RecentLog()

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { ALERT_RULES, alertRules } from '../../server/alerts/alert-rules.ts'
 import { alertThresholdsKind } from './alert-thresholds-kind.ts'
 
-test('thresholds change when an alert fires and clears, and what it says', () => {
+test('a configured threshold changes when an alert fires and clears, and appears in its summary', () => {
   const text =
     'HoldfastHighErrorRate=2000, recoveryfailed = 90s,LogStalled=500ms,DiskLow=20%,BackupFailed=off'
   const thresholds = alertThresholdsKind.parse(text) ?? assert.fail()

@@ -37,7 +37,7 @@ export async function checkFiles(resolved: ResolvedOptions): Promise<Omit<Resolu
     parseRootBundle(await readPemFile(values['client-ca-file'])),
   )
   await check('data-dir', problems, () => checkDirectory(values['data-dir'], false))
-  // A node starts without its object stores, so these are warnings.
+  // A node can start while its object stores are unavailable, so these problems are only warnings.
   for (const name of OPTION_NAMES.filter((one) => specOf(one).kind === storeKind)) {
     const url = values[name]
     if (typeof url === 'string' && url.startsWith('file:'))

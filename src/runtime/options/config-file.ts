@@ -64,7 +64,10 @@ class ConfigReader {
     }
   }
 
-  /** The parser's own errors do not identify artifacts of text pasted from a web page. */
+  /**
+   * Reports Markdown code fences and unusual spaces in text pasted from a web page, which the YAML parser's own errors do
+   * not identify. Returns whether it found any.
+   */
   #reportPasteArtifact(text: string): boolean {
     const fence = text.search(/^```/m)
     const space = text.search(/(?<=^[ \w-]*:?)[\u00a0\u200b]/m)

@@ -3,8 +3,9 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 
 /**
- * Expands a leading `~`, which no shell does in a file or after `--flag=`. A path that already holds data under a
- * directory literally named `~` is returned unchanged: expanding it would start the node empty.
+ * Expands a leading `~`, because the shell does not expand it in a file or after `--flag=`. A path that already holds data
+ * under a directory literally named `~` is returned unchanged, because the node would otherwise start with an empty data
+ * directory.
  */
 export function expandHome(path: string, environment: Readonly<Record<string, string | undefined>>): string {
   if (!/^~(\/|$)/.test(path) || holdsData(path)) return path

@@ -25,7 +25,7 @@ async function load(
 }
 
 describe('loading options', () => {
-  // Unit test files share a process.
+  // Restore the working directory afterwards, because unit test files share a process.
   const original = process.cwd()
   beforeEach(() => process.chdir(directory))
   after(() => process.chdir(original))
@@ -101,7 +101,7 @@ describe('loading options', () => {
     assert.match(kept.warnings, /uses ~\/hf literally/)
   })
 
-  test('a secret and its file follow the precedence of their sources', async () => {
+  test('between a secret and its file option, the source with the higher precedence wins', async () => {
     writeFileSync('password', 'from file\n')
     const direct = await load('password-file: password', { HOLDFAST_PASSWORD: 'direct' })
     assert.equal(await loadPassword(direct), 'direct')
@@ -135,7 +135,7 @@ describe('loading options', () => {
         }
   })
 
-  test('an unusable password file is rejected with the cause; Latin-1 in a comment is harmless', async () => {
+  test('an unusable password file is rejected with the cause; Latin-1 in a config comment is accepted', async () => {
     const resolved = await load(Buffer.from('# für n1\npassword-file: password', 'latin1'))
     for (const [text, expected] of [
       ['pässword', /valid UTF-8/],

@@ -19,7 +19,7 @@ export type OptionProblem = {
   readonly message: string
   /** The allowed values; null if the message states them. */
   readonly allowed: string | null
-  /** Marks the problem that has its own error code. */
+  /** Marks an unprotected bind beyond loopback, which is reported with its own error code. */
   readonly kind?: 'exposure'
 }
 

@@ -41,7 +41,7 @@ import {
 
 export type OptionSpec<Value> = {
   readonly kind: ValueKind<Value>
-  /** null: none. */
+  /** Null if the option has no default. */
   readonly default: NoInfer<Value> | null
   /** One sentence, without its full stop. */
   readonly summary: string

@@ -4,7 +4,7 @@ import { environmentVariable, OPTION_NAMES, type OptionName, specOf } from './op
 import { suggest } from './suggest.ts'
 import { REPLACEMENT_CHARACTER } from './text-file.ts'
 
-/** Admin commands read these, often in the same environment as a node. */
+/** Environment variables that admin commands read. They are often set in a node's environment too, so they cause no warning. */
 const ADMIN_VARIABLE = /^HOLDFAST_(USER|TLS(_(CA_FILE|CERT_FILE|KEY_FILE|SERVER_NAME))?)$/
 
 /** For a Service named holdfast-peer, Kubernetes sets HOLDFAST_PEER_PORT=tcp://… and related variables in every pod. */

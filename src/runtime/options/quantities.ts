@@ -5,7 +5,7 @@ export { showDuration, showSize } from '../../base/show-quantity.ts'
 const DURATION_SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, 1],
   [/^(s|secs?|seconds?)$/i, 1_000],
-  // Not `M`: it often means months, and a retention of minutes would delete backups.
+  // Do not accept `M`: it often means months, and a retention misread as minutes would delete backups.
   [/^m$/, 60_000],
   [/^(mins?|minutes?)$/i, 60_000],
   [/^(h|hrs?|hours?)$/i, 3_600_000],
@@ -13,7 +13,7 @@ const DURATION_SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(w|weeks?)$/i, 604_800_000],
 ]
 
-/** Milliseconds of `150ms`, `7 days` or `1h30m`. Only zero needs no unit. */
+/** Parses a duration such as `150ms`, `7 days` or `1h30m` into milliseconds. Only zero may omit the unit. */
 export function parseDuration(text: string): number | null {
   if (text === '0') return 0
   let totalMs = 0
@@ -29,7 +29,7 @@ export function parseDuration(text: string): number | null {
   return text !== '' && parsedLength === text.length ? Math.round(totalMs) : null
 }
 
-/** Bytes. Case is ignored: `G` and `GB` are powers of 1,000, `Gi` and `GiB` powers of 1,024. */
+/** Parses a size into bytes. Case is ignored: `G` and `GB` are powers of 1,000, `Gi` and `GiB` powers of 1,024. */
 export function parseSize(text: string): number | null {
   if (/^\d{1,15}$/.test(text)) return Number(text)
   const match = /^(\d{1,15}(?:\.\d{1,3})?)\s*(?:b|([kmgt])(i)?b?)$/.exec(text.toLowerCase())

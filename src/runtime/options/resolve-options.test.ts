@@ -137,7 +137,7 @@ test('binding beyond loopback needs a password or force-insecure-bind', async ()
   }
 })
 
-test('conflicting options are refused, and the error names both', async () => {
+test('conflicting options are refused, and the error lists both', async () => {
   const cases: readonly (readonly [Inputs, RegExp])[] = [
     [{ flags: { 'redis-port': '7400' } }, /peer-port: 7400 is also used by redis-port \(--redis-port\)/],
     [{ flags: { heartbeat: '100ms' } }, /150ms is too short for a heartbeat of 100ms \(--heartbeat\).*300ms/],
@@ -165,7 +165,7 @@ test('an empty variable counts as unset, and a misspelled one causes a warning',
   ])
 })
 
-test('names, variables and suggestions', () => {
+test('option names map to environment variables, and misspelled names get a suggestion', () => {
   assert.equal(environmentVariable('redis-port'), 'HOLDFAST_REDIS_PORT')
   for (const name of OPTION_NAMES) assert.match(name, /^[a-z]+(-[a-z]+)*$/)
   assert.equal(editDistance('port', 'prot'), 1)

@@ -96,7 +96,7 @@ function normalize(name: OptionName, text: string, { expandPath }: OptionInputs)
   return kind === secretKind ? text : text.trim()
 }
 
-/** In ascending precedence. */
+/** Returns the values given for an option, in ascending order of precedence. */
 function inputsFor(name: OptionName, inputs: OptionInputs): readonly OptionInput[] {
   const given: OptionInput[] = []
   const entry = inputs.file?.entries.get(name)

@@ -12,7 +12,10 @@ export function suggest(word: string, known: Iterable<string>): string | null {
   return best
 }
 
-/** Insertions, deletions and replacements that turn `left` into `right`; a swap of neighbours counts one. */
+/**
+ * The number of insertions, deletions and replacements that turn `left` into `right`. A swap of adjacent characters counts
+ * as one edit.
+ */
 export function editDistance(left: string, right: string): number {
   let beforePrevious: number[] = []
   let previous = Array.from({ length: right.length + 1 }, (_, column) => column)

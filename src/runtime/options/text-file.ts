@@ -31,7 +31,7 @@ export async function readTextFile(path: string, bytesMax: number, what: string)
   return (text.endsWith(DOS_END_OF_FILE) ? text.slice(0, -1) : text).replaceAll(/\r*\n|\r/g, '\n')
 }
 
-/** By the byte order mark, or else by the zero byte of a leading ASCII character. */
+/** Detects the encoding from the byte order mark, or else from the zero byte of a leading ASCII character in UTF-16. */
 function detectEncoding([first, second]: Buffer): string {
   if ((first === 0xfe && second === 0xff) || first === 0) return 'utf-16be'
   return (first === 0xff && second === 0xfe) || second === 0 ? 'utf-16le' : 'utf-8'

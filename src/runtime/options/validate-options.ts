@@ -131,7 +131,7 @@ function checkPorts(resolved: ResolvedOptions): readonly OptionProblem[] {
   return problems
 }
 
-/** If a node advertises a loopback address, remote peers would connect to themselves. */
+/** Checks that peers can reach this node. If it advertised a loopback address, remote peers would connect to themselves. */
 function checkReach(resolved: ResolvedOptions): readonly OptionProblem[] {
   const { host, join, members } = resolved.values
   const far = [...(join ?? []), ...(members ?? [])].find((address) => !isLoopback(address.host))

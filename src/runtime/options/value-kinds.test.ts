@@ -124,7 +124,7 @@ test('a list of choices allows each at most once', () => {
   for (const text of ['', 'data,data', 'data,', 'gateway']) assert.equal(kind.parse(text), null, text)
 })
 
-test('switches, ids and hosts reject near misses', () => {
+test('switches, IDs and hosts reject values that are almost valid', () => {
   assert.equal(switchKind.parse('true'), true)
   assert.equal(switchKind.parse('0'), false)
   assert.equal(switchKind.parse('ye'), null)

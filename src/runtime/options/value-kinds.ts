@@ -23,7 +23,7 @@ export type YamlType = 'text' | 'number' | 'boolean' | 'list'
 export type ValueKind<Value> = {
   /** The value's placeholder in the help, such as `PORT`. Empty for a switch, which takes no value on the command line. */
   readonly placeholder: string
-  /** Ends the sentence "… must be". */
+  /** Describes the allowed values, in words that complete the sentence "… must be". */
   readonly allowed: string
   /** Text and numbers are accepted for every kind; a number is parsed as written unless `number` is listed. */
   readonly yamlTypes: readonly YamlType[]
@@ -212,7 +212,7 @@ export function durationKind(minMs: number, maxMs: number): ValueKind<number> {
   }
 }
 
-/** Bytes. */
+/** A size in bytes. */
 export function sizeKind(minBytes: number, maxBytes: number): ValueKind<number> {
   return {
     placeholder: 'SIZE',

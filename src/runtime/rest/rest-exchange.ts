@@ -62,7 +62,7 @@ export class RestExchange {
     }
   }
 
-  /** For shutdown. */
+  /** Ends the request early because the node is shutting down. */
   interrupt(): void {
     const unknown = this.#unknownOutcome
     this.#controller.abort(

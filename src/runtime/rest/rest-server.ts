@@ -23,11 +23,14 @@ type State = { readonly running: Set<RestExchange>; readonly sockets: Set<Socket
 const PREFIX = '/v2/vectordb/'
 const HEADERS_TIMEOUT_MS = 10_000
 const REQUEST_TIMEOUT_MS = 300_000
-/** Longer than the 60 s after which most load balancers close an idle connection themselves. */
+/**
+ * The idle timeout of a keep-alive connection. It is longer than the 60 s after which most load balancers close an idle
+ * connection themselves.
+ */
 const KEEP_ALIVE_MS = 75_000
 const TIMEOUT_CHECK_MS = 2_000
 const CLOSE_GRACE_MS = 1_000
-/** For the responses to interrupted requests to reach their clients. */
+/** How long shutdown waits for the responses to interrupted requests to reach their clients. */
 const FLUSH_MS = 250
 
 /** Routes of Milvus that Holdfast does not serve, with advice. */
@@ -47,7 +50,7 @@ export async function openRest(service: () => MilvusService, logger: Logger): Pr
   const thread = new RestThread()
   const state: State = { running: new Set(), sockets: new Set(), isClosing: false }
   const app = createApp({ service, thread, logger }, await thread.routes, state)
-  // The global Request and Response stay Node's own: the object store clients use them.
+  // Do not override the global Request and Response classes, because the object store clients need those of Node.js.
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false })
   const server = createServer(
     {
@@ -92,7 +95,8 @@ function createApp(parts: RestParts, routes: readonly string[], state: State): H
       ...(status === 503 && { 'retry-after': '1' }),
     })
 
-  // Any web page can POST to a loopback port, and the Node.js SDK's text/plain bodies rule out relying on the content type.
+  // Reject requests with an Origin header, because any web page can POST to a loopback port. Checking the content type would not
+  // work, since the Node.js SDK sends its bodies as text/plain.
   app.use(async ({ env }, next) =>
     env.incoming.headers.origin === undefined
       ? next()

@@ -77,7 +77,7 @@ export class RestThread {
       if (open === undefined) throw new RestError(RestCode.internal, 'the request has already failed')
       post({ kind: 'reply', rpcId, reply: await open.rpc(method, request) })
     } catch (error) {
-      // A reply that cannot be cloned is a bug, which the caller logs.
+      // Any other error, such as a reply that cannot be cloned, is a bug. Reject the request with it, so that the caller logs it.
       if (!(error instanceof RestError)) open?.reject(error)
       const { status, code, message } =
         error instanceof RestError ? error : new RestError(RestCode.internal, '')

@@ -23,7 +23,7 @@ function recordingLogger(lines: string[]): Logger {
   return logger as unknown as Logger
 }
 
-test('files from other editors and tools load, and invalid ones are refused by cause', async (t) => {
+test('certificate files from other editors and tools load, and invalid ones are rejected with the cause', async (t) => {
   const directory = await temporaryDirectory(t)
   const load = async (certFile: string | Buffer, keyFile: string | Buffer): Promise<ClientCertificates> => {
     await writeFile(join(directory, 'tls.crt'), certFile)
@@ -63,7 +63,7 @@ test('files from other editors and tools load, and invalid ones are refused by c
   await assert.rejects(load(cert, key), /tls\.crt is not valid before/)
 })
 
-test('a changed pair is loaded once it is stable and valid; each failure and the expiry are logged once', async (t) => {
+test('a changed certificate and key load once stable and valid; each failure and the expiry are logged once', async (t) => {
   const directory = await createSecret(join(await temporaryDirectory(t), 'tls'), { cert, key })
   const certificates = await ClientCertificates.load({ directory, clientCaFile: null })
   const lines: string[] = []

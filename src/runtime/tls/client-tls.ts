@@ -8,7 +8,7 @@ type Port = 'redis' | 'milvus' | 'eraft' | 'http'
 export type ClientTls = Readonly<Record<Port, TlsGate>> & { stop(): void }
 
 const POLL_INTERVAL_MS = 1_000
-/** A rejected client may reconnect many times a second. */
+/** The minimum interval between log lines for the same rejection reason. A rejected client may reconnect many times a second. */
 const LOG_INTERVAL_MS = 60_000
 const LOGGED_REASONS_MAX = 16
 

@@ -24,7 +24,7 @@ function withPassword(name: string, password: string): AccessEdit {
   return { kind: 'putUser', name, isEnabled: true, passwords }
 }
 
-/** Nodes that share one store and learn of each other's changes only by reading. */
+/** Nodes that share one store. Each learns of the others' changes only when it reads the store. */
 class Rig {
   readonly scheduler = createScheduler()
   readonly log: SimLog = createSimLog(this.scheduler)
@@ -79,7 +79,7 @@ function outcomeOf(login: Login): string {
   return login.kind === 'denied' ? 'denied' : login.error.name
 }
 
-test('the node password works without a quorum, and a restarted node refuses stored users until it has one', async () => {
+test('the node password works without a quorum, but a restarted node needs one to accept stored users', async () => {
   const rig = new Rig()
   const state = await rig.change([withPassword('ann', 'pw')])
   rig.hasQuorum = false
@@ -147,7 +147,7 @@ test('a replaced password stops working at once, and its sessions stay open', as
   })
 })
 
-test('sessions follow grants, are suspended without a lease, and stay revoked after the user is enabled again', async () => {
+test('sessions track grant changes, are suspended without a lease, and stay revoked if the user is re-enabled', async () => {
   const rig = new Rig()
   const other = rig.addNode()
   await rig.change([withPassword('ann', 'pw')])
@@ -170,7 +170,7 @@ test('sessions follow grants, are suspended without a lease, and stay revoked af
   assert.equal(session.status, 'revoked')
 })
 
-test('guessing throttles the address, except for passwords that it has used before', async () => {
+test('repeated wrong passwords throttle an address, except for passwords that it has logged in with before', async () => {
   const rig = new Rig()
   await rig.change([withPassword('ann', 'pw'), withPassword('bob', 'pw')])
   await rig.logIn('ann', 'pw')
@@ -188,7 +188,7 @@ test('guessing throttles the address, except for passwords that it has used befo
   assert.equal(await rig.outcome('root', 'node-secret'), 'root')
 })
 
-test('concurrent HTTP guesses at the node password all count against the address', async () => {
+test("concurrent wrong node passwords over HTTP all count towards the address's login limit", async () => {
   const rig = new Rig()
   const origin = from('a', 'http')
   await Promise.all(Array.from({ length: 30 }, (_, guess) => rig.outcome('x', `${guess}`, origin)))
@@ -196,7 +196,7 @@ test('concurrent HTTP guesses at the node password all count against the address
   assert.equal(await rig.outcome('x', 'node-secret', origin), 'tooManyLogins')
 })
 
-test('a flood of logins hashes one at a time, is bounded, and lets a change go first', async () => {
+test('in a login flood, one hash runs at a time, the queue is bounded and a user change has priority', async () => {
   const rig = new Rig()
   const flood = Array.from({ length: PENDING_LOGINS_MAX + 20 }, (_, at) =>
     rig.access.authenticate('ann', `${at}`, from(`host ${at}`)),
@@ -213,7 +213,7 @@ test('a flood of logins hashes one at a time, is bounded, and lets a change go f
   assert.equal(rig.hashes, FAILURE_BURST)
 })
 
-test('addresses beyond the size of the table share one bucket', () => {
+test("when the login limiter's table is full, further addresses share one bucket", () => {
   const limiter = new LoginLimiter(createSimClock(createScheduler()))
   for (let at = 0; at < ADDRESSES_MAX; at++) limiter.recordFailure(`known ${at}`)
   assert(!limiter.isThrottled('new'))
@@ -221,7 +221,7 @@ test('addresses beyond the size of the table share one bucket', () => {
   assert.deepEqual([limiter.isThrottled('new'), limiter.isThrottled('known 7')], [true, false])
 })
 
-test('changes through two nodes all apply, and a revoked administrator changes nothing', async () => {
+test("concurrent changes through two nodes all apply, and a demoted administrator's change is rejected", async () => {
   const rig = new Rig()
   const nodes = [rig.access, rig.addNode()]
   const appendRule = (access: AccessService, rule: string, principal = access.system): Promise<AccessState> =>
@@ -237,7 +237,7 @@ test('changes through two nodes all apply, and a revoked administrator changes n
   assert.deepEqual((await rig.access.read()).users[0]?.redisRules.toSorted(), ['1', '1', '2', '2', '3', '3'])
 })
 
-test('a change that waits behind the demotion of its author is denied', async () => {
+test('a queued change is denied if its author is demoted first', async () => {
   const rig = new Rig()
   await rig.change([withPassword('boss', 'pw'), { kind: 'putUser', name: 'boss', roles: ['admin'] }])
   const principal = await rig.logIn('boss', 'pw')

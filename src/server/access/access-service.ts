@@ -37,7 +37,10 @@ export type AccessSources = DirectorySources & {
 }
 
 type Plan = (state: AccessState) => readonly AccessEdit[]
-/** `revision` is the one that the change produced from `before`. `latest` may include later changes. */
+/**
+ * The result of a committed change. `revision` is the revision that the change produced from `before`. `latest` may include
+ * later changes.
+ */
 type Commit = { readonly before: AccessState; readonly revision: number; readonly latest: AccessState }
 
 export class AccessService implements Access {
@@ -77,7 +80,7 @@ export class AccessService implements Access {
     return this.#sources.clusterVersion() >= ACCESS_VERSION
   }
 
-  /** Without a password or users, every client is `default`, so events would identify no one. */
+  /** Whether events are audited. Without a password or users, every client is `default`, so events would identify no one. */
   get #isAudited(): boolean {
     return this.anonymous === null || this.state.revision > 0
   }
@@ -101,7 +104,8 @@ export class AccessService implements Access {
     const wasAdmin = principal.permissions.isAdmin
     let isRevoked = false
     let edits: readonly AccessEdit[] = []
-    // Runs on the revision that the change is proposed for, so no change commits after its author's revocation.
+    // Check the author's permissions against the revision that the change is proposed for, so that no change commits after its
+    // author's revocation.
     const checkedPlan: Plan = (state) => {
       isRevoked = principal.status === 'revoked' || (wasAdmin && !principal.permissions.isAdmin)
       if (isRevoked)
@@ -130,7 +134,7 @@ export class AccessService implements Access {
     if (this.#isAudited) this.#audit.record(event.outcome === 'denied' ? 'denial' : 'action', event)
   }
 
-  /** Takes a state that the local replica has applied. */
+  /** Updates the cached users from a state that the local replica has applied. */
   learn(state: AccessState): void {
     this.#directory.learn(state)
   }
@@ -159,7 +163,7 @@ export class AccessService implements Access {
       const { state } = this
       const { edits, next } = await resolver.resolve(state, plan(state))
       if (edits.length === 0) return { before: state, revision: state.revision, latest: state }
-      // Refuses an oversized record before it reaches the WAL.
+      // Encode the record only to reject an oversized one before it reaches the WAL.
       encodeAccess(next)
       const request = randomHex(this.#sources.random, REQUEST_ID_BYTES)
       const reply = await this.#sources.submit({

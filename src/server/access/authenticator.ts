@@ -21,7 +21,10 @@ import { NO_PERMISSIONS, type UserDirectory } from './user-directory.ts'
 
 export const PENDING_LOGINS_MAX = 128
 export const PENDING_LOGINS_PER_ADDRESS_MAX = 32
-/** A login waits this long for the control group, and then relies on the lease. */
+/**
+ * How long a login waits for the control group to confirm the revision. After that, it uses the cached users if their lease
+ * is still valid.
+ */
 const CONFIRM_TIMEOUT_MS = 1_000
 const UNKNOWN_USER_SALT = '00'.repeat(SALT_BYTES)
 
@@ -47,7 +50,7 @@ export class Authenticator {
   readonly #sources: AuthenticatorSources
   readonly #limiter: LoginLimiter
   readonly #cache = new CredentialCache()
-  /** By address and credentials: the connections of a pool share one check. */
+  /** The running checks, keyed by address and credentials, so that the connections of a client's pool share one check. */
   readonly #pending = new Map<string, Promise<Login>>()
   readonly #pendingByAddress = new Map<string, number>()
   readonly #throttled = refusal(`this address exceeded the limit of ${FAILURE_BURST} failed logins in a row`)
@@ -68,7 +71,7 @@ export class Authenticator {
     const { directory, hasStoredUsers } = this.#sources
     const builtIn = user === DEFAULT_USER ? DEFAULT_PRINCIPAL : ROOT_PRINCIPAL
     const nodePassword = this.#currentNodePassword()
-    // Without a password or users, only Redis rejects a name that it does not know.
+    // If the node has no password and no users, only Redis logins reject an unknown user name. Other protocols ignore the name.
     const ignoresName = origin.protocol !== 'redis' && directory.state.revision === 0
     if (nodePassword === null && isBuiltInUser(user)) return accepted(builtIn)
     if (nodePassword === null && ignoresName) {
@@ -90,7 +93,10 @@ export class Authenticator {
     return this.#enqueue(attempt, address, mayBeBuiltIn)
   }
 
-  /** A restarted node may not have loaded the users yet, and must not mistake a restricted one for `root`. */
+  /**
+   * Tries to load the users from the control group. A restarted node may not have them yet, and must not treat a restricted
+   * user as `root`.
+   */
   async #lookForUsers(): Promise<void> {
     await this.#confirm()
     this.#hasLookedForUsers = true
@@ -104,7 +110,7 @@ export class Authenticator {
     return this.#nodePassword
   }
 
-  /** The answer for credentials that are known to be right, or null. */
+  /** Returns the login result if the credentials are already known to be valid, and otherwise null. */
   #recall(attempt: Attempt, address: string): Login | null {
     const { directory } = this.#sources
     const user = directory.userNamed(attempt.name)
@@ -114,7 +120,10 @@ export class Authenticator {
     return addresses === undefined ? null : this.#admit(directory.principalOf(user), addresses, address)
   }
 
-  /** A throttled address must not learn that a guess was right, unless it has used that password before. */
+  /**
+   * Accepts valid credentials, unless the address is throttled and has not logged in with this password before. A throttled
+   * address must not learn that a guess was right.
+   */
   #admit(principal: Principal, addresses: KnownAddresses, address: string): Login {
     if (!addresses.has(address)) {
       if (this.#limiter.isThrottled(address)) return this.#throttled
@@ -123,7 +132,10 @@ export class Authenticator {
     return accepted(principal)
   }
 
-  /** A repeat is not a new guess, so one misconfigured client does not throttle the others on its host. */
+  /**
+   * Denies the login. A repeat of the same wrong credentials does not count as another failure, so one misconfigured client
+   * does not throttle the others on its host.
+   */
   #deny(attempt: Attempt, address: string): Login {
     if (!this.#cache.isWrong(attempt)) this.#limiter.recordFailure(address)
     this.#cache.addWrong(attempt)
@@ -136,7 +148,8 @@ export class Authenticator {
     if (running !== undefined) return running
     const count = this.#pendingByAddress.get(address) ?? 0
     const isFull = this.#pending.size >= PENDING_LOGINS_MAX || count >= PENDING_LOGINS_PER_ADDRESS_MAX
-    // The node's password was already compared, so an attempt that gets no further still counts as a guess.
+    // The password was already compared with the node's password, so the attempt counts as a failed login even if the stored
+    // users cannot be checked.
     const charge = (login: Login): Login => {
       if (mayBeBuiltIn && login.kind === 'unavailable') this.#chargeUnchecked(attempt, address)
       return login
@@ -191,7 +204,7 @@ export class Authenticator {
     while (this.#cache.verified(attempt) === undefined) {
       const salt = saltNow()
       const result = await hash(attempt.sha256, salt)
-      // The user may have changed during the call.
+      // Hash again if the user's salt changed during the scrypt call.
       if (salt !== saltNow()) continue
       const user = directory.userNamed(attempt.name)
       const matches = user?.credentials.hashes.some((stored) => isSameDigest(stored, result))

@@ -10,7 +10,7 @@ const ADDRESSES_PER_CREDENTIAL_MAX = 1_024
 /** `key` combines the user name and the password's digest. */
 export type Attempt = { readonly name: string; readonly sha256: string; readonly key: string }
 
-/** The addresses from which a password was accepted. The login limit does not apply to it there. */
+/** The addresses from which a password was accepted. Logins with that password from these addresses are not throttled. */
 export class KnownAddresses {
   readonly #addresses = new Set<string>()
 
@@ -30,7 +30,7 @@ export class CredentialCache {
   readonly #verified = new Map<string, Verified>()
   readonly #wrong = new Set<string>()
 
-  /** Undefined unless the password is known to be one of the user's. */
+  /** Returns the addresses that have used this password if it was verified for the user, and otherwise undefined. */
   verified({ key }: Attempt): KnownAddresses | undefined {
     return this.#verified.get(key)?.addresses
   }

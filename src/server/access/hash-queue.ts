@@ -1,6 +1,7 @@
 /**
  * Runs one scrypt call at a time. The calls share the libuv thread pool with disk I/O and take 32 MiB each, so a flood
- * of logins must not run them in parallel. Callers bound the queue: the authenticator its logins, the writer its changes.
+ * of logins must not run them in parallel. The callers bound the queue: the authenticator limits pending logins, and the
+ * change queue limits pending user changes.
  */
 import { SALT_BYTES, SCRYPT } from '../../auth/credentials.ts'
 import type { PasswordHasher } from '../../env/password-hasher.ts'

@@ -8,7 +8,7 @@ export const ADDRESSES_MAX = 10_000
 
 export class LoginLimiter {
   readonly #clock: Clock
-  /** When each bucket is empty again, in the order of the last failure. */
+  /** The time at which each address's bucket will be empty again, ordered by the address's last failure. */
   readonly #emptyAtMs = new Map<string, number>()
   #sharedEmptyAtMs = Number.NEGATIVE_INFINITY
 

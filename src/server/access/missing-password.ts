@@ -1,4 +1,4 @@
-/** Detects a node whose users protect nothing, because clients need not log in. */
+/** Detects a node that has users but lets clients connect without logging in, so that the users' permissions protect nothing. */
 import type { Access } from '../../auth/access.ts'
 import type { Metric } from '../monitoring/metrics-text.ts'
 import type { NodeOptions } from '../node-options.ts'

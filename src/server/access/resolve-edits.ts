@@ -5,7 +5,7 @@ import { ACCESS_LIMITS, type AccessState, type User } from '../../auth/model.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { HashQueue } from './hash-queue.ts'
 
-/** Bounds the scrypt calls of one edit: enough to replace every password. */
+/** The limit on password changes in one edit, which bounds its scrypt calls. It is enough to replace every password of a user. */
 const PASSWORD_EDITS_MAX = 2 * ACCESS_LIMITS.passwordsPerUser + 1
 const SHA256 = /^[0-9a-f]{64}$/
 

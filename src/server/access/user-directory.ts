@@ -2,7 +2,7 @@
  * This node's copy of the users, and the principals derived from it.
  *
  * The copy follows the local replica of the control group. A partitioned replica would miss revocations, so principals
- * are active only under a lease, which each linearizable read renews from the time at which it was sent.
+ * are active only under a lease, which each linearizable read renews, counted from the time at which the read was sent.
  */
 import assert from 'node:assert/strict'
 import type { Permissions, Principal } from '../../auth/access.ts'
@@ -107,7 +107,7 @@ export class UserDirectory {
     }
   }
 
-  /** All sessions of a user share one principal. Lease renewal starts with the first. */
+  /** All sessions of a user share one principal. Lease renewal starts when the first principal is created. */
   principalOf(user: User): Principal {
     let principal = this.#principals.get(user.name)
     if (principal === undefined) {
@@ -124,7 +124,7 @@ export class UserDirectory {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Takes a committed state, unless it already has a newer one. */
+  /** Adopts a committed state, unless the directory already has that revision or a newer one. */
   learn(state: AccessState): void {
     if (state.revision <= this.#state.revision) return
     this.#state = state

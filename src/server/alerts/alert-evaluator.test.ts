@@ -54,7 +54,7 @@ describe('the alerts of a node', () => {
       for (let step = 0; step < STEPS; step++) {
         for (const { kind, alert } of evaluator.evaluate(metricsAt(scenario, step), step * STEP_MS)) {
           if (alert.rule.name !== scenario.alert) {
-            // A critical shortage also exceeds the threshold of the low alert.
+            // A value that raises the critical alert also crosses the threshold of the corresponding warning alert.
             assert.match(`${scenario.alert} ${alert.rule.name}`, /^Holdfast(\w+)Critical Holdfast\1Low$/)
             continue
           }
@@ -68,7 +68,7 @@ describe('the alerts of a node', () => {
     })
   }
 
-  it('every rule has a scenario, its texts and a consistent clearing threshold', () => {
+  it('every rule has a test scenario, a summary, a meaning, an action and a consistent clearing threshold', () => {
     assert.deepEqual(
       [...new Set(ALERT_SCENARIOS.map(({ alert }) => alert))].sort(),
       ALERT_RULES.map(({ name }) => name).sort(),

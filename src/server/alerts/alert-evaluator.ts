@@ -8,7 +8,10 @@
 import type { Labels, Metric } from '../monitoring/metrics-text.ts'
 import { type AlertRule, type AlertValue, isBeyond } from './alert-rule.ts'
 
-/** After a longer gap, as in a frozen process, it is unknown whether a condition held throughout. */
+/**
+ * The longest allowed gap between samples. After a longer one, as in a frozen process, it is unknown whether a condition
+ * held throughout, so its pending period restarts.
+ */
 export const SAMPLE_PAUSE_MS_MAX = 60_000
 
 export type Alert = {
@@ -31,7 +34,7 @@ type Reading = { readonly key: string; readonly labels: Labels; readonly value: 
 
 export class AlertEvaluator {
   readonly #rules: readonly AlertRule[]
-  /** Pending and firing, by key. */
+  /** The pending and firing alerts, by key. */
   readonly #known = new Map<string, Known>()
   #lastMs = Number.NEGATIVE_INFINITY
 

@@ -20,11 +20,11 @@ export type AlertValue =
       readonly kind: 'ratio'
       readonly metric: string
       readonly of: string
-      /** Caps the denominator, so that a small share of a large total does not fire while it is still ample. */
+      /** Caps the denominator, so that the alert does not fire when a small share of a large total is still an ample amount. */
       readonly cap?: { readonly total: number; readonly show: (amount: number) => string }
     }
 
-/** `duration`: the metric is in seconds. `delay`: the metric is a flag, and the setting is `forMs`. */
+/** `duration`: the metric is in seconds. `delay`: the metric is 0 or 1, so `alert-thresholds` sets the rule's `forMs` instead. */
 export type ThresholdUnit = 'count' | 'percent' | 'duration' | 'delay'
 
 export type AlertRule = {

@@ -21,7 +21,7 @@ test('a disk with 60 GiB available raises no alert, whatever its size', () => {
   for (const sizeGib of [64, 256, 1_024, 8_192]) assert.deepEqual(diskAlerts(60, sizeGib), [])
 })
 
-test('a disk alert needs a low share and a low amount, and states both', () => {
+test('a disk alert fires only if both the free percentage and the free bytes are low, and reports both limits', () => {
   assert.deepEqual(diskAlerts(8, 10), [])
   assert.deepEqual(diskAlerts(29, 1_024), [
     "HoldfastDiskLow: Less than 30 % of the space of the data directory's file system is available, and less than 30 GiB",

@@ -12,7 +12,10 @@ const SECOND_MS = 1_000
 const MINUTE_MS = 60_000
 const GIB = 2 ** 30
 
-/** Disk space and inodes are low below these shares of the file system, whose size counts up to the caps. */
+/**
+ * The alert thresholds for free disk space and inodes, as shares of the file system's capacity. A capacity above `bytesCap`
+ * or `inodesCap` counts as that cap.
+ */
 export const SPACE_LIMITS = {
   low: 0.3,
   critical: 0.1,

@@ -25,13 +25,16 @@ export function applyThresholds(
   })
 }
 
-/** The value that `AlertThresholds` would hold for the rule as it is. */
+/** Returns the rule's current threshold in the form that `AlertThresholds` uses. */
 export function limitOf({ unit, threshold, forMs }: AlertRule): number {
   if (unit === 'delay') return forMs
   return unit === 'duration' ? threshold * MS_PER_SECOND : threshold
 }
 
-/** The clearing level keeps its proportion to the threshold. An operator's percentage is of the whole total, uncapped. */
+/**
+ * Returns the rule with an operator's threshold. `clearsAt` is scaled in proportion to it. A configured percentage applies
+ * to the whole total, without the rule's cap.
+ */
 function withLimit(rule: AlertRule, limit: number): AlertRule {
   if (rule.unit === 'delay') return { ...rule, forMs: limit }
   const threshold = rule.unit === 'duration' ? limit / MS_PER_SECOND : limit

@@ -130,7 +130,7 @@ test('a notification is dropped after a day, and nothing is sent after shutdown'
   assert.equal(posts.length, count + 1)
 })
 
-test('the group is resolved only when its last alert is', async () => {
+test('the notification group has the status resolved only when its last alert has cleared', async () => {
   const { posts, poll, wait } = setUp(async () => 200)
   for (const values of [
     [1, 1],

@@ -40,9 +40,9 @@ export class AlertWebhook {
   readonly #world: AlertWebhookWorld
   readonly #url: string
   readonly #nodeId: string
-  /** By alert, the oldest first. */
+  /** The undelivered notifications, keyed by alert, oldest first. */
   readonly #waiting = new Map<string, Notification>()
-  /** The keys of the alerts that fire. The group is resolved only when there is none. */
+  /** The keys of the firing alerts. The notification group has the status `resolved` only when this set is empty. */
   readonly #firing = new Set<string>()
   #failures = 0
   #isSending = false

@@ -5,19 +5,22 @@ import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type DestructiveCommand, findDestructive } from './destructive-commands.ts'
 import { basesOf, firstNeeded, isBaseOf } from './replay-plan.ts'
 
-/** One FLUSHALL reaches the groups at slightly different times. */
+/**
+ * Identical commands within this interval are reported as one, because a single FLUSHALL reaches the groups at slightly
+ * different times.
+ */
 const SAME_COMMAND_MS = 2_000
 
 export type Period = {
   readonly fromMs: number
   readonly untilMs: number
-  /** Why the archive has a gap before this period, or began here. */
+  /** Why the archive begins with this period, or has a gap before it. */
   readonly reason: string
   /** The oldest backup that the period can be replayed on. */
   readonly base: Manifest
   /** The sequence of the restore point at `fromMs`. */
   readonly firstPoint: number
-  /** The objects that it needs. */
+  /** The range of archive objects that a restore to this period needs. */
   readonly objects: Bounds
 }
 
@@ -73,8 +76,9 @@ async function periodOf(
 }
 
 /**
- * The newest `limit` commands, oldest first; null if the key for them is missing. The headers link the objects that have
- * one, so no others are read. `within` defaults to the whole archive.
+ * Returns the newest `limit` destructive commands, oldest first, or null if the encryption key for them is missing. Each
+ * header links to the previous object with a destructive command, so no other objects are read. `within` defaults to the
+ * whole archive.
  */
 export async function listDestructive(
   archive: Archive,

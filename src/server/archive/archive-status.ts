@@ -7,19 +7,19 @@ export type ArchiveStatus = {
   /** Every write acknowledged before this time can be restored. Null if unknown. */
   readonly restorableUntilMs: number | null
   /**
-   * The age of the oldest write that no restore point covers, as of the last round; 0 if there is none. On
-   * other nodes than the archiver: how long its next round is overdue, while they have entries for it.
+   * The age of the oldest write that no restore point covers, as of the last round; 0 if there is none. On a node that is
+   * not the archiver, it is how long the archiver's next round is overdue while this node has unarchived entries.
    */
   readonly lagMs: number
   /** Why the last round produced no usable restore point. */
   readonly problem: string | null
   /** The latest gap that this process recorded. */
   readonly gap: { readonly timeMs: number; readonly reason: string } | null
-  /** It did so within the last hour. */
+  /** Whether this process recorded a gap within the last hour. */
   readonly hasRecentGap: boolean
   readonly gaps: number
   readonly objects: number
   readonly storedBytes: number
-  /** The entries on this node that are not known to be archived. */
+  /** The size of the entries on this node that are not known to be archived. */
   readonly unarchivedBytes: number
 }

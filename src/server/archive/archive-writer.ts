@@ -32,7 +32,7 @@ export type Appended = {
   readonly round: Collected
   readonly timeMs: number
   readonly idleUntilMs: number
-  /** Non-null begins a new chain. */
+  /** If it is not null, the object begins a new chain for this reason. */
   readonly chainReason: string | null
 }
 
@@ -59,7 +59,10 @@ export class ArchiveWriter {
     return this.#head
   }
 
-  /** Whether the store still has the head. If not, the next call of `head` reads the end of the archive again. */
+  /**
+   * Whether the store still has the newest archive object (the head). If not, the next call of `head` reads the end of the
+   * archive again.
+   */
   async confirmHead(): Promise<boolean> {
     const { sequence, header } = await this.head()
     if (header === null || (await this.archive.intactHeader(sequence))?.hash === header.hash) return true

@@ -22,7 +22,7 @@ import type { LogSource } from './log-source.ts'
 
 /** Every node retains its log for the archiver from this cluster version on. */
 export const ARCHIVE_VERSION = 4
-/** A round starts early once this much is waiting. */
+/** A round starts early once the unarchived entries reach this size. */
 const EARLY_ROUND_BYTES = 8 * 1024 * 1024
 const POLL_MS = 250
 const CLOCK_SKEW_MS_MAX = 30_000
@@ -83,7 +83,8 @@ export class Archiver {
     const tenure = control()?.isLeader === true ? this.#tenure : null
     const sinceMs = tenure?.uncoveredSinceMs ?? null
     const { unarchivedBytes } = hold
-    // Other nodes notice if there is no archiver at all, for example because the control leader lacks the option.
+    // Report the lag on the other nodes too, so that it shows when there is no archiver at all, for example because the control
+    // leader lacks the archive option.
     const overdueMs =
       tenure === null && unarchivedBytes > 0 ? hold.silenceMs - 2 * options.archive.intervalMs : 0
     return {
@@ -116,7 +117,8 @@ export class Archiver {
     const timer = clock.setTimer(timeoutMs, timeout.resolve)
     const rounds = async (): Promise<void> => {
       await this.#running
-      // A restarted node can accept writes before its control group has elected it, and no other node will archive them.
+      // Wait for the control group to elect this node. A restarted node can accept writes before that, and no other node will
+      // archive them.
       while (!this.#isStopped && isElectingItself(control())) await sleep(clock, FLUSH_POLL_MS)
       while (!this.#isStopped) {
         await this.#run()
@@ -244,7 +246,7 @@ export class Archiver {
     else if (header === null)
       chainReason = sequence === 0 ? 'archiving began' : 'the last archive object is corrupt'
     else if (header.keyCheck !== (options.key?.check ?? null)) chainReason = 'the encryption key changed'
-    // No backup would ever count as taken after the chain's start.
+    // Begin a new chain if the current one starts in the future, because no new backup would count as taken after its start.
     else if (header.chain.startMs > clock.wallMs() + CLOCK_SKEW_MS_MAX) chainReason = 'the clock was set back'
     let round = await collect(chainReason === null ? header : null)
     if (round.kind === 'gap') {
@@ -255,7 +257,10 @@ export class Archiver {
     return { round, chainReason }
   }
 
-  /** Reports a gap once the object after it is the `head`. After an unknown outcome, that shows only in a later round. */
+  /**
+   * Reports a gap once the first object after it has become the `head`. If the outcome of that upload was unknown, this
+   * happens only in a later round.
+   */
   #reportGap(tenure: Tenure, head: StoredHeader | null): void {
     if (head === null || head.hash !== tenure.afterGap?.hash) return
     tenure.afterGap = null
@@ -276,7 +281,7 @@ export class Archiver {
         { store, codec: { compression: world.compression, key: options.key } },
         clusterId(),
       )
-      // The stop found no store to close.
+      // `stop` ran while the store was being opened and could not close it, so close it here.
       if (this.#isStopped) await store.close()
     }
     if (!tenure.isStoreChecked) await assertFit(tenure.writer.store)
@@ -291,7 +296,7 @@ export class Archiver {
   }
 }
 
-/** Until its first round succeeds, a new archiver must assume that there are uncovered writes. */
+/** Until its first round succeeds, a new archiver must assume that some writes have no restore point. */
 function newTenure(term: number, base: ChainBase, nowMs: number): Tenure {
   const unknown = { writer: null, isStoreChecked: false, idleUntilMs: 0, restorableUntilMs: null }
   const checks = { headCheckDueMs: Number.NEGATIVE_INFINITY, afterGap: null }

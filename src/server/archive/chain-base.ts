@@ -19,7 +19,7 @@ export class ChainBase {
   readonly #clock: Clock
   readonly #backups: BackupRunner
   #manifests: readonly Manifest[] = []
-  /** The last backup of this node at the time of the listing; undefined before the first listing. */
+  /** The latest backup that this node had completed when the backups were last listed; undefined before the first listing. */
   #listedAfter: string | null | undefined
   #attempts = 0
   #retryMs = Number.NEGATIVE_INFINITY
@@ -59,7 +59,10 @@ export class ChainBase {
   }
 }
 
-/** The newest two backups that the chain continues: the newest may be ahead of the archive. */
+/**
+ * Returns the newest two backups on which the chain can be replayed. Two are needed because the newest may be ahead of the
+ * archive.
+ */
 async function replayable(
   archive: Archive,
   backups: readonly Manifest[],

@@ -15,7 +15,7 @@ import { areIndependent } from './destructive-commands.ts'
 import type { EntryIdentity, FetchOutcome } from './log-protocol.ts'
 import type { LogSource } from './log-source.ts'
 
-/** The payload of one round, divided among the groups. A group always contributes at least one entry. */
+/** The limit on the payload of one round, which is divided among the groups. A group always contributes at least one entry. */
 const ROUND_BYTES_MAX = 16 * 1024 * 1024
 /** A group that was added during the chain is archived from its first entry. */
 const ORIGIN: EntryIdentity = { index: 0, term: 0, checksum: null }
@@ -29,7 +29,7 @@ export type Collected = {
   /** Why this round is not a restore point; null if it is. */
   readonly obstacle: string | null
   readonly isDivisible: boolean
-  /** The size limit left entries behind. */
+  /** Whether more entries remain because the round reached its size limit. */
   readonly hasMore: boolean
 }
 
@@ -44,7 +44,8 @@ export async function collectRound(
   previous: readonly ArchivedRange[] | null,
   roundBytes = ROUND_BYTES_MAX,
 ): Promise<Round> {
-  // A catalog from before the last object could lack one of its groups.
+  // Check first that the local control replica is up to date. A catalog older than the last archive object could lack one of that
+  // object's groups.
   const current = await source.fetch({ kind: 'fetch', group: CONTROL_GROUP, after: null, bytesMax: 0 })
   const before = hasApplied(control, current) ? await readControlState(control) : null
   if (before === null) return CONTROL_UNAVAILABLE
@@ -111,7 +112,10 @@ function assemble(
   }
 }
 
-/** The control group's entries end between `before` and `after`. A change that spans groups would be archived in part. */
+/**
+ * Returns why the round cannot be a restore point, or null. A change that spans groups between the control states `before`
+ * and `after`, which bracket the fetched entries, would be archived only in part.
+ */
 function findChange(
   before: ControlState,
   after: ControlState,
@@ -144,7 +148,7 @@ async function readRecord(store: StateStore, key: ByteString): Promise<ByteStrin
   for (let fetched: Fetched | null = null; ; ) {
     const known = store.get(key)
     if (known !== undefined) return known
-    // The cache may not have kept the fetched value.
+    // Use the fetched value directly, because the cache may not have kept it.
     const value = fetched !== null && store.isCurrent(fetched) ? fetched.values.get(key) : undefined
     if (value !== undefined) return value
     fetched = await store.fetch([key], [])

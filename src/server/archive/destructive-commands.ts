@@ -17,11 +17,11 @@ import { type ControlCommand, createControlMachine } from '../control/control-ma
 
 const CONTROL_MACHINE = createControlMachine()
 /**
- * A substring search spares decoding nearly all entries. Command names are logged in lower case, and a truncation is a
- * shard write of zero rows, whose arguments have a length prefix.
+ * Byte patterns of destructive commands. Searching for them avoids decoding nearly all entries. Command names are logged in
+ * lower case, and a truncation is a shard write of zero rows, whose arguments have a length prefix.
  */
 const MARKERS = ['flushall', 'flushdb', `${ShardStep.write}\u00010`].map((text) => Buffer.from(text))
-/** Membership and replica placement, which a restore replaces. */
+/** The commands that change membership or replica placement. A restore replaces both. */
 const MEMBERSHIP_KINDS: ReadonlySet<ControlCommand['kind']> = new Set([
   'join',
   'announce',
@@ -36,7 +36,7 @@ const MEMBERSHIP_KINDS: ReadonlySet<ControlCommand['kind']> = new Set([
 export type DestructiveCommand = {
   readonly timeMs: number
   readonly text: string
-  /** The group or shard. One command writes an entry for each that it affects. */
+  /** The affected group or shard. A command writes one entry for each group or shard that it affects. */
   readonly target: string
 }
 
@@ -86,7 +86,10 @@ function markedCommands({ kind, payload }: Entry): readonly KvCommand[] {
   return decoded.kind === 'commands' ? decoded.commands : []
 }
 
-/** The entry has only IDs. A partition drop also truncates its partition. */
+/**
+ * Describes a truncation by collection ID, because the entry holds no names. Dropping a partition also appears as a
+ * truncation of that partition.
+ */
 function describeTruncation({ shard, args: [step, , ...batches] }: ShardCommand): readonly string[] {
   const truncating = (partition: number): ByteString =>
     encodeRecordBatch({ kind: 'droppedPartition', partition })
@@ -94,7 +97,8 @@ function describeTruncation({ shard, args: [step, , ...batches] }: ShardCommand)
   // The first byte of a record batch is its kind.
   if (step !== ShardStep.write || first?.[0] !== truncating(0)[0]) return []
   const { collection } = parseShardId(shard)
-  // The default partition has the next ID, unless the collection was restored, and cannot be dropped.
+  // The default partition cannot be dropped, so truncating it means truncating the whole collection. Its ID is the collection ID
+  // plus one, unless the collection was restored.
   const isWhole = batches.length > 1 || first === truncating(collection + 1)
   return [`truncate ${isWhole ? '' : 'a partition of '}collection ID ${collection}`]
 }

@@ -9,12 +9,16 @@ import { firstNeeded } from './replay-plan.ts'
 
 /** Temporary backups from which a running cluster restores a collection. */
 export const STAGED_RESTORES = 'restores/'
-/** The command that stages a backup deletes it, unless it was interrupted or did not wait for the restore. */
+/**
+ * How long a staged backup is kept. The command that stages it normally deletes it, unless the command was interrupted or
+ * did not wait for the restore.
+ */
 const STAGED_KEEP_MS = 7 * 86_400_000
 
 /**
- * Keeps every time from `sinceMs` on restorable: that takes the newest backup before it, and all later objects. The last
- * object always stays, because the archiver continues from it. `backups`: those of one cluster, oldest first.
+ * Deletes the objects that are not needed to restore any time from `sinceMs` on. Such a restore needs the newest backup
+ * before `sinceMs` and all later objects. The last object is always kept, because the archiver continues from it. `backups`
+ * are those of one cluster, oldest first.
  */
 export async function expireArchive(
   source: RunSource,
@@ -29,7 +33,8 @@ export async function expireArchive(
   if (!bounds || !during) return
   const first = await firstNeeded(archive, { ...bounds, last: during.sequence }, base)
   if (first === null) return
-  // The object before the first needed one shows where the backup lies in the chain, and may be its restore point.
+  // Also keep the object before the first needed one: it shows where the backup lies in the chain, and may be the backup's
+  // restore point.
   const { sequence, restorePoint } = await archive.header(first - 1)
   await deleteArchive(source.store, base.clusterId, restorePoint === 0 ? sequence : restorePoint)
 }

@@ -2,8 +2,8 @@
  * Keeps the local replicas from compacting entries that the archive does not have yet. Followers hold them too, because
  * any node may become the archiver.
  *
- * Failure model: the hold never blocks writes. It yields when the held entries exceed their limit or the disk runs
- * short, and the archiver then records a gap.
+ * Failure model: retention never blocks writes. The entries are released when they exceed their size limit or disk space
+ * runs low, and the archiver then records a gap.
  */
 
 import type { GroupId } from '../../base/ids.ts'
@@ -12,9 +12,12 @@ import type { Clock } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { LogRetention } from '../../replica/log-compactor.ts'
 
-/** The log is in memory. */
+/** The limit on the size of the entries retained for the archiver, which is needed because the log is kept in memory. */
 export const HELD_BYTES_MAX = 128 * 1024 * 1024
-/** With less of the disk budget left, held entries could be the reason that writes are rejected. */
+/**
+ * Entries are retained only while at least this much of the disk budget is left. With less, they could cause writes to be
+ * rejected.
+ */
 export const AVAILABLE_BYTES_MIN = 32 * 1024 * 1024
 
 export type HoldSources = {
@@ -27,7 +30,10 @@ export type HoldSources = {
 
 export class LogHold implements LogRetention {
   readonly #sources: HoldSources
-  /** A group that is missing here retains its whole log, as all do after a restart. */
+  /**
+   * The last archived index of each group. A group that is missing here retains its whole log, as all groups do after a
+   * restart.
+   */
   #archived: ReadonlyMap<number, number> = new Map()
   #releasedMs: number
 

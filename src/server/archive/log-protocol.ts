@@ -33,7 +33,7 @@ export type FetchedLog = {
   readonly kind: 'entries'
   readonly log: GroupLog
   readonly last: EntryIdentity
-  /** It includes every entry that was committed before the request. */
+  /** Whether the response includes every entry that was committed before the request. */
   readonly isComplete: boolean
   /** The group's scope after `last`, if `isComplete`. */
   readonly scope: ByteString

@@ -24,7 +24,7 @@ import {
 } from './log-protocol.ts'
 
 const READ_TIMEOUT_MS = 2_000
-/** Includes the transfer of the entries. */
+/** The timeout for a fetch from another node, including the transfer of the entries. */
 const REMOTE_TIMEOUT_MS = 10_000
 const UNAVAILABLE: FetchOutcome = { kind: 'unavailable' }
 
@@ -62,7 +62,10 @@ export class LogSource {
     return isCompacted ? { kind: 'compacted' } : UNAVAILABLE
   }
 
-  /** Tells every node what is archived. A node that misses it holds its entries until the next call. */
+  /**
+   * Sends the last archived index of each group to every node. A node that misses the message retains its entries until the
+   * next call.
+   */
   release(archived: ReadonlyMap<number, number>): void {
     const { hold, transport, members } = this.#world
     hold.release(archived)
@@ -163,7 +166,10 @@ function readLog(group: AnyGroup, { after, bytesMax }: FetchRequest): FetchOutco
   }
 }
 
-/** Null if the log no longer reaches back to `index`. Of its base, the log keeps only the term. */
+/**
+ * Returns the identity of the entry at `index`, or null if it has been compacted. The log keeps only the term of its base
+ * entry, so that identity has no checksum.
+ */
 function identityOf({ raft }: AnyGroup, index: number): EntryIdentity | null {
   const term = raft.termAt(index as LogIndex)
   if (term === null) return null

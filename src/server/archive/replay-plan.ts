@@ -4,7 +4,10 @@ import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { appliedOf } from '../backup/saved-state.ts'
 
-/** Replays objects `first` to `point` whole, and those up to `last` as far as their entries are not after `untilMs`. */
+/**
+ * A replay applies the objects `first` to `point` completely. From the later objects up to `last`, it applies only the
+ * entries with a time of at most `untilMs`.
+ */
 export type ReplayPlan = {
   readonly first: number
   readonly point: number
@@ -16,7 +19,7 @@ export type ReplayPlan = {
 
 export type RestorePlan = {
   readonly manifest: Manifest
-  /** Null: the backup is restored alone. */
+  /** Null if the backup is restored without replaying the archive. */
   readonly replay: ReplayPlan | null
   /** The result has every write that was acknowledged before this time. */
   readonly reachedMs: number
@@ -36,7 +39,7 @@ export async function planRestore(
   return { manifest: newest, replay: null, reachedMs: newest.madeMs }
 }
 
-/** Like `planRestore`, but never a backup alone. */
+/** Like `planRestore`, but considers only plans that replay the archive on top of a backup. */
 export async function planReplay(
   archive: Archive,
   backups: readonly Manifest[],
@@ -44,7 +47,7 @@ export async function planReplay(
 ): Promise<(RestorePlan & { readonly replay: ReplayPlan }) | null> {
   const bounds = await archive.bounds()
   if (bounds === null) return null
-  // A chain that has no backup yet leaves the end of the previous chain as the latest restorable state.
+  // If a chain has no backup yet, fall back to the end of the previous chain, which is then the latest restorable state.
   for (let last = bounds.last; last >= bounds.first; ) {
     const header = await archive.findLast({ ...bounds, last }, ({ latestMs }) => latestMs <= atMs)
     if (header === null) return null
@@ -86,8 +89,9 @@ async function extend(
 }
 
 /**
- * The backups that the restore point can be replayed on, in the order of `backups`. One from before or after its chain may
- * come from a copy of the data directory, which reaches the same indexes with other entries.
+ * Returns the backups on which the archive can be replayed up to the restore point, in the order of `backups`. Backups taken
+ * before or after the point's chain are excluded: they may come from a copy of the data directory, which has different
+ * entries at the same indexes.
  */
 export async function basesOf(
   archive: Archive,
@@ -103,7 +107,7 @@ export async function basesOf(
   return backups.filter((backup) => backup.madeMs < endMs && isBaseOf(backup, point))
 }
 
-/** Whether the backup was taken after the start of the header's chain, and with its key. */
+/** Whether the backup was taken after the start of the header's chain, and with the same encryption key. */
 export function isInChain(backup: Manifest, { chain, keyCheck }: ArchiveHeader): boolean {
   return backup.madeMs >= chain.startMs && backup.keyCheck === keyCheck
 }

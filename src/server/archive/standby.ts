@@ -13,7 +13,10 @@ import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
 import { planReplay } from './replay-plan.ts'
 
-/** Object stores charge about ten times more for a listing than for a probe. */
+/**
+ * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about
+ * ten times more for a listing than for such a check.
+ */
 const PROBES_MAX = 4
 const NOW = Number.POSITIVE_INFINITY
 
@@ -41,8 +44,8 @@ export class Standby {
   async catchUp(): Promise<void> {
     const known = this.#state.isIntact ? this.#point : null
     if (known === null) return this.#reload(null)
-    // Retention deletes the oldest objects first, so the known one shows that none after it has expired.
-    // If the store lost it, the archiver may have reused its sequence.
+    // Reload unless the last replayed object is still in the store, unchanged. If it is, no later object has expired, because
+    // retention deletes the oldest objects first. If the store lost it, the archiver may have reused its sequence number.
     if ((await this.#archive.intactHeader(known.sequence))?.hash !== known.hash) return this.#reload(null)
     let last = known.sequence
     while (last - known.sequence < PROBES_MAX && (await this.#archive.has(last + 1))) last += 1
@@ -65,7 +68,10 @@ export class Standby {
     if (end?.sequence !== last) await this.#reload(known.chain.sequence)
   }
 
-  /** Loads the newest restorable chain, unless it is `current`: after a gap, the next chain needs a backup first. */
+  /**
+   * Loads the newest restorable chain, unless that is still the chain `current`. After a gap, the next chain is not
+   * restorable until it has a backup.
+   */
   async #reload(current: number | null): Promise<void> {
     const { store, codec } = this.#source
     const backups = manifestsOf(await listBackups(store), this.#archive.clusterId)

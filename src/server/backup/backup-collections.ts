@@ -31,7 +31,10 @@ export async function readBackupCollections(source: RunSource, manifest: Manifes
   return decodeCollections(await readValue(source, runsOf(manifest, CONTROL_GROUP), COLLECTIONS_KEY))
 }
 
-/** Only the slot's owner counts: a former owner may still have had some of the records. */
+/**
+ * Reads the shard only from the group that owns its slot, because a former owner may still have had some of the records at
+ * the time of the backup.
+ */
 export async function openBackupShard(
   source: RunSource,
   manifest: Manifest,

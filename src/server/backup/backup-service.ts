@@ -28,7 +28,7 @@ import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from '
 import { type FrozenGroups, freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
 
-/** The working time between pauses. Pages come from another thread, so the event loop also runs between them. */
+/** How long a backup works between pauses. Pages come from another thread, so the event loop also runs between pages. */
 const WORK_MS = 3
 const PAUSE_MS = 1
 /** How often a node checks whether a scheduled backup is due. */
@@ -61,7 +61,7 @@ export class BackupService {
   #running: RunningBackup | null = null
   #last: FinishedBackup | null = null
   #failure: FailedBackup | null = null
-  /** The failure is of a scheduled backup, so it is cleared once another node takes over the schedule. */
+  /** Whether the failure is that of a scheduled backup. If so, it is cleared once another node takes over the schedule. */
   #isScheduledFailure = false
   #attempts = 0
   #timer: Timer | null = null
@@ -287,7 +287,10 @@ export class BackupService {
   }
 }
 
-/** Requires write preconditions: two nodes that both believed they created an object would corrupt each other's backups. */
+/**
+ * Throws unless the store supports conditional writes. Without them, two nodes could both believe that they created an
+ * object, and would corrupt each other's backups.
+ */
 export async function assertFit(store: ObjectStore): Promise<void> {
   const { createsOnce, comparesVersions, readsBack } = await store.probe()
   if (createsOnce && comparesVersions && readsBack) return

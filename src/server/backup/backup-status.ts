@@ -14,7 +14,7 @@ export type BackupStatus = {
 }
 
 export type RunningBackup = {
-  /** Counts the attempts of this process. */
+  /** The number of this attempt, counted since the process started. */
   readonly attempt: number
   readonly location: string
   readonly startedMs: number
@@ -36,12 +36,12 @@ export type FinishedBackup = {
   readonly storedBytes: number
   /** The older backups that it removed. */
   readonly removed: readonly string[]
-  /** The backup is valid, but a later step failed. */
+  /** Set if the backup is valid but a later step failed. */
   readonly problem: string | null
 }
 
 export type FailedBackup = {
-  /** 0 if the check whether a backup was due failed. */
+  /** The attempt number, or 0 if the failure occurred while checking whether a backup was due. */
   readonly attempt: number
   readonly location: string
   readonly failedMs: number

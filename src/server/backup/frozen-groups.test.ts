@@ -43,7 +43,7 @@ function stateWith(catalog: Catalog | null): FrozenState {
   }
 }
 
-test('a slot move between the freezes makes the backup freeze all groups again', async () => {
+test('a slot move while the groups are being frozen makes the backup freeze all groups again', async () => {
   const scheduler = createScheduler()
   const moving = moveSlots(INITIAL_SLOTS, 0, 9, GROUPS[1] as GroupId)
   assert.ok('catalog' in moving)
@@ -71,7 +71,7 @@ test('a slot move between the freezes makes the backup freeze all groups again',
   assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
 })
 
-test('a restore that is published between the freezes makes the backup freeze again', async () => {
+test('a restore that completes while the groups are being frozen makes the backup freeze them again', async () => {
   const scheduler = createScheduler()
   const frozen: number[] = []
   const control = stateWith(INITIAL_SLOTS)
@@ -94,7 +94,7 @@ test('a restore that is published between the freezes makes the backup freeze ag
   assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
 })
 
-test('a remote state of a newer version fails the backup', async () => {
+test('a remote state with a newer state machine version fails the backup', async () => {
   const encoded = encodeApplied({
     ...emptyApplied(new Uint8Array(0)),
     machineVersion: CLUSTER_VERSION_MAX + 1,

@@ -33,7 +33,10 @@ export type FreezeRequest = {
   readonly clock: Clock
 }
 
-/** Retries if slots move meanwhile, because they would appear in two of the states or in none. */
+/**
+ * Freezes all groups. Retries if slots move meanwhile, because a moving slot could appear in two of the frozen states or in
+ * none.
+ */
 export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups> {
   const endMs = request.clock.monotonicMs() + MOVES_TIMEOUT_MS
   for (;;) {
@@ -58,7 +61,7 @@ async function freezeOnce({
 }: FreezeRequest): Promise<FrozenGroups | null> {
   const before = catalog()
   const published = publishedRestores()
-  // A group that is being created has no slots.
+  // Skip groups that are still being created, because they have no slots.
   const founded = before.groups.filter(({ founding }) => founding === null)
   const wanted = [CONTROL_GROUP, ...founded.map(({ group }) => group)]
   const states = new Map<GroupId, FrozenState>()
@@ -72,7 +75,8 @@ async function freezeOnce({
     // Freeze the control group last, so that it knows of every move that the other states may reflect.
     for (const id of wanted.toSorted((left, right) => right - left)) states.set(id, await freeze(id))
     const sources = [...states].map(([group, state]) => sourceOf(group, state, machines)).toReversed()
-    // A restore that completed meanwhile would be in the control group's state, but only partly in the earlier ones.
+    // Retry if a collection restore completed meanwhile: the control group's state would include it, but the groups frozen
+    // earlier would hold only part of it.
     const snapshots = decodeSnapshotState(
       await readRecord(states.get(CONTROL_GROUP) as FrozenState, SNAPSHOTS_KEY),
     )
@@ -88,7 +92,7 @@ async function freezeOnce({
 
 function sourceOf(group: GroupId, state: FrozenState, machines: Machines): StateSource {
   const { machine } = machines.of(group)
-  // The state may be another node's.
+  // Check the version, because the state may come from another node that runs a newer release.
   if (decodeApplied(state.encoded).machineVersion > machine.version) {
     const message = `backup failed: group ${group} uses an unsupported state machine version`
     throw storageError('newerFormat', { message })
@@ -112,8 +116,9 @@ async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catal
 }
 
 /**
- * Whether no slot move overlapped the freezes. A partial move would never finish in the restored cluster. A move that
- * began and ended since `before` may be invisible: a group frozen early lacks the slots that it received.
+ * Whether no slot moved while the groups were being frozen. A partial move would never finish in the restored cluster. A
+ * move that began and ended since `before` matters too, because a group that was frozen early lacks the slots that it
+ * received afterwards.
  */
 export function areSlotsSteady(
   before: Catalog,
@@ -137,7 +142,7 @@ export function areSlotsSteady(
   )
 }
 
-/** Scans the state, which is small for the control group. */
+/** Finds one record by scanning the state, which is cheap because the control group's state is small. */
 async function readRecord(state: FrozenState, wanted: string): Promise<string | null> {
   for await (const page of state.pages()) {
     const found = page.find(({ key }) => key === wanted)

@@ -12,7 +12,7 @@ import { toReplicaFault } from '../../replica/replica-fault.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
 import type { FrozenState } from './frozen-state.ts'
 
-/** Reads fail at once while there is no leader, so they are retried. */
+/** The limit on attempts of the linearizable read, which fails at once while the group has no leader. */
 const READ_ATTEMPTS_MAX = 100
 const READ_PAUSE_MS = 100
 
@@ -29,7 +29,7 @@ export async function freezeLocal(group: AnyGroup, clock: Clock): Promise<Frozen
   }
 }
 
-/** This scan may be the first to detect an engine fault. */
+/** Yields the state's pages, and converts engine faults to storage errors, because this scan may be the first to detect one. */
 async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<readonly KeyValue[]> {
   try {
     yield* state.pages()

@@ -74,7 +74,7 @@ class RemoteState implements FrozenState {
       const records = await reading
       if (records.length === 0) return
       reading = this.#page(pass, next)
-      // The error surfaces when the promise is awaited.
+      // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
       reading.catch(() => undefined)
       yield records
     }
@@ -84,7 +84,7 @@ class RemoteState implements FrozenState {
     await this.#ask(Step.check)
   }
 
-  /** If the request is lost, the server closes the state after its idle timeout. */
+  /** Asks the server to close the state. If the request is lost, the server closes it after its idle timeout. */
   async close(): Promise<void> {
     this.#timer.cancel()
     await ask(this.#world, this.#server, (writer) => this.#write(writer, Step.close)).catch(() => undefined)
@@ -97,7 +97,7 @@ class RemoteState implements FrozenState {
   #keep(): Timer {
     return this.#world.clock.setTimer(KEEP_MS, () => {
       this.#timer = this.#keep()
-      // Errors surface on the next read.
+      // Ignore errors here, because the next read reports them.
       ask(this.#world, this.#server, (writer) => this.#write(writer, Step.check)).catch(() => undefined)
     })
   }

@@ -26,10 +26,10 @@ import { type Machines, makeMachines, partitionerOf } from '../machines.ts'
 import { appliedOf } from './saved-state.ts'
 
 const MIB = 1024 * 1024
-/** Shared by all groups. */
+/** The memory budgets for the value cache and for unflushed writes, shared by all groups. */
 const CACHE_BYTES = 128 * MIB
 const OVERLAY_BYTES = 64 * MIB
-/** Larger than a serving node's flushes, because no client waits for the event loop. */
+/** The number of records per flush. It is larger than on a serving node, because no client waits for the event loop. */
 const FLUSH_RECORDS = 20_000
 
 /** Counts the records of the backup, and then the objects of the archive. */

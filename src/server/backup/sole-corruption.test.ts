@@ -1,4 +1,4 @@
-/** Which corruption stops a node for `restore-on-corruption`, in a simulated cluster. */
+/** Tests which kinds of corruption stop a node for `restore-on-corruption`, in a simulated cluster. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'

@@ -14,7 +14,10 @@ export function isCorruption({ name }: { readonly name: string }): boolean {
   return name === 'logDamaged' || name === 'engineDamaged'
 }
 
-/** By `peers.json`, because the catalog may be what is corrupt. False if the file cannot tell. */
+/**
+ * Whether this node is the only member of its cluster. Reads `peers.json`, because the catalog may be corrupt. False if the
+ * file is missing or unreadable.
+ */
 export async function isSoleMember(world: {
   readonly disk: Disk
   readonly logger: Logger
@@ -22,7 +25,7 @@ export async function isSoleMember(world: {
   return (await new KnownPeers(world).recall()).size === 1
 }
 
-/** Fails the node when it finds such corruption. */
+/** Fails the only member of a cluster when it has corruption that it cannot repair. */
 export function watchSoleCorruption(node: NodeContext, storage: () => StorageStatus): Timer {
   return startPeriodicTask(node.world.clock, POLL_MS, async () => {
     const corruption = findCorruption(node, storage())
@@ -32,7 +35,8 @@ export function watchSoleCorruption(node: NodeContext, storage: () => StorageSta
 }
 
 function findCorruption({ host }: NodeContext, { troubles }: StorageStatus): StorageError | null {
-  // A corrupt WAL waits for peers, and its status may say so even where there are none.
+  // A replica with a corrupt WAL waits for peers to repair it. The storage status may report that as self-healing even if there
+  // are no peers, so check the replicas directly.
   const waiting = [...(host?.groups.values() ?? [])].find(({ raft }) => raft.isRepairing)
   if (waiting !== undefined)
     return storageError('logDamaged', { message: `the WAL of group ${waiting.id} is corrupt` })

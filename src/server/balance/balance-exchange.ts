@@ -15,7 +15,7 @@ import type { BalanceStatus } from './balance-status.ts'
 
 export type BalanceRequest = {
   readonly status: BalanceStatus
-  /** The control leader balances the leaders, so the node's own leader balancing rests. */
+  /** True if the control leader balances leaders cluster-wide. The receiving node then suspends its own leader balancing. */
   readonly balancesLeaders: boolean
   readonly transfer: LeaderTransfer | null
 }
@@ -23,7 +23,7 @@ export type BalanceRequest = {
 export type NodeReport = {
   /** The peers that this node has a connection to. */
   readonly connected: readonly ReplicaId[]
-  /** Null: its storage is unhealthy. */
+  /** The node's available disk space, or null if its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
   readonly led: readonly (GroupView & { readonly group: GroupId; readonly term: number })[]

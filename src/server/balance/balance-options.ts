@@ -1,4 +1,4 @@
-/** The settings of automatic balancing. Those of the control leader apply to the cluster. */
+/** The settings of automatic balancing. The control leader's settings apply to the whole cluster. */
 import type { BalancePolicy } from '../../cluster/balance-plan.ts'
 
 export type BalanceOptions = BalancePolicy & {

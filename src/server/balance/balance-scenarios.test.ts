@@ -1,4 +1,4 @@
-/** Automatic balancing in a simulated cluster, while a client counts and must see no error. */
+/** Automatic balancing in a simulated cluster, while a client increments counters and must see no error. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { checkBalance, expectBalance } from '../../../sim/checkers/balance.ts'
@@ -15,7 +15,7 @@ const DEAD_NODE_MS = 4_000
 const STUCK_ALERT = 'HoldfastReplicaMoveStuck'
 type Nodes = [SimNode, SimNode, SimNode, SimNode, SimNode]
 
-/** Three of five nodes run. */
+/** Starts three of the cluster's five nodes. */
 async function begin(
   seed: number,
   dataGroups: number,
@@ -53,7 +53,7 @@ function connect(cluster: SimCluster, name: string): RedisClient {
   return new RedisClient(cluster.network.attach(name, createSimClock(cluster.scheduler)))
 }
 
-/** Returns how to stop it, which fails if any reply was wrong. */
+/** Starts a client that increments counters. Returns a function that stops the client and fails if any reply was wrong. */
 function count(cluster: SimCluster, { host }: SimNode): () => Promise<void> {
   const client = connect(cluster, `counter-${host}`)
   const clock = createSimClock(cluster.scheduler)
@@ -169,7 +169,7 @@ test('a removal does not wait for a replacement that died, even with balancing o
     node.start()
     await cluster.run(1_000)
   }
-  // Its peers still count it as connected, so it is chosen.
+  // The peers of the crashed node still count it as connected, so it is chosen as the replacement.
   n4.crash('nothing', true)
   await cluster.run(1_500)
   await place(cluster, n1, 'REMOVENODE', 'n3')

@@ -13,10 +13,10 @@ export type BalanceStatus = {
 
 export type UnreachableNode = {
   readonly nodeId: NodeId
-  /** As far as the present control leader has observed. */
+  /** How long the node has been unreachable, as observed by the current control leader. */
   readonly forMs: number
-  /** The replicas still assigned to it, its vote in the control group included. */
+  /** The number of replicas still assigned to the node, including its control group replica if that is a voter. */
   readonly replicas: number
-  /** Until they are rebuilt elsewhere; null if there are none, or rebuilding is off or paused. */
+  /** The time until the node's replicas are rebuilt elsewhere. Null if it has none, or if rebuilding is off or paused. */
   readonly rebuildInMs: number | null
 }

@@ -18,9 +18,12 @@ import type { BalanceOptions } from './balance-options.ts'
 import type { BalanceStatus, UnreachableNode } from './balance-status.ts'
 import { ClusterObserver } from './cluster-observer.ts'
 
-/** Between two transfers, and before the first: the reports show the result of the last one by then. */
+/**
+ * The delay before the first leadership transfer and between transfers. It lets the node reports reflect the previous
+ * transfer.
+ */
 const TRANSFER_PAUSE_MS = 2_000
-/** Before a node that did not keep a leadership is offered another; doubles. */
+/** The initial backoff before another leadership transfer to a node that did not keep the last one. It doubles each time. */
 const REFUSED_MS_MIN = 10_000
 const REFUSED_MS_MAX = 600_000
 

@@ -1,4 +1,4 @@
-/** When the control leader takes a node for dead. */
+/** Tests when the control leader declares a node dead. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeReplicaId } from '../../base/ids.ts'
@@ -10,7 +10,7 @@ const nodes = [1, 2, 3].map((replicaId) => ({ replicaId, leaving: null }))
 const CATALOG = { nodes, groups: [] } as unknown as Catalog
 const OPTIONS = { ...BALANCE_DEFAULTS, deadNodeMs: 20_000 }
 
-/** Nodes 1 and 2 report, and node 1 has no connection to node 3. Returns the last verdict on node 3. */
+/** Nodes 1 and 2 report, and node 1 has no connection to node 3. Returns the liveness of node 3 in the last round. */
 function watch(observer: ClusterObserver, fromMs: number, toMs: number, isSeenBySecond = false): unknown {
   let verdict: unknown
   for (let nowMs = fromMs; nowMs <= toMs; nowMs += ROUND_MS) {
@@ -26,7 +26,7 @@ function watch(observer: ClusterObserver, fromMs: number, toMs: number, isSeenBy
   return verdict
 }
 
-test('a new leader waits the whole timeout, however late it starts', () => {
+test('a new leader waits the full dead-node timeout, however late its term starts', () => {
   const observer = new ClusterObserver(OPTIONS)
   assert.equal(watch(observer, 900_000, 910_000), 'unreachable')
   assert.equal(watch(observer, 910_500, 919_500), 'down')
@@ -40,7 +40,7 @@ test('a node that any peer reaches is alive, and its timeout starts again', () =
   assert.equal(watch(observer, 60_500, 62_000), 'unreachable')
 })
 
-test('the time for which the leader itself stalled does not count', () => {
+test('a stall of the leader does not count towards the dead-node timeout', () => {
   const observer = new ClusterObserver(OPTIONS)
   watch(observer, 0, 1_000)
   assert.equal(watch(observer, 600_000, 601_000), 'unreachable')

@@ -1,9 +1,9 @@
 /**
  * Turns the nodes' reports into the planner's view of the cluster. One instance serves one term of the control leader.
  *
- * Failure model: a node counts as unreachable only while no reporting node has a connection to it, so one broken link kills
- * no node. Only observed time counts: a new leader starts at zero, and so does not act on what it never saw, and a stall of
- * this process adds at most one round.
+ * Failure model: a node counts as unreachable only while no reporting node has a connection to it, so one broken link cannot
+ * get a node declared dead. Only observed time counts: a new leader starts every timer at zero, and a stall of this process
+ * adds at most one round.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { ClusterView, GroupView, NodeView } from '../../cluster/balance-plan.ts'
@@ -14,7 +14,10 @@ import type { BalanceOptions } from './balance-options.ts'
 
 export const ROUND_MS = 500
 const REPORT_TTL_MS = 4 * ROUND_MS
-/** Longer than a restart takes. A learner that is down for so long is replaced. */
+/**
+ * A node that is unreachable for this long counts as down, and its learners are replaced. It exceeds the duration of a
+ * restart.
+ */
 const DOWN_MS = 15_000
 
 export class ClusterObserver {
@@ -33,7 +36,7 @@ export class ClusterObserver {
     this.#reports.set(node, { report, atMs: nowMs })
   }
 
-  /** For how long each unreachable node has been so. */
+  /** How long each unreachable node has been unreachable. */
   get unreachableMs(): ReadonlyMap<ReplicaId, number> {
     return this.#unreachableMs
   }
@@ -72,7 +75,7 @@ export class ClusterObserver {
     return unreachableMs >= DOWN_MS ? 'down' : 'unreachable'
   }
 
-  /** Where two nodes claim a group, the later term wins. */
+  /** If two nodes both report that they lead a group, the report with the higher term is used. */
   #groupViews(): ReadonlyMap<GroupId, GroupView> {
     const led = [...this.#reports.values()].flatMap(({ report }) => report.led)
     return new Map(led.sort((left, right) => left.term - right.term).map((view) => [view.group, view]))

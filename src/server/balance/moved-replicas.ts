@@ -2,7 +2,7 @@
  * Deletes this node's replicas that have moved to other nodes, and reports each deletion.
  *
  * Failure model: the local catalog may be old, for example while the WAL is replayed, so a linearizable read confirms every
- * deletion. A replica that still hears a leader is a member whatever the catalog says, and stays.
+ * deletion. A replica that still has a leader is a member regardless of the catalog, and is not deleted.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -30,7 +30,10 @@ export async function deleteMovedReplicas(sources: MovedReplicaSources, local: C
   }
 }
 
-/** A replica may also be here without a record: a peer with an old catalog can ask for it. */
+/**
+ * The groups whose replica on this node has moved away. This includes replicas that the catalog does not list as retiring,
+ * because a peer with a stale catalog can cause one to be created.
+ */
 function movedGroups({ self, host }: MovedReplicaSources, catalog: Catalog): readonly GroupId[] {
   if (catalog.nextReplicaMove === undefined) return []
   if (!stayingNodes(catalog).some(({ replicaId }) => replicaId === self)) return []

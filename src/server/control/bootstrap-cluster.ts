@@ -18,14 +18,17 @@ export type BootstrapParts = {
   readonly onFailure: (error: StorageError) => void
 }
 
-/** `isFirst`: no other node knows this cluster yet, so a failure aborts startup. Otherwise it retries until it succeeds. */
+/**
+ * If `isFirst`, no other node knows this cluster yet, so a failure aborts startup. Otherwise the proposal is retried until
+ * it succeeds.
+ */
 export function bootstrapCluster(parts: BootstrapParts, command: ClusterCommand, isFirst: boolean): void {
   const { clock, router, isStopping, onFailure } = parts
   if (isStopping()) return
   router.submit(
     { group: CONTROL_GROUP, isWrite: true, command, bytes: BOOTSTRAP_BYTES, lane: null },
     {
-      // A refusal means that the bootstrap had committed before the crash.
+      // The reply is ignored: a refusal only means that the bootstrap command committed before a crash.
       reply: () => {},
       fail: (failure) => {
         if (isStopping()) return

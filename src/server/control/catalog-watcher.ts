@@ -16,7 +16,7 @@ export class CatalogWatcher {
       CATALOG_KEY,
       (record) => {
         const catalog = decodeCatalog(record)
-        // A new member's replica first replays catalogs from before it joined.
+        // Ignore catalogs from before this node joined, which a new member's replica replays first.
         if (hasJoined(catalog, self)) this.seed(catalog)
       },
       onFailure,

@@ -56,9 +56,9 @@ export type ControlServiceOptions = {
   readonly reachable: () => readonly ReplicaId[]
   /** False while balancing is off, or the control leader balances the leaders of the whole cluster. */
   readonly balancesOwnLeaders: () => boolean
-  /** Added to the reply to a join. */
+  /** The version settings that a joining node inherits. They are added to the join reply. */
   readonly inherited: () => InheritedVersions
-  /** This node was removed from the cluster. */
+  /** Called when this node has been removed from the cluster. */
   readonly onRemoved: (error: StorageError) => void
 }
 
@@ -70,7 +70,7 @@ export class ControlService {
   readonly #knownPeers: KnownPeers
   /** The addresses saved by an earlier process, used if no other source is available. */
   #recalled: ReadonlyMap<ReplicaId, Address> = new Map()
-  /** The catalog including uncommitted log entries. Without it, the node could not request votes. */
+  /** The catalog including uncommitted log entries. It supplies the peer addresses that the node needs to request votes. */
   #predicted: Catalog | null = null
   /** The inputs from which the transport's peers were last computed. They rarely change. */
   #connectedBy: readonly unknown[] = []
@@ -197,14 +197,15 @@ export class ControlService {
     this.#connectPeers()
     this.#knownPeers.retry()
     if (this.#isIsolated()) this.#isAnnounced = false
-    // The catalog records zones only from this version on.
+    // The catalog records zones only from `BALANCING_VERSION` on, so announce again once the cluster reaches it.
     if (this.#isZonePending && this.#options.router.clusterVersion >= BALANCING_VERSION)
       this.#isAnnounced = false
     if (!this.#isAnnounced && !this.#isAnnouncing && this.members.length > 0) this.#announce()
     if (catalog === null) return
     for (const group of this.#options.host.groups.values())
       if (group.health.kind === 'healthy') keepMembership(group, catalog)
-    // After a WAL loss, a stale catalog may ask to create a group that was created here and has continued elsewhere.
+    // After a WAL loss, require the newest catalog seen. A stale one could make this node recreate a group that it created
+    // earlier and that still runs on other nodes.
     const { hasLosses } = this.#options.host
     const isCurrent = hasLosses ? this.isCatalogNewestSeen : this.isCatalogCurrent
     this.#groups.keep(catalog, isCurrent, this.#options.clock.monotonicMs())
@@ -217,8 +218,9 @@ export class ControlService {
   }
 
   /**
-   * Replicas are created only where the catalog assigns them, so it lists every replica that the WAL may have lost. The
-   * exception is a node being removed, which is still in groups that no longer list it.
+   * Clears the WAL loss marker once all groups that the catalog assigns to this node are present. Replicas are created only
+   * where the catalog assigns them, so it lists every replica that the WAL may have lost. A node that is being removed is
+   * skipped, because it is still in groups that no longer list it.
    */
   #settleLosses(catalog: Catalog): void {
     const { host, self } = this.#options
@@ -310,7 +312,8 @@ export class ControlService {
     this.#before = catalog
     for (const { replicaId, peer } of catalog.nodes) {
       const known = before.find((node) => node.replicaId === replicaId)
-      // The announced address is newer than the one in a hello, unless this node is replaying an earlier move.
+      // If a node's address changed in the catalog, drop the address from its hello. Keep it while the node is connected, because
+      // this node may be replaying an old address change.
       const hasMoved = known !== undefined && !isSameAddress(known.peer, peer)
       if (hasMoved && !this.#options.transport.isConnected(replicaId)) this.#helloAddresses.delete(replicaId)
     }

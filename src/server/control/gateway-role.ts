@@ -5,7 +5,10 @@ import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
 import { BALANCING_VERSION } from '../../cluster/replica-moves.ts'
 
-/** The raised minimum makes an older cluster refuse the join, where it would otherwise assign replicas. */
+/**
+ * The facts that a gateway-only node announces. It raises its minimum version so that an older cluster refuses the join
+ * instead of assigning replicas to it.
+ */
 export function gatewayFacts({ min, max }: VersionRange): Pick<NodeFacts, 'isGatewayOnly' | 'versions'> {
   return { isGatewayOnly: true, versions: { min: Math.max(min, BALANCING_VERSION), max } }
 }
@@ -17,7 +20,10 @@ export function gatewayCannotBootstrap(): StorageError {
   })
 }
 
-/** A cluster at version 1 checks no versions at a join, and ignores the role. */
+/**
+ * Throws if the catalog has not recorded this node as gateway-only. A cluster at version 1 checks no versions at a join, and
+ * ignores the role.
+ */
 export function requireGatewayRole({ nodes }: Catalog, self: ReplicaId): void {
   const record = nodes.find(({ replicaId }) => replicaId === self)
   if (record === undefined || record.isGatewayOnly === true) return

@@ -1,4 +1,4 @@
-/** Grants through changes of the catalog, on the control group's state machine. */
+/** Tests how catalog changes affect grants in the control group's state machine. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
@@ -85,7 +85,7 @@ class Control {
   }
 }
 
-test('a drop ends the grants on that collection and no others', () => {
+test('dropping a collection revokes the grants on it and no others', () => {
   const control = new Control('default.mine', 'other.mine')
   const others = ['other.mine', 'default.*', '*.mine', 'default.future']
   control.grant(['default.mine', ...others])
@@ -107,7 +107,7 @@ test('grants follow a rename, also by alias and into another database', () => {
   assert.deepEqual(control.granted, ['default.*', 'other.c'])
 })
 
-test('dropping a database or an alias ends the grants that name it, if it existed', () => {
+test('dropping a database or an alias revokes the grants on it, if it existed', () => {
   const control = new Control('default.mine')
   const kept = ['default.mine', '*.*', 'default.future', 'future.*']
   control.grant(['other.*', 'other.future', 'default.alias', ...kept])
@@ -118,7 +118,7 @@ test('dropping a database or an alias ends the grants that name it, if it existe
   assert.deepEqual(control.granted, kept)
 })
 
-test('version 3 leaves grants alone, and version 4 binds the grants that it stored', () => {
+test('a drop keeps grants at version 3, and at version 4 those grants follow a rename', () => {
   const control = new Control('default.a', 'default.b')
   control.machineVersion = 3
   control.grant(['default.a', 'default.b'])
@@ -140,7 +140,7 @@ test('a change that was planned before a drop conflicts instead of restoring the
   assert.deepEqual(control.granted, [])
 })
 
-test('each record names the oldest version of the other that it agrees with', () => {
+test('the catalog and the access record each store the oldest compatible version of the other', () => {
   const control = new Control('default.mine', 'default.theirs')
   control.grant(['default.mine'])
   assert.equal(control.access.catalogVersion, control.catalog.version)
@@ -152,7 +152,7 @@ test('each record names the oldest version of the other that it agrees with', ()
   assert.deepEqual([control.catalog.accessRevision, control.access.revision], [2, 2])
 })
 
-test('a change does not reach the collection that has taken the name since it was authorized', () => {
+test('a change is refused if its collection was dropped and recreated after authorization', () => {
   const control = new Control('default.mine')
   const partition = { kind: 'createPartition', ...nameOf('default.mine'), partition: 'part' } as const
   const authorized = { collectionId: control.catalog.collections[0]?.id ?? assert.fail() }

@@ -11,7 +11,10 @@ import {
   databaseNamed,
 } from '../../vector/catalog/collections.ts'
 
-/** Null unless the change has released a name. A grant on a name that is not in use waits for its first object. */
+/**
+ * Returns how the change rewrites grants, or null if it frees no name. A grant on an unused name is kept, and applies to the
+ * first object with that name.
+ */
 export function grantMappingOf(
   change: CollectionsChange,
   before: Collections,

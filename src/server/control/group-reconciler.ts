@@ -39,7 +39,10 @@ export class GroupReconciler {
     this.#options = options
   }
 
-  /** Call often. `isCurrent`: a stale catalog may ask to create a group that was created and removed long ago. */
+  /**
+   * Runs one reconciliation step; call periodically. Groups are created only if `isCurrent`, because a stale catalog may
+   * list a group as pending that was created and removed long ago.
+   */
   keep(catalog: Catalog, isCurrent: boolean, nowMs: number): void {
     const { host, self } = this.#options
     // A node that is being removed still hosts the groups that it is leaving.
@@ -119,7 +122,10 @@ function finishedMove(catalog: Catalog, group: AnyGroup): ClusterCommand | null 
   return { kind: 'replicaRemoved', group: group.id, move: source.move, voters: record.replicas }
 }
 
-/** A leaving node stays a learner of the control group until the end, to learn of its removal. */
+/**
+ * Whether the replica still takes part in the group. In the control group only voters count, because a leaving node stays a
+ * learner there to learn of its removal.
+ */
 function hasPart(membership: Membership, group: GroupId, replica: ReplicaId): boolean {
   return group === CONTROL_GROUP ? isVoter(membership, replica) : allMembers(membership).includes(replica)
 }

@@ -136,7 +136,8 @@ test('groups are added and removed under client load, and removed groups leave n
   await cluster.run(1_000)
   for (const node of cluster.nodes) assert.deepEqual(await node.engines.list(), ['group-0', 'group-3'])
 
-  // Keyspace-wide commands go straight to a single remaining group, and a replayed catalog lists the removed ones.
+  // Two edge cases follow: keyspace-wide commands go straight to the only remaining group, and a restarted node replays catalogs
+  // that list the removed groups.
   const ask = (to: RedisClient, ...words: readonly string[]): Promise<ClientReply> =>
     scenario.settle(words.join(' '), to.call(...words), 2_000)
   assert.deepEqual(await ask(client, 'DBSIZE'), { kind: 'integer', value: KEYS.length })

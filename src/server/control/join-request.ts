@@ -1,6 +1,6 @@
 /**
- * How a new node becomes a member: it asks any node it was told of, which carries the request to
- * the control group's leader (request kind `join`; both bodies are JSON).
+ * How a new node becomes a member: it sends a join request to any configured address, and that node forwards it to the
+ * control group's leader (request kind `join`; both bodies are JSON).
  */
 
 import { backoff } from '../../base/backoff.ts'
@@ -21,10 +21,16 @@ import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 
 const PAUSE_MS_MIN = 100
 const PAUSE_MS_MAX = 2_000
-/** The reason for the delay is logged in the third round and then once per this many. Other nodes may still be starting. */
+/**
+ * The number of join rounds between warnings. The first warning waits until the third round, because other nodes may still
+ * be starting.
+ */
 const ROUNDS_PER_WARNING = 10
 const FIRST_WARNING_ROUND = 2
-/** A dead process is detected within seconds. A longer refusal means that the conflicting node is alive. */
+/**
+ * How long a temporarily refused join is retried. A dead process is detected within seconds, so a longer refusal means that
+ * the conflicting node is alive.
+ */
 const REFUSED_MS_MAX = 30_000
 /** A frozen node accepts connections but never responds, so the next address is tried after this timeout. */
 const ASK_TIMEOUT_MS = 3_000
@@ -39,7 +45,10 @@ export type JoinPlan = {
   readonly findBlocker: () => Promise<string | null>
 }
 
-/** Asks the addresses in turn until the node is admitted, rejected or stopped. Null: see `findBlocker`. */
+/**
+ * Asks the addresses in turn until the node is admitted, rejected or stopped. Returns null if no cluster answered and
+ * `findBlocker` allows a bootstrap.
+ */
 export async function joinCluster(
   world: JoinWorld,
   node: { readonly facts: NodeFacts; readonly isStopping: boolean },
@@ -93,7 +102,7 @@ export function requestWithTimeout<Reply>(
       try {
         if (body !== null) resolve(read(body))
       } finally {
-        // Also after a malformed reply, which the transport logs.
+        // Resolve with null if there is no reply or it is malformed. The transport logs a malformed reply.
         resolve(null)
       }
     })

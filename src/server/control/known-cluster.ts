@@ -1,6 +1,6 @@
 /**
- * What this node knows of its cluster, also while it has no control service yet: peers connect as soon as the port is open,
- * which is long before.
+ * This node's view of its cluster, available even before the control service exists. Peers connect as soon as the port is
+ * open, long before that service starts.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -11,7 +11,7 @@ export class KnownCluster {
   #control: ControlService | null = null
   readonly #earlyAddresses = new Map<ReplicaId, Address>()
 
-  /** From here on it is asked. */
+  /** Delegates all later queries to `control`, and passes it the addresses learned so far. */
   begin(control: ControlService): void {
     this.#control = control
     for (const [peer, address] of this.#earlyAddresses) control.learnAddress(peer, address)

@@ -68,7 +68,7 @@ test('a node that is being removed gets no leadership', () => {
   )
 })
 
-test('a single group, or an already balanced set, is left alone', () => {
+test('no leadership is transferred for a single group or an already balanced set', () => {
   for (const leaders of [[self], [self, self, second, third], [self, second]]) {
     const led = groupsLedBy(leaders)
     keepFor(led, 60)

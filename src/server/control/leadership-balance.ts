@@ -10,7 +10,10 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { isCaughtUp } from './membership-reconciler.ts'
 
-/** The delay before a node's first transfer and between transfers, which lets a start or a failure settle. */
+/**
+ * The delay before a node's first transfer and between transfers, which lets the cluster stabilize after a start or a
+ * failure.
+ */
 const PAUSE_MS = 2_000
 /** The initial backoff for a node that did not keep a transferred leadership. It doubles each time. */
 const REFUSED_MS_MIN = 10_000
@@ -30,7 +33,10 @@ export class LeadershipBalance {
     this.#self = self
   }
 
-  /** Call often. `groups`: the data groups. `mayLead`: false for a voter that is leaving the group. */
+  /**
+   * Transfers a leadership if one is due; call periodically. `groups` are the data groups. `mayLead` is false for a voter
+   * that is leaving the group.
+   */
   keep(groups: readonly AnyGroup[], mayLead: MayLead, nowMs: number): void {
     this.#nextMs ??= nowMs + PAUSE_MS
     if (groups.length < 2 || nowMs < this.#nextMs) return
@@ -74,8 +80,8 @@ export class LeadershipBalance {
     return null
   }
   /**
-   * How many more groups this node leads than `voter`, among those in which both vote. Its other leaderships are
-   * unknown here, and counting unshared groups would make two nodes transfer back and forth forever.
+   * How many more groups this node leads than `voter`, among those in which both vote. The other groups that `voter` leads
+   * are unknown here, and counting unshared groups would make two nodes transfer back and forth forever.
    */
   #excess(groups: readonly AnyGroup[], voter: ReplicaId): number {
     let excess = 0

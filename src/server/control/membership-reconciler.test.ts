@@ -73,7 +73,7 @@ function statusOf(
 
 const wanted = (...numbers: number[]): Members => wantedMembers(catalogOf(...numbers), DATA_GROUP)
 
-test('assigned replicas vote; in the control group the oldest vote and the rest are learners', () => {
+test('assigned replicas are voters; in the control group the oldest nodes are voters and the rest learners', () => {
   assert.deepEqual(wanted(1, 3, 4, 7, 9), { voters: ids(1, 3, 4), learners: [] })
   assert.deepEqual(wantedMembers(catalogOf(1, 3, 4, 7, 9), CONTROL_GROUP), {
     voters: ids(1, 3, 4),
@@ -102,7 +102,7 @@ test('a departing replica is removed in the change that promotes its successor',
   assert.deepEqual(next, { voters: ids(1, 2, 4), learners: [] })
 })
 
-test('no new quorum depends on a replica that waits for the term of a dead voter', () => {
+test('a new quorum never depends on a replica whose repair is blocked by a dead voter', () => {
   const next = (voters: number[], dead: number[], repairing: number[], ...desired: number[]) => {
     const learners = desired.filter((id) => !voters.includes(id))
     const status = statusOf(

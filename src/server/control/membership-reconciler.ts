@@ -51,7 +51,8 @@ export function nextMembership(status: RaftStatus, wanted: Members): Members | n
   if (wanted.voters.some(isFilling)) return null
   const hasRepairingNewVoter = wanted.voters.some((one) => !voters.includes(one) && isRepairing(status, one))
   if (hasRepairingNewVoter && !canCommit(status, wanted.voters)) return withoutDeadVoters(status, wanted)
-  // While all voters answer, the newcomer's repair will end, and until then it would replace a vote with none.
+  // If all current voters are healthy, the new replica's repair will finish, so wait for it. Promoting it now would replace a
+  // working voter with one that cannot vote.
   if (hasRepairingNewVoter && voters.every((one) => isAlive(status, one) && !isRepairing(status, one)))
     return null
   const isPresent = isSame(voters, wanted.voters) && isSame(learners, wanted.learners)
@@ -59,9 +60,9 @@ export function nextMembership(status: RaftStatus, wanted: Members): Members | n
 }
 
 /**
- * A replica that may have lost its vote counts only once every voter has reported its term or been removed
- * (raft/repair.ts). A change that needs it in order to remove a dead voter would never commit and would block the log,
- * so dead voters are removed first.
+ * A replica that may have lost its persisted vote counts towards a quorum only once every voter has reported its term or
+ * been removed (raft/repair.ts). A change that needs it in order to remove a dead voter would never commit and would block
+ * the log, so dead voters are removed first.
  */
 function withoutDeadVoters(status: RaftStatus, wanted: Members): Members | null {
   const { voters, learners } = status.membership
@@ -85,7 +86,7 @@ function isAlive({ id, progress }: RaftStatus, replica: ReplicaId): boolean {
 /** By group: the last catalog and membership that were found to match. Usually neither changes. */
 const settled = new WeakMap<AnyGroup, { readonly catalog: Catalog; readonly membership: Membership }>()
 
-/** Call often. */
+/** Proposes the group's next membership change, if one is needed. Call periodically. */
 export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   const { id, raft } = group
   if (raft.role !== 'leader') return
@@ -108,7 +109,7 @@ export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   }
   const isReplaced =
     !status.membershipPending && wanted.voters.every((one) => status.membership.voters.includes(one))
-  // The next leader removes this replica, which avoids an election timeout.
+  // Transfer leadership and let the next leader remove this replica, which avoids an election timeout.
   if (mustGo && isReplaced) group.handOver()
 }
 

@@ -71,7 +71,7 @@ function startingNode(hasLosses: boolean = false) {
   return { scheduler, seen, groups, options, control: new ControlService(options) }
 }
 
-test('a catalog from before a node joined does not expel it; a later one without it does', () => {
+test('a node ignores its absence from a catalog that predates its join, but not from a later one', () => {
   const removals = [SELF, SELF + 1].map((nextReplicaId) => {
     const { control, seen } = startingNode()
     control.start({ ...EARLY, nextReplicaId }, null)
@@ -80,7 +80,7 @@ test('a catalog from before a node joined does not expel it; a later one without
   assert.deepEqual(removals, [0, 1])
 })
 
-test('only a current catalog creates a group, which may have been removed since', async () => {
+test('a stale catalog does not create a group, because the group may have been removed since', async () => {
   const { scheduler, control, options, seen } = startingNode()
   const founding = { by: SELF, isMade: false }
   const catalog = {
@@ -94,7 +94,7 @@ test('only a current catalog creates a group, which may have been removed since'
   assert.deepEqual(seen.founded, [GROUP])
 })
 
-test('after a WAL loss, only the newest catalog seen creates groups or settles the loss', async () => {
+test('after a WAL loss, only the newest catalog seen creates groups or clears the loss marker', async () => {
   const both = [CONTROL_GROUP, GROUP]
   const cases = [
     { repair: {}, applied: 7, leaving: null, founded: [], settled: [] },

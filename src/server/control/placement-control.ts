@@ -19,7 +19,7 @@ import { isCaughtUp } from './membership-reconciler.ts'
 
 const COMMAND_BYTES = 64
 
-/** Long enough for a second attempt. Writes wait during a transfer. */
+/** The timeout of a leadership transfer. It allows a second attempt, but is short because writes wait during a transfer. */
 const TRANSFER_MS_MAX = 2_000
 const TRANSFER_POLL_MS = 10
 

@@ -1,8 +1,8 @@
 /**
  * Predicts the catalog as it will be once this replica's control group log is committed. It is only a hint.
  *
- * After a start, only the engine's state is known to be committed. Learning more takes a leader, which takes
- * connections, whose addresses are in the catalog. A member's join precedes the membership entry that adds it, so the
+ * After a start, only the engine's state is known to be committed. Committing later entries requires a leader, and electing
+ * one requires the peer addresses in the catalog. A member's join precedes the membership entry that adds it, so the
  * predicted catalog lists every voter.
  */
 import type { ByteString } from '../../base/bytes.ts'
@@ -40,7 +40,8 @@ export function predictCatalog(
     if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue
     for (const command of payload.commands) {
-      // If the engine is behind the compacted log, the version entry that preceded this command is missing here.
+      // Raise the version to the command's minimum: if the engine is behind the compacted log, the preceding version entry is
+      // missing here.
       machineVersion = Math.max(machineVersion, machine.minimumVersion?.(command) ?? 1)
       if (machineVersion > machine.version) break
       const outcome = machine.execute(view, command, { timeMs, seed: payload.seed, machineVersion, scope })

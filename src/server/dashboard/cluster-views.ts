@@ -124,7 +124,7 @@ function groupViews(statuses: readonly NodeStatus[], catalog: Catalog | null): r
         status?.replicas.map(({ nodeId, role, lag }) => ({
           node: nodeId,
           isLearner: role === 'learner',
-          // A new leader assumes that a voter has no entries until it hears from it.
+          // Show such a lag as unknown: a new leader assumes that a voter has no entries until the voter responds.
           lag: role === 'voter' && lag === status.commit ? null : lag,
         })) ?? replicas.map((replica) => ({ node: nameOf(replica), isLearner: false, lag: null })),
     }

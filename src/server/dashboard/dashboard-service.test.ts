@@ -38,7 +38,7 @@ test('the plots add up the requests of all nodes, and skip a node that restarted
   assert.equal(pointBetween(after, await scenario.state(), 0).perSecond.keyWrites, 0)
 })
 
-test('a move shows its progress, and a node that is cut off still shows its view', async () => {
+test('a move shows its progress, and a partitioned node still serves its view', async () => {
   const scenario = await begin()
   const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
   await scenario.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))

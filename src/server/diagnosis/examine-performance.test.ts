@@ -22,7 +22,7 @@ const fires = (scenario: Scenario, alert: string): boolean =>
 /** Fewer heartbeats make a simulated minute cheap. */
 const TIMING = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 
-test('a slow link is reported from both ends, and no other link', async () => {
+test('a slow link is reported from both ends, and other links are not reported', async () => {
   const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
   await scenario.cluster.run(9_000)
   assert.equal(findings(statusesOf(scenario)), '')
@@ -103,7 +103,7 @@ test('a slow disk is reported by its median sync, not by one outlier', async () 
   assert.equal(await after(40, 2), '')
 })
 
-test('low inodes are reported, except on file systems that have no fixed number', () => {
+test('low inodes are reported, except on file systems without a fixed inode count', () => {
   const withInodes = (freeInodes: number, totalInodes: number): string =>
     findings([{ ...STATUS, storage: { ...STATUS.storage, freeInodes, totalInodes } }])
   assert.deepEqual([withInodes(300, 1_000), withInodes(0, 0)], ['', ''])

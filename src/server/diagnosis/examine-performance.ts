@@ -1,6 +1,6 @@
 /**
  * Checks of disk latency, inodes, peer round trips, commit progress, slot and replica moves, and debug logging. They use
- * each node's status and add no load. A node of an earlier release reports none and passes.
+ * each node's status and add no load. A node of an earlier release reports none of these measurements and passes the checks.
  */
 import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
@@ -8,10 +8,13 @@ import type { Finding } from './finding.ts'
 
 export type PerformanceLimits = { readonly diskLatencyMs: number; readonly roundTripMs: number }
 
-/** A third of the default election timeout. A write waits for one sync and one round trip. */
+/**
+ * The default warning thresholds. Each is a third of the default election timeout; a write waits for one sync and one round
+ * trip.
+ */
 export const PERFORMANCE_LIMITS: PerformanceLimits = { diskLatencyMs: 50, roundTripMs: 50 }
 
-/** A median of fewer samples mostly measures the node's startup. */
+/** The minimum number of samples for a latency check. A median of fewer samples mostly measures the node's startup. */
 const SAMPLES_MIN = 8
 const COMMIT_STALL_MS = 3_000
 const MOVE_STALL_MS = 30_000

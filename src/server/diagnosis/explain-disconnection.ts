@@ -1,4 +1,4 @@
-/** Names the reason why one running node has no connection to another. Pure. */
+/** Explains why one running node has no connection to another. Pure. */
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import type { Finding } from './finding.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { discoverCluster } from './discover-cluster.ts'
 
-test('a stall of the event loop does not count as listening for former peers', async () => {
+test('an event loop stall does not shorten the wait for former peers', async () => {
   const STALL_MS = 5_000
   let nowMs = 0
   const clock = {

@@ -23,7 +23,7 @@ export type StartingNode = {
   readonly facts: NodeFacts
   readonly isStopping: boolean
   readonly identity: Identity
-  /** Empty unless the node has quarantined stale data of its cluster. */
+  /** The addresses of the node's former peers. Empty unless the node has quarantined its stale data. */
   readonly formerPeers: readonly Address[]
   replaceIdentity(identity: Identity): void
 }
@@ -31,11 +31,11 @@ export type StartingNode = {
 type Discovery = World & {
   readonly transport: Transport
   readonly node: StartingNode
-  /** Monotonic: by then every running former peer has dialled this node. */
+  /** The monotonic time by which every running former peer will have dialled this node. */
   readonly dialledByMs: number
 }
 
-/** Null: this node bootstraps the cluster that its identity names. */
+/** Joins a cluster, or returns null if this node must bootstrap the cluster named in its identity. */
 export async function discoverCluster(
   node: StartingNode,
   world: World,
@@ -50,7 +50,7 @@ export async function discoverCluster(
   if (join.length > 0) return joinListed(discovery, join)
   if (node.identity.origin === 'created') {
     const hasNoPeers = members.length === 0 && formerPeerWaitMs === 0
-    // With data, a crash interrupted the bootstrap.
+    // If the node already has data, a crash interrupted its bootstrap, so resume it.
     if (hasNoPeers || (await hasData(world))) return null
   }
   return members.length > 0
@@ -81,7 +81,7 @@ async function joinOrBootstrap(discovery: Discovery, members: readonly Address[]
   const joined = await joinCluster(discovery, node, {
     addresses: () => members,
     findBlocker: async () => {
-      // The cluster may have grown beyond the list.
+      // Wait for former peers to dial this node first, because the cluster may have members that are not on the list.
       await sleep(clock, Math.max(0, dialledByMs - clock.monotonicMs()))
       return list.findBlocker()
     },
@@ -93,7 +93,10 @@ async function joinOrBootstrap(discovery: Discovery, members: readonly Address[]
   return null
 }
 
-/** A cluster keeps dialling the addresses of its members, so a call to an empty node means that it lost its data. */
+/**
+ * Rejoins a cluster that dials this node within `waitMs`. A cluster keeps dialling its members' addresses, so an empty node
+ * that is dialled has lost its data.
+ */
 async function rejoinIfDialled(discovery: Discovery, waitMs: number): Promise<Joined | null> {
   const { node, transport, clock, logger } = discovery
   // Counts polls, not elapsed time: after a stall, timers fire before pending connections are accepted.
@@ -119,7 +122,7 @@ async function rejoinIfDialled(discovery: Discovery, waitMs: number): Promise<Jo
   })
 }
 
-/** A replica creates its engine before it writes to the WAL. */
+/** Checking the engines is enough, because a replica creates its engine before it writes to the WAL. */
 async function hasData({ engines }: World): Promise<boolean> {
   return (await engines.list()).length > 0
 }

@@ -11,7 +11,7 @@ import { RequestKind } from '../../replica/request-kinds.ts'
 import { type JoinWorld, requestWithTimeout } from '../control/join-request.ts'
 import { addressText } from './process-exchange.ts'
 
-/** Only a node without data answers. */
+/** The response to a `discover` request. Only a node without data sends one. */
 type Answer = { readonly directoryId: string; readonly members: string }
 
 export class MemberList {

@@ -1,6 +1,6 @@
 /**
- * Finds members that have moved to another peer address. The catalog cannot tell, because recording an address
- * needs the quorum that the move has broken.
+ * Finds members that have moved to another peer address. The catalog may lack the new address, because recording it needs a
+ * quorum, which the address change may have broken.
  *
  * While a member is disconnected, the locator dials the configured addresses and those that other members have seen
  * it use. These are only candidates: an address is adopted when the member's own hello arrives from it.
@@ -32,7 +32,8 @@ export function startPeerLocator(node: NodeContext, directory: StaleDirectory): 
     const missing = transport.links.filter(({ isUp }) => !isUp)
     const connected = transport.links.filter(({ isUp }) => isUp)
     round += 1
-    // If a listed address belongs to another cluster, only this probe reveals it.
+    // Probe occasionally even if all members are connected. Nothing else reveals that a listed address belongs to another
+    // cluster.
     if (missing.length === 0 && round % ROUNDS_PER_PROBE !== 0) return
     const candidates = missing.flatMap(({ peer, address }) => [
       address,

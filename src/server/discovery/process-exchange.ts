@@ -1,4 +1,4 @@
-/** Request kind `processes`: a node lists the newest process that it has met of each member. The reply is JSON. */
+/** Request kind `processes`: a node lists, for each member, the newest process that it has seen. The reply is JSON. */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import { integerBetween, isBoolean, isString, listOf, objectWith } from '../../base/json-shape.ts'
 import { readJson } from '../../base/read-json.ts'
@@ -55,7 +55,7 @@ export function readList(body: ByteReader): ProcessList {
   return readJson(body, LIST_SHAPE) as ProcessList
 }
 
-/** Also removes duplicates. */
+/** Returns `addresses` without the excluded ones and without duplicates. */
 export function withoutAddresses(addresses: readonly Address[], excluded: readonly Address[]): Address[] {
   const byText = new Map(addresses.map((address) => [addressText(address), address]))
   for (const address of excluded) byText.delete(addressText(address))

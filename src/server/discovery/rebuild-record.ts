@@ -1,6 +1,7 @@
 /**
- * `rebuild.json` in the data directory: why a node gave up its data, and how it finds its cluster again
- * (docs/internals/formats/identity.md). It condemns the data that it names, and stays when that is replaced.
+ * `rebuild.json` in the data directory: why a node discarded its data, and how it finds its cluster again
+ * (docs/internals/formats/identity.md). It marks the data with the recorded directory ID as stale, and is kept after that
+ * data is replaced.
  */
 import { isCount, isString, listOf, objectWith, oneOf } from '../../base/json-shape.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -35,7 +36,7 @@ const RECORD_SHAPE = objectWith({
   peers: listOf(ADDRESS_SHAPE),
 })
 
-/** Null also if the record is from before a restore or a forced new cluster. */
+/** Returns null if there is no record, or if it predates a restore or a forced new cluster. */
 export async function readRebuildRecord(disk: Disk, { clusterId }: Identity): Promise<RebuildRecord | null> {
   const found = await readAdvice(disk, REBUILD_FILE)
   const record = RECORD_SHAPE(found) ? (found as RebuildRecord) : null

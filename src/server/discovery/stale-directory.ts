@@ -1,9 +1,9 @@
 /**
- * Detects that this node runs on an old copy of its data directory, or on a copy of a running node's
+ * Detects that this node runs on an old copy of its data directory, or on a copy of a running node's directory
  * (docs/internals/design/stale-directories.md). The caller of `startNode` quarantines stale data and starts again.
  *
- * Failure model: the verdict is durable before the node fails. Otherwise repeated starts would raise the
- * incarnation until the peers accepted it.
+ * Failure model: the directory is durably marked as stale before the node fails. Otherwise repeated starts would raise the
+ * incarnation until the peers accepted the stale copy.
  */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
@@ -43,7 +43,10 @@ export class StaleDirectory {
     return this.#recalled
   }
 
-  /** Runs before the node names its replica ID in a hello, so a peer that knows this incarnation met another process. */
+  /**
+   * Throws if the directory is stale or a duplicate. It runs before the node sends its replica ID in a hello, so a peer that
+   * already knows this incarnation must have seen another process.
+   */
   async checkAtStart(): Promise<void> {
     const { world, identity, options } = this.#node
     const record = await readRebuildRecord(world.disk, identity)
@@ -58,7 +61,10 @@ export class StaleDirectory {
     if (failure !== null) throw failure
   }
 
-  /** Covers a start at which no peer answered. A cluster without a quorum may still need this node's data. */
+  /**
+   * Detects a stale directory later if no peer answered at startup. It acts only if the cluster has a quorum, because
+   * otherwise the cluster may still need this node's data.
+   */
   async checkWhileRunning(lists: readonly ProcessList[]): Promise<void> {
     const { self, identity } = this.#node
     const isLater = ({ processes, hasQuorum }: ProcessList): boolean =>
@@ -68,7 +74,7 @@ export class StaleDirectory {
     if (failure !== null) this.#node.fail(failure)
   }
 
-  /** Fails the node. */
+  /** Marks the directory as stale, and then fails the node. */
   report(cause: StaleCause, reason: string): void {
     void this.#markStale(cause, reason).then((error) => this.#node.fail(error))
   }

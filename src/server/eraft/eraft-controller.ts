@@ -49,7 +49,7 @@ export class EraftController {
   async command(request: ConfigRequest): Promise<ConfigResponse> {
     if (request.op === ConfigOp.query) return this.#query(request.num)
     const outcome = await this.#change(request)
-    // eRaft's client prints OK for every reply that it does not retry.
+    // Log the rejection, because eRaft's client prints OK for every reply that it does not retry.
     if ('err' in outcome && outcome.err.startsWith(Err.notReady))
       this.#sources.logger.warning('rejected an eRaft controller request', { reason: outcome.err })
     return 'err' in outcome ? outcome : { err: Err.ok, config: configOf(outcome.catalog) }

@@ -81,7 +81,10 @@ export class EraftKeys {
     return { err: Err.ok, config_num, shards }
   }
 
-  /** For the unsharded service, whose client takes every error for success unless it is ErrWrongLeader or ErrTimeout. */
+  /**
+   * Runs a command for the unsharded service. Its client treats every error except ErrWrongLeader and ErrTimeout as success,
+   * so other failures are returned as ErrTimeout.
+   */
   async unshardedCommand(request: KeyRequest): Promise<KeyResponse> {
     const response = await this.command(request)
     const isUnderstood = [Err.ok, Err.noKey, Err.wrongLeader].some((err) => err === response.err)
@@ -168,12 +171,12 @@ function sessionIdOf(clientId: string): ByteString {
 function errOf(answer: Answer): string {
   if ('failure' in answer) return answer.failure.kind === 'noLeader' ? Err.wrongLeader : Err.timeout
   const { reply } = answer
-  // The client then queries the controller and retries.
+  // On ErrWrongGroup the client queries the controller and retries.
   if (isOutOfScope(reply)) return Err.wrongGroup
   return isError(reply) ? errOfError(reply) : Err.ok
 }
 
-/** SESSIONFORGOTTEN means a late duplicate of an acknowledged command, for which no client waits. */
+/** Maps SESSIONFORGOTTEN to OK: it means a late duplicate of an acknowledged command, for which no client waits. */
 function errOfError({ text }: ErrorReply): string {
   return FORGOTTEN.test(text) ? Err.ok : text
 }

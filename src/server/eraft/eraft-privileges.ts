@@ -1,5 +1,5 @@
 /**
- * What each eRaft RPC lets its caller do. The protocol has no credentials, so none of them can require a privilege: the port
+ * What each eRaft RPC lets its caller do. The protocol has no credentials, so no RPC can require a privilege: the port
  * is off by default, binds to loopback unless forced, and the node warns when it opens the port despite a password.
  */
 import type { EraftServices } from './eraft-services.ts'

@@ -47,7 +47,7 @@ export type ServicesSources = {
 
 /** eRaft clients decode the group ID and the replica ID from one number. */
 const GROUP_FACTOR = 100
-/** The calls of one status command are closer together. */
+/** The group rotation restarts after this long without a call. The calls of one status command are closer together than this. */
 const ROTATION_RESET_MS = 2_000
 const ROLES = {
   leader: 'Leader',
@@ -135,7 +135,7 @@ function shardsOf(group: AnyGroup, keys: EraftKeys): readonly ShardState[] {
   const found: ShardState[] = []
   for (const shard of SHARDS) {
     const slot = slotOfShard(shard)
-    // A group whose slots have never moved has no scope.
+    // A group whose slots have never moved stores no slot ownership (`scope`), so use the catalog.
     const state = scope === null ? keys.stateIn(group.id, slot) : (rangeOfSlot(scope, slot)?.state ?? null)
     const status = state === null ? undefined : SHARD_STATES[state]
     if (status !== undefined) found.push({ shard_id: shard, status })

@@ -18,7 +18,7 @@ export class ShardCounts {
     this.#count = count
   }
 
-  /** Without the shards that have never been counted. */
+  /** Recounts the shards and returns their latest key counts. Shards that have never been counted are omitted. */
   async refresh(shards: readonly number[]): Promise<ReadonlyMap<number, number>> {
     const timeout = Promise.withResolvers<void>()
     const timer = this.#clock.setTimer(WAIT_MS, timeout.resolve)

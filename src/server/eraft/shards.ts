@@ -20,7 +20,7 @@ export function storedKey(key: ByteString): ByteString {
   return tagOf(shardOf(key)) + key
 }
 
-/** Null: no eRaft client wrote it. */
+/** The eRaft key for a stored key, or null if the stored key lacks the shard's hash tag. */
 export function keyOfStored(shard: number, stored: ByteString): ByteString | null {
   const tag = tagOf(shard)
   return stored.startsWith(tag) ? stored.slice(tag.length) : null

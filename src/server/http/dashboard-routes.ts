@@ -10,7 +10,7 @@ export type Asset = { readonly contentType: string; readonly body: string }
 export type DashboardRoutesOptions = {
   /** Null while the node starts. */
   readonly state: () => Promise<DashboardState> | null
-  /** By path below `DASHBOARD_PATH`; the page itself is `index.html`. */
+  /** The static files, by path below `DASHBOARD_PATH`. The page itself is `index.html`. */
   readonly assets: () => Promise<ReadonlyMap<string, Asset>>
 }
 

@@ -2,8 +2,8 @@
  * Everything under `/data`: the dashboard's data browser. Any user may open it, and each request has that user's privileges.
  *
  * Other web sites must not read data through a visitor's browser. The API refuses cross-origin requests. DNS rebinding
- * makes a site's requests same-origin, but they name the site in `Host` and carry none of the visitor's credentials. So
- * a node without a password accepts only the hosts that no other site can control.
+ * makes a site's requests same-origin, but they name the site in `Host` and carry none of the visitor's credentials. A node
+ * without a password therefore accepts only `Host` values that no other site can control.
  */
 import type { Principal } from '../../auth/access.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'

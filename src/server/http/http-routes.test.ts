@@ -83,7 +83,7 @@ test('an incoming replica does not make the node unready', async () => {
   assert.equal((await ask('/readyz', withUnready(true))).status, 200)
 })
 
-test('draining=404 changes the answer of a draining node only', async () => {
+test('draining=404 changes the status code only for a draining node', async () => {
   const query = new Map([['draining', '404']])
   const answers = await Promise.all(
     [DRAINING, withUnready(false), null, STATUS].map((one) => ask('/readyz', one, { query })),
@@ -94,7 +94,7 @@ test('draining=404 changes the answer of a draining node only', async () => {
   )
 })
 
-test('health names storage and replicas, and does not depend on a leader', async () => {
+test('/healthz reports storage and replica faults, and does not require a leader', async () => {
   const storage = { ...STATUS.storage, state: 'degraded', reason: '2002 diskFull' } as const
   assert.equal((await ask('/healthz', { ...STATUS, storage })).body, 'storage is degraded: 2002 diskFull\n')
   const unhealthy = withLocal({ healthy: false, reason: '1005 logDamaged' })

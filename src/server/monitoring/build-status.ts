@@ -101,7 +101,7 @@ function summary(node: NodeRecord, sources: StatusSources): NodeSummary {
     : sources.transport.isConnected(node.replicaId)
       ? 'serving'
       : 'unreachable'
-  // The catalog learns of a move only with a quorum.
+  // Prefer this node's own current addresses, because the catalog can record an address change only with a quorum.
   const { peer, redis, http } = (isSelf ? sources.facts : null) ?? node
   const link = sources.transport.links.find((one) => one.peer === node.replicaId)
   return {

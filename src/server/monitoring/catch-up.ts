@@ -1,9 +1,10 @@
 /**
  * Measures whether one replica has caught up with its leader.
  *
- * A follower's own commit index says nothing about its lag: while it waits for a snapshot, it has applied all that it knows
- * of. So the replica asks the leader for a read index, which every release answers, and times how long it takes to persist
- * and apply that index. Time does not depend on the write rate, and two thresholds keep the result from flapping.
+ * A follower's own commit index says nothing about its lag: while it waits for a snapshot, it has applied every entry that
+ * it knows to be committed. So the replica asks the leader for a read index, which every release answers, and times how long
+ * it takes to persist and apply that index. A lag measured in time does not depend on the write rate, and two thresholds
+ * keep the result from flapping.
  */
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -37,7 +38,7 @@ export class CatchUp {
     return this.#isCaughtUp
   }
 
-  /** Asks the leader for the next target when one is due. */
+  /** Requests the next read index from the leader when one is due. */
   probe(): void {
     const askedMs = this.#clock.monotonicMs()
     const isDue = !this.#isCaughtUp || askedMs - this.#askedMs >= this.#withinMs

@@ -1,6 +1,6 @@
 /**
  * The counters and timers of a process. Create the single instance before the node's environment, because the
- * disk and the engines are timed by wrappers (timed-world.ts). A node whose environment has none, as in the
+ * disk and the engines are timed by wrappers (timed-world.ts). A node whose environment has no instance, as in the
  * simulator, creates its own.
  */
 import { OperationLatencies } from '../../base/operation-latencies.ts'

@@ -21,10 +21,10 @@ import type { Metric } from './metrics-text.ts'
 import type { ReplicaMoveStatus } from './replica-move-progress.ts'
 
 export type PartHealth = {
-  /** `disk`, `memory`, `log`, `group 1`. */
+  /** The name of the part, such as `disk`, `memory`, `log` or `group 1`. */
   readonly part: string
   readonly state: StorageState
-  /** These are null when it is healthy. */
+  /** The error fields, which are null while the part is healthy. */
   readonly code: number | null
   readonly name: ErrorName | null
   readonly message: string | null
@@ -37,7 +37,7 @@ export type DatedHealth = PartHealth & {
 }
 
 export interface NodeStatusSource {
-  /** Cheap enough for once a second: no I/O, no promise. */
+  /** Synchronous and without I/O, so it is cheap enough to call once a second. */
   status(): NodeStatus
   /** All metrics of `/metrics`, including those of the process. */
   metrics(): readonly Metric[]
@@ -98,7 +98,7 @@ export type RebuildStatus = {
 export type UnreadyReplica = {
   readonly gid: GroupId
   readonly reason: string
-  /** It was assigned after the node became ready, and does not make the node unready. */
+  /** The replica was assigned after the node became ready, so it does not make the node unready. */
   readonly isIncoming: boolean
 }
 
@@ -112,12 +112,15 @@ export type NodeSummary = {
   /** The node's peer address. */
   readonly address: Address
   readonly redis: Address | null
-  /** Each node knows only its own. */
+  /** The Milvus address. A node reports it only for itself. */
   readonly milvus?: Address | null
   readonly http: Address | null
   readonly roles: readonly Role[]
   readonly zone?: string
-  /** The node holds no data and never votes. `roles` cannot tell, because an operator may set them as labels. */
+  /**
+   * The node holds no data and never votes. This cannot be derived from `roles`, because an operator may set roles as mere
+   * labels.
+   */
   readonly isGatewayOnly?: true
   readonly state: NodeState
   /** Recent pings from the reporting node. Null for itself and for unreachable nodes; absent before release 0.3.0. */
@@ -173,7 +176,7 @@ export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
 
 /** A fault that keeps a part of the node from writing, or makes its data untrustworthy. */
 export type StorageFault = {
-  /** `log`, `group 1`, `disk`. */
+  /** The affected part, such as `log`, `group 1` or `disk`. */
   readonly part: string
   readonly code: number
   readonly name: ErrorName
@@ -189,7 +192,7 @@ export type StorageFault = {
 /** Corruption that a scrub found. */
 export type ScrubFinding = {
   readonly atMs: number
-  /** `identity`, `log`, `engine 1`. */
+  /** The corrupt part, such as `identity`, `log` or `engine 1`. */
   readonly part: string
   readonly what: string
   /**
@@ -232,7 +235,7 @@ export type StorageStatus = {
 
 export type ClientStatus = {
   readonly connections: number
-  /** Since the node started. */
+  /** The number of commands since the node started. */
   readonly commands: number
   readonly errors: number
   readonly refusedConnections: number

@@ -2,7 +2,7 @@
  * Decides whether this node is ready: every replica that the catalog assigns to it is a caught-up voter
  * (docs/operations/restarts.md). The control group needs only a caught-up learner on nodes that do not vote in it.
  *
- * Load balancers act on the answer, so two cases do not make a node unready, because they can affect all nodes at once:
+ * Two cases do not make a node unready, because they can affect all nodes at once and a load balancer would then drop them all:
  *
  * - The control group has no leader. Key commands need only their data group.
  * - A replica is assigned to a node that was already ready, as when another node is removed. It counts once it has caught up.
@@ -22,12 +22,12 @@ import type { UnreadyReplica } from './node-status.ts'
 
 const POLL_MS = 100
 const CATCH_UP_MS_MIN = 1_000
-/** With long election timeouts, the limit grows to outlast an election. */
+/** The catch-up time limit is at least this many election timeouts, so that it outlasts an election. */
 const CATCH_UP_ELECTION_TIMEOUTS = 4
 
 export class Readiness {
   readonly #node: NodeContext
-  /** By replica object: one that was reopened starts again as not caught up. */
+  /** Keyed by replica object, so that a reopened replica starts again as not caught up. */
   readonly #catchUps = new WeakMap<AnyGroup, CatchUp>()
   /** The assigned groups whose replica here has been ready. Null until the node is ready for the first time. */
   #counted: ReadonlySet<GroupId> | null = null
@@ -88,7 +88,10 @@ export class Readiness {
     return isVoter ? null : 'the replica is not a voter yet'
   }
 
-  /** Tells an outage of the control group from the isolation of this node. */
+  /**
+   * Whether this node reaches a majority of some data group. This distinguishes a control group outage from the isolation of
+   * this node.
+   */
   #reachesData({ groups }: Catalog): boolean {
     const { self, transport } = this.#node
     return groups.some(

@@ -55,7 +55,7 @@ export class ReplicaMoveProgress {
           status.progress?.get(target)?.match,
           snapshotBytes,
         ].join()
-        // Targets are promoted together, so one that has caught up waits for the others.
+        // Moving replicas are promoted together, so one that has caught up and waits for the others does not count as stalled.
         const isWaiting = isAnyBehind && isCaughtUp(status, target)
         const sinceMs = isWaiting ? nowMs : (previous.get(position) ?? nowMs)
         this.#sinceMs.set(position, sinceMs)

@@ -1,5 +1,5 @@
 /**
- * Watches disk space, inodes and memory, and reports why writes that add data are rejected while one of them is short. Reads
+ * Watches disk space, inodes and memory, and reports why writes that add data are rejected while one of them is low. Reads
  * and deletes continue. Also owns the probe that tests whether a failed disk takes writes again.
  *
  * Failure model: a check that fails is logged and repeated at the next interval.
@@ -13,9 +13,9 @@ import { LowWatermark } from '../../storage/space/low-watermark.ts'
 import { DiskBudget, type DiskBudgetSources, type DiskBudgetWorld, formatMib } from '../space/disk-budget.ts'
 
 const CHECK_INTERVAL_MS = 1_000
-/** While entries are being applied and the budget is tight. */
+/** The check interval while entries are being applied and the space budget is nearly exhausted. */
 const BUSY_INTERVAL_MS = 100
-/** Enough for the WAL segments and table files that are created between two checks. */
+/** The minimum number of free inodes: enough for the WAL segments and table files that are created between two checks. */
 const FREE_INODES_MIN = 1_000
 const FREE_INODES_SHARE_MAX = 0.05
 
@@ -53,12 +53,12 @@ export class StorageMonitor {
     return this.budget.latest?.space ?? null
   }
 
-  /** Null when nothing is short. */
+  /** The error for the current shortage of disk space, inodes or memory; null if there is none. */
   get shortage(): StorageError | null {
     return this.#shortage
   }
 
-  /** Rejects while the disk takes no writes. */
+  /** Tests whether the disk accepts writes, and rejects if it does not. */
   probe(): Promise<void> {
     return this.#probe.run()
   }

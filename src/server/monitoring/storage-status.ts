@@ -70,7 +70,7 @@ function replicaFault(group: AnyGroup, renewal: RecoveryStatus | null): StorageF
   const { health, id, isSoleVoter } = group
   if (health.kind === 'healthy') return null
   const error = errorOf(health) ?? storageError('groupUnavailable', { message: health.reason })
-  // The only copy may still be readable; the first attempt finds out.
+  // A sole voter's data may still be readable, so report the fault as self-healing until the first recovery attempt has failed.
   const isReading = renewal?.attempts === 0
   const hasCopy = health.kind !== 'unfit' || health.fault.kind === 'refused' || !isSoleVoter || isReading
   const heals = renewal !== null && !renewal.needsOperator && hasCopy

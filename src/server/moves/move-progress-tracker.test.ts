@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MoveProgressTracker } from './move-progress-tracker.ts'
 
-test('copying is progress, retrying is not, and a queued move advances with the others', () => {
+test('copying counts as progress, retrying does not, and a queued move shares the progress of running moves', () => {
   let nowMs = 0
   const tracker = new MoveProgressTracker({ monotonicMs: () => nowMs })
   for (const move of [1, 2, 3]) tracker.onAttempt(move)

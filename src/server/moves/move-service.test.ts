@@ -27,7 +27,7 @@ const EARLIER = [1, 2, 3, 4, 5, 6].map((number) => ({
 /** The record of a move whose slots were released. */
 const TAKEN = `${'\0'.repeat(24)}\x01`
 
-/** A service on the leader of a group that has the slots of `MOVE` in this state. No group replies. */
+/** Creates a service on the leader of a group whose `MOVE` slots are in `state`. No group replies to its requests. */
 function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
   const scheduler = createScheduler()
   const handOvers: number[] = []
@@ -127,7 +127,7 @@ for (const [state, expected] of [
 ] as const) {
   test(`the leader of ${state} slots ${expected.length > 0 ? 'transfers' : 'keeps'} leadership if the target does not reply`, async () => {
     const { scheduler, service, handOvers, fails, clusterCommands } = lead([MOVE], state)
-    // It is still the leader, so it retries with a longer timeout.
+    // The node is still the leader, so it retries with a longer timeout.
     await scheduler.run({ untilMs: 2_200 })
     for (const fail of fails.splice(0)) fail()
     await scheduler.run({ untilMs: 9_000 })

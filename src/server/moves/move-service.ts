@@ -33,7 +33,8 @@ const MOVES_TO_GROUP_MAX = 4
 const HAND_OVER_MS = 2_000
 const COMMAND_BYTES = 64
 /**
- * Makes a later leader's epochs higher. Each attempt uses one epoch, and so does each FLUSHALL during a move.
+ * The number of move epochs reserved per Raft term, so that a later leader's epochs are always higher. Each attempt uses one
+ * epoch, and so does each FLUSHALL during a move.
  */
 const EPOCHS_PER_TERM = 2 ** 20
 
@@ -137,7 +138,7 @@ export class MoveService {
       if (outcome === 'not yet') this.#pause(number)
       else {
         await this.#end(move, source, outcome === 'done')
-        // The local catalog may still list the move.
+        // Pause the move so that it is not restarted, because the local catalog may still list it.
         this.#pause(number)
         logger.info(outcome === 'done' ? 'slots moved to another group' : 'slot migration aborted', {
           move: number,

@@ -15,7 +15,7 @@ const IMPORT_BYTES = 256 * 1024
 const IMPORT_RECORDS_MAX = 512
 const FIRST_PAGE_RECORDS = 32
 
-/** The epoch has ended, and the imported slots must be compared again. */
+/** Thrown when the current copy attempt (epoch) has ended, so the imported slots must be compared again. */
 export class EpochOver extends Error {
   override readonly name = 'EpochOver'
 }

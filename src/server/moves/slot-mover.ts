@@ -116,7 +116,8 @@ export class SlotMover {
   }
 
   /**
-   * Released slots need only a catalog update, and not the target group, which may be unreachable from here.
+   * Whether the source has already released the slots. The move then needs only a catalog update, and not the target group,
+   * which may be unreachable from here.
    */
   async #isReleased(): Promise<boolean> {
     const stored = await this.#read(moveProgressKey(this.move.number))
@@ -129,7 +130,7 @@ export class SlotMover {
     return store.get(key) ?? values.get(key) ?? null
   }
 
-  /** Also resumes slots that an earlier leader has already frozen. */
+  /** Transfers the slots to the target group. Also resumes a move whose slots an earlier leader has already frozen. */
   async #transfer(): Promise<void> {
     const { source } = this.#world
     const { first, last, from, number } = this.move
@@ -150,7 +151,7 @@ export class SlotMover {
     }
   }
 
-  /** One epoch. Returns the counts of the keys that the target group has taken over. */
+  /** Runs one copy attempt (epoch). Returns the counts of the keys that the target group has taken over. */
   async #copy(changed: ChangedRecords): Promise<KeyCounts> {
     const { to, number } = this.move
     this.#epoch = this.#world.nextEpoch(this.#term)
@@ -175,7 +176,10 @@ export class SlotMover {
     return this.#takeOver(sender)
   }
 
-  /** Each range costs a request. The final comparison finds what a skipped database holds, such as a tombstone. */
+  /**
+   * The databases to copy: database 0 and those that have keys, because each range costs a request. The final hash
+   * comparison finds any records in a skipped database, such as tombstones.
+   */
   async #usedDatabases(): Promise<readonly number[]> {
     const { store } = this.#world.source
     const databases = databasesAt(this.#version)
@@ -186,7 +190,10 @@ export class SlotMover {
     })
   }
 
-  /** The target rejects imports, which is valid only if it has already taken over the slots. */
+  /**
+   * Called when the target rejects imports. Returns its key counts if it has already taken over the slots, and throws
+   * otherwise.
+   */
   async #askTaken(): Promise<KeyCounts> {
     const { to, number } = this.move
     const reply = await this.#ask(to, this.#takeOverCommand(0), this.#hashBytes)
@@ -276,8 +283,9 @@ export class SlotMover {
 }
 
 /**
- * After the freeze, clients depend on the move finishing. At first no group serves the slots. Later the
- * catalog still names this group, which forgets their new owner once it has removed their records.
+ * Whether the source has stopped serving the slots. From then on clients depend on the move finishing: at first no group
+ * serves the slots, and later the catalog still routes to the source, which can no longer redirect once it has removed their
+ * records.
  */
 export function isPastFreeze({ store }: MoveSource, { first }: SlotMove): boolean {
   const scope = scopeOf(store.scope)

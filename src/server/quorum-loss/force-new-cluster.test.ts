@@ -74,7 +74,7 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
       ?.status()
       .groups.every(({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3) === true
   await cluster.runUntil('three nodes vote again', isWhole, 20_000)
-  // Until then, the first node's vote may still be needed.
+  // Let the membership changes complete, because until then the first node's vote may still be needed.
   await cluster.run(1_000)
   first.crash('nothing', true)
   const last = await scenario.client(second)
@@ -107,7 +107,7 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
   assert.match(String(node.startFailure), /does not belong to a cluster member/)
 })
 
-test('a repaired but unsettled WAL loss blocks recovery only if it may hide a group', async () => {
+test('an uncleared WAL loss marker blocks recovery only if a whole group may have been lost', async () => {
   const { cluster } = await startScenario({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
   const [node] = cluster.nodes as [SimNode]
   for (const one of cluster.nodes) one.crash('nothing', false)

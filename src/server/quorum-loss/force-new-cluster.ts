@@ -172,7 +172,10 @@ async function readCatalog(
   return catalog
 }
 
-/** An unsettled WAL loss may hide a whole group, even one that the catalog still shows as being created. */
+/**
+ * Throws if an expected group is missing from the WAL. While the WAL loss marker is set, a whole group may have been lost,
+ * even one that the catalog still shows as being created.
+ */
 async function refuseHiddenGroups(
   { engines }: SurvivorWorld,
   groups: readonly Whole[],
@@ -200,7 +203,8 @@ async function carryOut(
 ): Promise<void> {
   for (const { found, applied } of groups)
     if (applied !== null) {
-      // A partly applied entry may never have reached this log. A different entry will then take its index.
+      // Reset the progress within a partly applied entry if that entry never reached this log, because a different entry will
+      // take its index.
       const hasNext = found.base.index + found.entries.length > applied.position.index
       const commandsAhead = hasNext ? applied.commandsAhead : 0
       await rewriteApplied(world, found.group, {
@@ -216,7 +220,10 @@ function soleMembership(self: ReplicaId): Uint8Array {
   return encodeMembership({ voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
 }
 
-/** The record's membership becomes the log's base membership when the log is compacted there. */
+/**
+ * Rewrites the engine's applied record, because its membership becomes the log's base membership when the log is compacted
+ * at that index.
+ */
 function rewriteApplied({ engines }: SurvivorWorld, group: GroupId, record: AppliedRecord): Promise<void> {
   return withEngine(engines, group, async (engine) => {
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(record) }])

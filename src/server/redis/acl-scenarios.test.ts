@@ -8,7 +8,7 @@ import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 const LOST = '(connection lost)'
 const NO_KEY = 'NOPERM No permissions to access a key'
 
-/** The admin uses the data leader, and `login` another node if there is one. */
+/** Connects the admin to the data group's leader. `login` connects to another node if there is one. */
 async function begin(nodes: number, rules: string) {
   const scenario = await startScenario({ seed: 'acl', nodes })
   const leader = leaderOf(scenario)
@@ -121,7 +121,7 @@ test('rules cannot make a user an admin, and secrets appear in no reply', async 
   assert.deepEqual([await call('ACL DELUSER app'), await call('PING')], [1, LOST])
 })
 
-test('a node that is cut off from the control group stops serving stored users until it is back', async () => {
+test('a node partitioned from the control group stops serving stored users until it reconnects', async () => {
   const { scenario, gateway, login } = await begin(3, '~* &* +@all')
   const { cluster } = scenario
   const [reader, subscriber] = [await login(), await login()]

@@ -42,7 +42,7 @@ function viewWith(changes: Partial<ClusterSources>) {
   return buildClusterView(catalog, { ...sources, ...changes })
 }
 
-test('the leader comes first, then the other voters', () => {
+test('the leader is listed first, followed by the other voters', () => {
   const [[first, last, ...nodes]] = slotRows(viewWith({})) as [
     [number, number, ...[string, number, string][]],
   ]
@@ -61,7 +61,7 @@ test('an unreachable leader is replaced by this node, which accepts its commands
   }
 })
 
-test('each node has a line, as a master, as a replica or without slots', () => {
+test('each node is listed as a master, as a replica or without slots', () => {
   const view = viewWith({ isConnected: (replica) => replica !== three })
   assert.deepEqual(nodeLines(view), [
     `${idOf(1)} h:6001@7001 myself,slave ${idOf(2)} 0 0 7 connected`,

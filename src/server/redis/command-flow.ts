@@ -1,6 +1,6 @@
 /**
- * Decides when a connection's next command may enter the cluster: when its window has space (command-window.ts), the node is not
- * crowded, and the client keeps up with large replies. A command's timeout starts only then.
+ * Decides when a connection's next command may enter the cluster: when its window has space (command-window.ts), the node is
+ * not congested, and the client keeps up with large replies. A command's timeout starts only then.
  *
  * The size of a reply is predicted from the connection's earlier replies to the same command.
  */
@@ -12,14 +12,14 @@ import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
 import { CommandWindow } from './command-window.ts'
 import { ScriptPacing, type ScriptRun } from './script-pacing.ts'
 
-/** A command costs one unit, and one more for this many bytes of arguments or expected reply. */
+/** A command costs one window unit, plus one unit per this many bytes of arguments or expected reply. */
 const BYTES_PER_UNIT = 2 * 1024
 /** An argument counts at least this much, because it is usually an element to store or look up. */
 const ARGUMENT_BYTES = 256
 const SCRIPT_UNITS = 8
 const WRITE_UNITS_MAX = 8_192
 const READ_UNITS_MAX = 1_024
-/** Assumed until a command has had replies on this connection. */
+/** The reply size that is assumed until a command has had a reply on this connection. */
 const FIRST_REPLY_BYTES = 16 * 1024
 const REPLY_BYTES_DECAY = 0.875
 /** Commands with large replies wait above this backlog. It exceeds the socket's high-water mark, so a drain event follows. */
@@ -53,7 +53,10 @@ export class CommandFlow {
   readonly #reads: CommandWindow<FlowCommand>
   readonly #scripts: ScriptPacing
   readonly #forecasts = new Map<string, ReplyForecast>()
-  /** During an outage the windows are ignored. Otherwise a pipeline would fail one window per timeout. */
+  /**
+   * Set during an outage, when the window limits are ignored. Otherwise a long pipeline would need one timeout per window of
+   * commands to fail.
+   */
   #isFailing = false
 
   constructor(sources: FlowSources) {
@@ -96,7 +99,10 @@ export class CommandFlow {
     ;(command.isWrite ? this.#writes : this.#reads).finish(command, command.units)
   }
 
-  /** Learns from a reply. False: the command is a read whose reply must be discarded, because too many are waiting. */
+  /**
+   * Updates the reply size estimate. Returns false if the command is a read whose reply must be discarded, because the
+   * connection's reply backlog is too large.
+   */
   accept({ isWrite, forecast }: FlowCommand, reply: Reply, hasOpen: boolean): boolean {
     const bytes = estimateReplyBytes(reply)
     forecast.bytes = Math.max(bytes, Math.floor(forecast.bytes * REPLY_BYTES_DECAY))

@@ -58,7 +58,7 @@ class Harness {
     })
   }
 
-  /** The source is the name without its digits. */
+  /** Sends an EVAL. Names that differ only in their digits use the same script source. */
   sendScript(name: string): void {
     const args = [name, name.replaceAll(/\d/g, ''), '0']
     this.order.add({ ...internalCommand(['eval']), args }, true, () => {})
@@ -185,7 +185,7 @@ test('after a slot changes owner, no command overtakes those sent to the old own
   assert.deepEqual(harness.started, ['w1', 'w2', 'w3'])
 })
 
-test('a read whose large reply does not fit is repeated with the later reads, before any later write', () => {
+test('a read whose large reply is discarded is retried with the later reads, before any later write', () => {
   const harness = new Harness()
   const large = 'v'.repeat(100_000)
   for (const name of ['r1', 'r2', 'r3', 'w4']) harness.send(name)
@@ -202,7 +202,7 @@ test('a read whose large reply does not fit is repeated with the later reads, be
   assert.deepEqual([harness.answered, harness.replies.get('r3')], [['r1', 'r2', 'r3'], 'new'])
 })
 
-test('on a crowded node a connection has one command in flight', () => {
+test('on a congested node a connection has only one command in flight', () => {
   const harness = new Harness()
   harness.isCrowded = true
   for (const name of ['w1', 'w2', 'w3']) harness.send(name)
@@ -221,7 +221,7 @@ test('long scripts enter the cluster one at a time, so that other clients can wr
   }
 })
 
-test('a script runs concurrently after a quick reply, until a reply is slow', async () => {
+test('a script is pipelined after a quick reply, and serialized again after a slow one', async () => {
   const harness = new Harness()
   for (const name of ['a1', 'a2', 'a3']) harness.sendScript(name)
   harness.answer('a1')
@@ -232,7 +232,7 @@ test('a script runs concurrently after a quick reply, until a reply is slow', as
   assert.deepEqual(harness.started.slice(3), ['a4'])
 })
 
-test('only the first of many different quick scripts run one at a time', () => {
+test('after 64 distinct quick scripts, unknown scripts are pipelined too', () => {
   const harness = new Harness()
   for (let length = 1; length <= 70; length++) harness.sendScript('a'.repeat(length))
   for (let length = 1; length <= 64; length++) harness.answer('a'.repeat(length))

@@ -65,7 +65,10 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
     this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
   }
 
-  /** `refusal` states that nothing changed. It is the reply, unless a group may have executed its part. */
+  /**
+   * Replies with `refusal`, which states that nothing changed. If a group may have executed its part of the command, reports
+   * an unknown outcome instead.
+   */
   refuse(refusal: ErrorReply): void {
     this.#order.flow.failed()
     if (this.doneBy === null) this.end(refusal)

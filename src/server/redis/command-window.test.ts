@@ -15,7 +15,7 @@ function settledSize(latencyMsOf: (commands: number, round: number) => number): 
   return commands
 }
 
-test('cheap commands on a fast network queue for milliseconds', () => {
+test('cheap commands on a fast network get a window that queues for only a few milliseconds', () => {
   const size = settledSize((commands) => 1 + commands * 0.01)
   assert.ok(size >= 512 && size <= 1_024, String(size))
 })
@@ -24,11 +24,11 @@ test('expensive commands get a small window', () => {
   assert.ok(settledSize((commands) => 1 + commands * 3) <= 320)
 })
 
-test('jitter that does not depend on the window leaves it open', () => {
+test('jitter that does not depend on the window size does not shrink the window', () => {
   assert.ok(settledSize((_commands, round) => (round % 5 === 0 ? 150 : 300)) >= 768)
 })
 
-test('a long round trip gets a large window, also when it begins later', () => {
+test('a long round trip gets a large window, even if the latency rises later', () => {
   assert.equal(
     settledSize((commands) => 200 + commands * 0.001),
     8_192,

@@ -2,12 +2,12 @@
  * Limits how much of one connection's work is in the cluster at a time. The log is a FIFO queue, so another client waits behind
  * at most one window per connection (docs/internals/design/flow-control.md).
  *
- * The window follows the delay, like TCP Vegas: it covers the round trip without queueing, plus a small backlog. It adapts only
- * while commands wait for it, so a short pipeline costs no clock reading.
+ * The window adapts to the measured latency, like TCP Vegas: it covers the round trip without queueing, plus a small
+ * backlog. It adapts only while commands wait for it, so a short pipeline costs no clock reading.
  */
 import type { Clock } from '../../env/clock.ts'
 
-/** In units: the cost of one small command. */
+/** The minimum window size. One unit is the cost of one small command. */
 const WINDOW_UNITS_MIN = 128
 /** The backlog that keeps the leader busy between two rounds. */
 const BACKLOG_UNITS = 512
@@ -54,7 +54,7 @@ export class CommandWindow<Command> {
   }
 
   #adapt(latencyMs: number): void {
-    // The smallest window adds almost no delay, so its latency shows a base that has risen.
+    // The smallest window adds almost no queueing delay, so take its latency as the new base latency, even if that is higher.
     const isSmallest = this.#units === WINDOW_UNITS_MIN
     this.#baseMs = isSmallest ? latencyMs : Math.min(this.#baseMs, latencyMs)
     const delayMs = latencyMs - this.#baseMs

@@ -10,7 +10,7 @@ async function begin(nodes: number, node = {}) {
   return { scenario, one: await connect(), other: await connect() }
 }
 
-test('SELECT holds through pipelines, MULTI and WATCH on a follower', async () => {
+test('the selected database persists through pipelines, MULTI and WATCH on a follower', async () => {
   const { one, other } = await begin(3)
   assert.equal(await one.call('SELECT 1', 'SET k one', 'SELECT 2', 'SET k two', 'SELECT 1', 'GET k'), 'one')
   assert.deepEqual(await one.call('MULTI', 'GET k', 'SELECT 2', 'GET k', 'EXEC'), ['one', 'OK', 'two'])
@@ -42,7 +42,7 @@ test('keys, expiries and their counts follow a slot migration in every database'
   )
 })
 
-test('FLUSHDB of a large database ends before the next command and spares the others', async () => {
+test('FLUSHDB of a large database completes before the next command and does not affect other databases', async () => {
   const { one } = await begin(1)
   await one.call(
     'SET kept 1',

@@ -24,7 +24,7 @@ const valueOf = (reply: ClientReply): number | string =>
   reply.kind === 'integer' ? reply.value : JSON.stringify(reply)
 
 for (const role of ['leader', 'follower', 'node without a replica']) {
-  test(`a pipeline that outlasts the timeout succeeds through a ${role}, and another client passes it`, async () => {
+  test(`a pipeline longer than the timeout succeeds through a ${role} without blocking another client`, async () => {
     const scenario = await beginSlowScenario(4)
     const { nodes, scheduler } = scenario.cluster
     const leader = leaderOf(scenario)

@@ -23,7 +23,7 @@ export async function flushDatabase(
     if (isError(page)) return page
     const [next, keys] = page as readonly [ByteString, readonly ByteString[]]
     if (keys.length > 0 && isError(await run('unlink', ...keys))) {
-      // A slot migration may have split the batch between two groups.
+      // Retry key by key, because a slot migration may have split the batch between two groups.
       const failure = (await Promise.all(keys.map((key) => run('unlink', key)))).find(isError)
       if (failure !== undefined) return failure
     }

@@ -42,7 +42,7 @@ test('the reply is merged from all group replies once the last has arrived', () 
   assert.deepEqual(ends, [2])
 })
 
-test('a write that one group executed and another may not have has an unknown outcome', () => {
+test('a write has an unknown outcome if one group executed it and another may not have', () => {
   const some = gather(true)
   some.gathered.from('1').reply('OK')
   some.gathered.from('2').fail({ kind: 'noLeader' })

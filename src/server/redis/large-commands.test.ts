@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
 
-test('every replica applies a large command alike, also after a restart', async () => {
+test('every replica reaches the same state after a large command, also after a restart', async () => {
   const scenario = await startScenario({ seed: 'parts', nodes: 3 })
   const leader = leaderOf(scenario)
   const { call } = await connectScenarioClient(scenario, leader)
@@ -18,7 +18,7 @@ test('every replica applies a large command alike, also after a restart', async 
     assert.equal(await (await connectScenarioClient(scenario, node)).call('ZSCORE z m2999'), '2999')
 })
 
-test('a transaction above 16,384 commands is refused until the cluster version allows it', async () => {
+test('a transaction of more than 16,384 commands is refused until the cluster version allows it', async () => {
   for (const [holdClusterVersion, expected] of [
     [3, null],
     [null, '20000'],
@@ -31,7 +31,7 @@ test('a transaction above 16,384 commands is refused until the cluster version a
   }
 })
 
-test('a command that takes longer than the request timeout fails no client', async () => {
+test('a command that runs longer than the request timeout causes no client errors', async () => {
   let engineMs = 0
   const scenario = await startScenario({ seed: 'slow', nodes: 1, engineLatencyMs: () => engineMs })
   const { scheduler } = scenario.cluster

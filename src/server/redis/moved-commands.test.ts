@@ -26,7 +26,7 @@ function pausesAfter(attemptMs: number): number[] {
   return pauses.slice(1)
 }
 
-test('retries of a refused command leave a congested log to the migration', () => {
+test("retries of a refused command back off further when the group's log is congested", () => {
   assert.deepEqual(pausesAfter(5), [1, 2, 4])
   assert.deepEqual(pausesAfter(400), [800, 800, 800])
   assert.deepEqual(pausesAfter(1_000), [1_500, 1_500, 1_500])

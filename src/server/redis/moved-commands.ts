@@ -18,8 +18,8 @@ import { slotsOf } from './request-route.ts'
 const PAUSE_MS_MIN = 1
 const PAUSE_MS_MAX = 50
 /**
- * Each attempt of a write takes a place in the log, as do the steps of the migration that it waits for. An attempt that took this
- * long shows a congested group, so the next one waits twice as long as that attempt took.
+ * The attempt duration above which a group counts as congested; the next attempt then waits twice as long as that attempt
+ * took. Retried writes compete for the log with the steps of the migration that they wait for.
  */
 const CONGESTED_MS = 250
 const CONGESTED_PAUSE_MS_MAX = 1_500
@@ -77,7 +77,7 @@ export class MovedCommands implements RedirectQueue {
       this.#commands.push({ command, untilMs, refusal, to: { peer, marked }, pauseMs: 0 })
       return
     }
-    // During the handover, the source and the target each redirect to the other.
+    // During the handover, the source and the target each redirect to the other, so follow only one redirect in a row.
     first.to = { peer: first.to.peer === null ? peer : null, marked }
     first.refusal = refusal
     first.pauseMs = Math.max(PAUSE_MS_MIN, backoff(first.pauseMs, PAUSE_MS_MAX, 1))
@@ -126,7 +126,7 @@ export class MovedCommands implements RedirectQueue {
     })
   }
 
-  /** A tagged command may have executed before its slots moved, so its outcome is unknown. */
+  /** Fails the command. A command with a session tag may have executed before its slots moved, so its outcome is unknown. */
   #giveUp({ command, refusal, to }: Moved): void {
     if (to.marked === undefined) command.refuse(refusal)
     else {

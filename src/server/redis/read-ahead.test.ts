@@ -5,7 +5,7 @@ import { createScheduler } from '../../../sim/world/scheduler.ts'
 import type { ConnectionLimits } from '../../env/network.ts'
 import { ReadAhead } from './read-ahead.ts'
 
-test('reads on only while replies are stalled, and under memory pressure only to end a deadlock', async () => {
+test('a paused socket is read only while replies stall, and under memory pressure only to break a deadlock', async () => {
   const scheduler = createScheduler()
   const pass = (ms: number): Promise<unknown> =>
     scheduler.run({ until: () => false, untilMs: scheduler.nowMs + ms })

@@ -1,10 +1,12 @@
 /**
  * Pauses and resumes a client's socket without deadlocking a client that writes a whole pipeline before it reads (redis-py).
  *
- * Such a client blocks in its write while the node waits for it to read. Once the replies have stalled, the node therefore reads
- * on and buffers the requests without executing them. It stops under memory pressure, because the client may only be slow.
+ * Such a client blocks in its write while the node waits for it to read. Once the replies have stalled, the node therefore
+ * resumes reading and buffers the requests without executing them. It stops under memory pressure, because the client may
+ * only be slow.
  *
- * Failure model: after `DEADLOCK_MS` it reads on regardless, so a pipeline beyond the memory budget gets an error instead of hanging.
+ * Failure model: after `DEADLOCK_MS` the node resumes reading regardless, so a pipeline beyond the memory budget gets an
+ * error instead of hanging.
  */
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Connection } from '../../env/network.ts'

@@ -67,7 +67,7 @@ type Client = {
 }
 
 type OrderOptions = Partial<Pick<FlowSources, 'isBacklogged'>> & {
-  /** For the steps of a command that the gateway executes itself. */
+  /** True for a step of a command that the gateway executes itself. */
   readonly isInternal?: boolean
 }
 
@@ -351,7 +351,7 @@ export class RedisService {
     const request = to === ANYWHERE ? command.request : ofNow(command.request)
     const sole = to.peer ?? soleGroup(catalog)
     if (sole === null) this.#route(command, routeOf(catalog, request), router, lanes, to.marked)
-    // The common case: no slot is computed, and a request may name any keys.
+    // The common case: the target group is known, so no slot is computed and the request may use any keys.
     else router.submit(operationOf(request, command.isWrite, sole, lanes, to.marked), command)
   }
 
@@ -489,7 +489,7 @@ const LOADING = error('LOADING Holdfast is waiting for its cluster')
 const writeCommands = new WeakMap<CommandInfo, boolean>()
 
 function isWriteRequest(request: DataRequest): boolean {
-  // Even a read-only transaction, so that its commands see the same log position.
+  // Even a read-only transaction goes through the log, so that its commands see the same log position.
   if (request.kind === 'transaction') return true
   const { info } = request
   const known = writeCommands.get(info)

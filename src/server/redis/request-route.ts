@@ -50,7 +50,7 @@ export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | 
     if (owner !== null && owner !== group) return { kind: 'refused', reply: CROSS_SLOT }
     owner = group
   }
-  // The owner of slot 0 produces the error for an invalid slot number.
+  // A request without a valid slot goes to the owner of slot 0, which produces the error for an invalid slot number.
   return owner === null ? toSlot(catalog, 0, request) : { kind: 'group', group: owner, request }
 }
 

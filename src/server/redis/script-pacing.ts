@@ -8,16 +8,19 @@ import { needsLua } from '../../kv/script/script-names.ts'
 import { hashKey } from '../../kv/slot.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 
-/** Well above the latency of a short script on a busy host. */
+/** A script whose reply takes this long counts as slow. It is well above the latency of a short script on a busy host. */
 const SLOW_MS = 500
-/** Beyond this, every script counts as quick, so that generated scripts do not cost one round trip each. */
+/**
+ * Once this many scripts are known to be quick, every script counts as quick, so that generated scripts do not cost one
+ * round trip each.
+ */
 const QUICK_SCRIPTS_MAX = 64
 
 export type ScriptRun = { readonly id: number; readonly startedMs: number; readonly holdsWrites: boolean }
 
 export class ScriptPacing {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  /** The hashes of the sources, SHA-1 digests or function names. */
+  /** The scripts known to be quick, by the hash of their source, SHA-1 digest or function name. */
   readonly #quick = new Set<number>()
   #holdingRuns = 0
 

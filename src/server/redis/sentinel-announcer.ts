@@ -1,4 +1,4 @@
-/** Publishes Sentinel's events to this node's subscribers. It polls the cluster view only while there are any. */
+/** Publishes Sentinel's events to this node's subscribers. It polls the cluster view only while there are subscribers. */
 import type { Clock, Timer } from '../../env/clock.ts'
 import { type SentinelView, sentinelEvents } from '../../redis/sentinel-view.ts'
 import type { Subscriptions } from '../../redis/subscriptions.ts'
@@ -33,7 +33,8 @@ export class SentinelAnnouncer {
       this.#timer = null
       if (this.#subscriptions.isEmpty) return
       const view = this.#view()
-      // During an election a node names itself. Waiting for a second poll spares clients that reconnection.
+      // Announce a new master only if two polls in a row agree. During an election a node reports itself as the master, which
+      // would make clients reconnect needlessly.
       const isStable = view !== null && view.master.id === previous?.master.id
       this.#poll(isStable ? view : announced, view)
       if (isStable && announced !== null)

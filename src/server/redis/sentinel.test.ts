@@ -4,7 +4,7 @@ import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
 import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 
-test('sentinels name the leader, announce its successor, and refuse without a majority', async () => {
+test('sentinels report the leader, announce a new leader, and return an error without a majority', async () => {
   const scenario = await startScenario({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })
   const old = leaderOf(scenario)
   const [sentinel, third] = scenario.cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode]
@@ -84,7 +84,7 @@ test('PUBLISH refuses only the messages that would redirect a Sentinel client', 
   }
 })
 
-test('sentinels do not name a node of an older release, even if it is the leader', async () => {
+test('sentinels do not report a node of an older release as the master, even if it is the leader', async () => {
   const scenario = await startScenario({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
   const [old, ...upgraded] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
   old.crash('reset', false)

@@ -27,7 +27,7 @@ import { FRAME_BYTES_MAX } from '../../replica/transport/frame.ts'
 export type ForwardHeader = {
   readonly group: GroupId
   readonly isWrite: boolean
-  /** A leader of a different term rejects writes. No leader has term 0, which only discovers the leader. */
+  /** A leader of a different term rejects writes. No leader has term 0, so a request with term 0 only discovers the leader. */
   readonly term: number
 }
 

@@ -27,7 +27,7 @@ import type { Operation } from './operation.ts'
 
 /** The limit on writes per request. A larger batch is split into several requests. */
 const REQUEST_WRITES_MAX = 1_024
-/** Lower for reads, because each waits for the slowest in its request. */
+/** The limit on reads per request. It is lower than for writes, because each read waits for the slowest one in its request. */
 const REQUEST_READS_MAX = 64
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 

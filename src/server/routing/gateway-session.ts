@@ -13,7 +13,10 @@ const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
 /** Renews a session whose start time is this far in the future. A group accepts up to an hour (kv/session.ts). */
 const AHEAD_MS_MAX = 10 * 60_000
-/** Well below the number of replies that a session retains (kv/session.ts). Further writes wait. */
+/**
+ * The maximum number of unacknowledged writes; further writes wait. It is well below the number of replies that a session
+ * retains (kv/session.ts).
+ */
 export const OPEN_SEQUENCES_MAX = 2_048
 
 export class GatewaySession {

@@ -191,7 +191,7 @@ test('a follower forwards writes with a session tag and reads its own state', ()
   assert.deepEqual(at.released, [['w#1', 'done']])
 })
 
-test('an up-to-date follower sends writes untagged and retries only when its log says so', () => {
+test('an up-to-date follower sends writes without a dedup tag, and retries only those that its log shows as lost', () => {
   const at = new Hands()
   at.isClose = true
   at.lead(A)
@@ -210,7 +210,7 @@ test('an up-to-date follower sends writes untagged and retries only when its log
   assert.deepEqual([at.ends, at.released], [['w=done'], []])
 })
 
-test('an untagged write whose outcome the log cannot show fails as unknown', () => {
+test('an untagged write fails as unknown if the local log cannot reveal its outcome', () => {
   const at = new Hands()
   at.isClose = true
   at.lead(A)
@@ -235,7 +235,7 @@ test('a tagged write keeps its tag, and an untagged one may get a tag on retry',
   assert.equal(at.sent[2]?.operation.command, 'x#2')
 })
 
-test('streamed and forwarded writes do not overtake each other in a lane', () => {
+test('streamed and forwarded writes of one connection do not overtake each other', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.isClose = true
@@ -315,7 +315,7 @@ test('at the deadline, a pending write fails as overloaded and a logged one as u
   assert.deepEqual(at.ends, ['w!unknown', 'x!overloaded'])
 })
 
-test('a write sent earlier fails as unknown, even if the last attempt was not sent', () => {
+test('a write that an earlier attempt sent fails as unknown, even if the last attempt was not sent', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -368,7 +368,7 @@ test('an operation is not attempted after its caller was told that it failed', (
   assert.deepEqual([at.proposed.length, at.sent.length], [0, 0])
 })
 
-test('the writes of a lane stay in order across failures', () => {
+test('the writes of one connection stay in order across failures', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(A)
@@ -388,7 +388,7 @@ test('the writes of a lane stay in order across failures', () => {
   assert.deepEqual(at.sentCommands.slice(2), [`w1>${A}`, `w3>${A}`])
 })
 
-test('a new leader receives the whole lane in order', () => {
+test('a new leader receives all pending writes of a connection in order', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(A)
@@ -397,7 +397,7 @@ test('a new leader receives the whole lane in order', () => {
   assert.deepEqual(at.sentCommands.slice(3), [`w1>${B}`, `w2>${B}`, `w3>${B}`])
 })
 
-test('a local proposal with an open outcome blocks forwarding in its lane', () => {
+test("a pending local proposal blocks forwarding of the connection's later writes", () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(SELF)
@@ -505,7 +505,7 @@ test('an overload rejection after an attempt with a lost reply fails as unknown'
   assert.deepEqual(at.ends, ['w!unknown'])
 })
 
-test('an at-most-once write is retried after a rejection, but not if it is slow or unknown', () => {
+test('an at-most-once write is retried after a rejection, but not after a slow reply or an unknown outcome', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true, null, true)
@@ -527,7 +527,7 @@ test('a cached leader that never answers an at-most-once write is forgotten', ()
   assert.deepEqual([at.ends, at.router.leaderOf(GROUP)], [['w!unknown'], null])
 })
 
-test('a stop fails all operations, as unknown if they may have executed', () => {
+test('stopping the router fails all operations, as unknown if they may have executed', () => {
   const at = new Hands()
   at.submit('w', true)
   at.router.stop()
@@ -554,7 +554,7 @@ test('operations for a removed group get a moved reply and keep their session ta
   assert.equal(at.sent[0]?.operation.command, 'w#1')
 })
 
-test('a write that waits for a compaction outlasts the timeout, with the writes behind it, up to a limit', () => {
+test('a write waiting for a compaction and the writes behind it get a longer but bounded timeout', () => {
   for (const [compactionMs, expected] of [
     [25_000, ['pexpire=OK', 'del=OK']],
     [70_000, ['pexpire!unhealthy', 'del!unhealthy']],
@@ -577,7 +577,7 @@ test('a write that waits for a compaction outlasts the timeout, with the writes 
   }
 })
 
-test('a stream of new writes does not postpone the retry of the first write in their lane', () => {
+test('new writes on a connection do not postpone the retry of its first write', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(A)

@@ -5,9 +5,9 @@
  * Writes run locally on the leader, and reads on any healthy replica. Stale reads use the local state without a leader.
  * Other commands are forwarded to the leader, or wait until one is known.
  *
- * Forwarded writes carry the leader's term, which keeps each lane in order (write-lane.ts). If a local replica follows
- * that leader, its log reveals their outcome (proposal-sender.ts). Otherwise they use the gateway's session, so that a
- * retry cannot execute twice.
+ * Forwarded writes carry the leader's term, which keeps each lane (the writes of one connection to one group) in order
+ * (write-lane.ts). If a local replica follows that leader, its log reveals their outcome (proposal-sender.ts). Otherwise
+ * they use the gateway's session, so that a retry cannot execute twice.
  *
  * This is the only retry layer. An untagged local proposal is retried only if it is known not to have executed.
  */
@@ -55,14 +55,17 @@ export type RouterOptions<Command, Reply> = {
   readonly tagForRetry: (command: Command) => Command | null
   /** Releases the session tag of a write that was answered, or abandoned if `reply` is null. */
   readonly releaseTag: (command: Command, reply: Reply | null) => void
-  /** The group did not execute the command. The caller sends it to another group, with the same session tag. */
+  /**
+   * Whether the reply means that the group does not serve the command's slots and did not execute it. The caller then sends
+   * it to another group, with the same session tag.
+   */
   readonly isElsewhere: (reply: Reply) => boolean
   /** The reply that redirects the caller if the group was removed. Null if it may still exist. */
   readonly endedReply: (group: GroupId) => Reply | null
   /** Whether the local replica's state is an older version of the requested data, and so valid for a stale read. */
   readonly mayBeStale: (group: Group<Command, Reply>) => boolean
   readonly gate: VersionGate<Command>
-  /** Adds this gateway's settings to a write, so that all replicas apply it alike. */
+  /** Adds this gateway's settings to a write, so that all replicas apply it identically. */
   readonly stamp?: (command: Command) => Command
   readonly operationTimeoutMs: number
   readonly attemptTimeoutMs: number
@@ -216,7 +219,7 @@ export class GroupRouter<Command, Reply> {
     const { lane } = operation
     if (lane === null) return
     lane.settle()
-    // The later writes of the lane may have been waiting only for this one.
+    // Retry the connection's later writes now, because they may have been waiting only for this one.
     lane.retryAtMs = 0
   }
 
@@ -328,7 +331,7 @@ export class GroupRouter<Command, Reply> {
     const isHere = leader === this.#options.self
     const isFollowed = this.#isFollowed(operation, group, route)
     if (!isHere && !this.#options.transport.isConnected(leader)) {
-      // The leader may be gone for good, and this node would never learn of its successor.
+      // Drop the hint: the leader may be permanently gone, and this node would otherwise never learn of its successor.
       if (this.#leaderHint.get(id)?.leader === leader) this.#leaderHint.delete(id)
       this.#wait(operation)
     } else if (isHere && !isWrite) {
@@ -354,7 +357,7 @@ export class GroupRouter<Command, Reply> {
     group: Group<Command, Reply> | null,
     { leader, term }: LeaderHint,
   ): boolean {
-    // A stream does not say why the leader refused a write; a forwarded retry does.
+    // Forward the retry instead of streaming it, because only a forwarded request reports why the leader refused a write.
     if (refusal?.kind === 'unhealthy') return false
     return isWrite && !isTagged && group !== null && group.follows(leader, term)
   }
@@ -405,7 +408,7 @@ export class GroupRouter<Command, Reply> {
     return leaderHint !== undefined && leaderHint.leader !== self ? leaderHint : null
   }
 
-  /** Picks a node that may know the leader, if this node cannot learn it or has not for a while. */
+  /** Picks a node that may know the leader. Used if this node cannot learn the leader itself, or has known none for a while. */
   #anyReplica({ group, deadlineMs }: Operation<Command, Reply>, isHealthy: boolean): LeaderHint | null {
     const { self, clock, random, transport, operationTimeoutMs } = this.#options
     const searchedMs = clock.monotonicMs() - (deadlineMs - operationTimeoutMs)
@@ -446,7 +449,10 @@ export class GroupRouter<Command, Reply> {
     this.#scheduleRetry()
   }
 
-  /** Waits for earlier writes of its lane. The lane's retry time stays, or a stream of new writes would starve it. */
+  /**
+   * Makes the operation wait for the earlier writes of its connection. Their retry time is left unchanged, because otherwise
+   * a stream of new writes would postpone the retry forever.
+   */
   #block(operation: Operation<Command, Reply>): void {
     this.#waiting.push(operation)
     this.#scheduleRetry()
@@ -468,7 +474,7 @@ export class GroupRouter<Command, Reply> {
     })
   }
 
-  /** Retries in submission order, so that the writes of a lane can be sent back to back. */
+  /** Retries in submission order, so that the writes of one connection can be sent back to back. */
   #retry(isDue: (operation: Operation<Command, Reply>) => boolean): void {
     const due: Operation<Command, Reply>[] = []
     const later: Operation<Command, Reply>[] = []
@@ -537,7 +543,8 @@ export class GroupRouter<Command, Reply> {
     for (const operation of expired) {
       // Completing one operation may complete others.
       if (operation.isDone) continue
-      // It has no attempt timeout, so only its expiry reveals that the leader is silent.
+      // Forget the cached leader: an at-most-once write has no attempt timeout, so only its expiry shows that the leader is
+      // unresponsive.
       if (operation.isOnce) this.#dropLeaderHint(operation)
       if (withdrawn.has(operation)) operation.giveUp({ kind: 'overloaded' })
       else operation.giveUp(mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation))

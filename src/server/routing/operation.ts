@@ -42,7 +42,7 @@ export type OperationRequest<Command> = {
   readonly command: Command
   /** The command's approximate size in the log. */
   readonly bytes: number
-  /** Writes of one lane take effect in the order they were submitted; null: in any order. */
+  /** The queue that orders one connection's writes: they take effect in submission order. Null if the order does not matter. */
   readonly lane: WriteLane | null
   /** Reads only. Allows a read of the local replica's state, however stale, if there is a local replica. */
   readonly mayBeStale?: boolean
@@ -65,7 +65,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   readonly #owner: OperationOwner<Command, Reply>
   readonly #responder: OperationResponder<Reply>
   command: Command
-  /** The position in its lane. Managed by the lane. */
+  /** The operation's position in its `WriteLane`, which manages this field. */
   position = 0
   /** Links in the list of open operations. Managed by the router. */
   previous: Operation<Command, Reply> | null = null
@@ -83,13 +83,13 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   /** While `sent`: the target, and its term as leader (0 if the request only discovers the leader). */
   sentTo: ReplicaId | null = null
   sentTerm = 0
-  /** While `waiting`, outside a lane: when to try again. */
+  /** The time of the next attempt while the operation is `waiting`. Unused if a `WriteLane` schedules the retry. */
   retryAtMs = 0
   /** A long read is running at the local replica. No deadline applies; the replica ends it. */
   isLong = false
   /** The last attempt was refused until a compaction has freed space. */
   awaitsCompaction = false
-  /** Replaces the deadline when later (compaction-wait.ts, slow-progress.ts). */
+  /** The extended deadline, which applies if it is later than the original one (compaction-wait.ts, slow-progress.ts). */
   extendedUntilMs = 0
   isDone = false
 

@@ -5,7 +5,7 @@ export type RetryPolicy = {
   readonly requestTimeoutMs: number
   /** How long the first attempt waits for a peer; later attempts wait longer. */
   readonly attemptTimeoutMs: number
-  /** The cap of the pause after an attempt that failed at once. */
+  /** The maximum backoff after an attempt that failed at once. */
   readonly backoffMsMax: number
 }
 
@@ -15,5 +15,8 @@ export const DEFAULT_RETRY_POLICY: RetryPolicy = {
   backoffMsMax: 64,
 }
 
-/** A removed group redirects requests for 20 s (control/group-reconciler.ts), and no retry may outlive that. */
+/**
+ * The maximum request timeout. A removed group redirects requests for only 20 s (control/group-reconciler.ts), and all
+ * retries must end within that time.
+ */
 export const REQUEST_TIMEOUT_MS_MAX = 15_000

@@ -111,7 +111,8 @@ export class Routers {
       releaseTag: (command, reply) => release(session, command, reply),
       isElsewhere: isOutOfScope,
       endedReply: (group) => (hasEnded(group) ? SLOTS_ARE_ELSEWHERE : null),
-      // A replica that has not yet learned of its new slots would report their keys as missing.
+      // Allow stale reads only if the replica knows its slots or none have ever moved. A replica that has not learned of its new
+      // slots would report their keys as missing.
       mayBeStale: ({ store }) => store.scope !== '' || !haveSlotsMoved(),
     })
   }
@@ -129,7 +130,10 @@ export class Routers {
   }
 }
 
-/** The log of a replica that moves away may end before it shows the outcome of a write, so the gateway forwards instead. */
+/**
+ * Hides a follower replica that is moving to another node, so that the gateway forwards commands instead. Its log may end
+ * before it shows the outcome of a write.
+ */
 function usableReplicas({ localGroup, isMovingAway }: RoutersOptions): RoutersOptions['localGroup'] {
   return (id) => {
     const group = localGroup(id)
@@ -149,7 +153,7 @@ function tag(session: GatewaySession, command: KvCommand): KvCommand | null {
 }
 
 function release(session: GatewaySession, command: KvCommand, reply: Reply | null): void {
-  // A client's own session (HOLDFAST.ONCE) says nothing about the gateway's.
+  // Release only tags of the gateway's session, not those of a client's own session (HOLDFAST.ONCE).
   if (!('session' in command) || command.session === null || !session.owns(command.session)) return
   session.release(command.session)
   if (reply !== null && isDedupError(reply)) session.renew()

@@ -8,7 +8,10 @@ import type { Operation } from './operation.ts'
 
 /** Applied entries extend a deadline by at most this much: they do not prove that the leader has received the operation. */
 const LOG_PROGRESS_MS_MAX = 50_000
-/** Operations are ignored for this share of the timeout, which keeps the bookkeeping off the ordinary path. */
+/**
+ * An operation counts as slow after this fraction of the timeout. Younger operations are ignored, which keeps the
+ * bookkeeping off the fast path.
+ */
 const SLOW_SHARE = 0.05
 
 export class SlowProgress<Command, Reply> {

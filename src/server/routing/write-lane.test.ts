@@ -35,7 +35,7 @@ test('without a term only one write is in flight', () => {
   assert.deepEqual(admitted(lane, members.slice(1), A, 7), [true, true])
 })
 
-test('the route changes only after all earlier writes are answered', () => {
+test('writes go to a new leader or term only after all earlier writes are answered', () => {
   const { lane, members, end } = laneWith(3)
   const [first, second, third] = members as [Member, Member, Member]
   assert.ok(lane.admit(first, A, 5, false))
@@ -58,14 +58,14 @@ test('a write that must be resent blocks all later ones', () => {
   assert.ok(lane.admit(fourth, A, 5, false))
 })
 
-test('the first write may take any route, and later ones follow on it', () => {
+test('the first write may go to any leader, and later writes follow it there', () => {
   const { lane, members } = laneWith(3)
   assert.deepEqual(admitted(lane, members), [true, true, true])
   for (const member of members) lane.returned(member)
   assert.deepEqual(admitted(lane, members, B, 6), [true, true, true])
 })
 
-test('an answered write in the middle of the lane is skipped', () => {
+test('an answered write in the middle of the queue is skipped', () => {
   const { lane, members, end } = laneWith(4)
   const [first, second, third, fourth] = members as [Member, Member, Member, Member]
   assert.deepEqual(admitted(lane, [first, second, third]), [true, true, true])
@@ -76,7 +76,7 @@ test('an answered write in the middle of the lane is skipped', () => {
   assert.ok(lane.admit(fourth, B, 6, false))
 })
 
-test('a long-lived lane releases finished writes', () => {
+test('a long-lived write queue releases finished writes', () => {
   const lane = new WriteLane()
   for (let count = 0; count < 5_000; count++) {
     const member = { isDone: false, group: GROUP, position: 0 }

@@ -1,5 +1,6 @@
 /**
- * Keeps the writes of one client connection in order, although many are in flight and any may be retried.
+ * A lane is the queue of one client connection's writes to one group. It keeps them in order, although many are in flight
+ * and any may be retried.
  *
  * A route is a group's leader in one term. Writes on one route are proposed in the order sent, and a term's entries
  * commit as a prefix: if one is lost, so are all later ones. So writes on the same route are pipelined, and a write

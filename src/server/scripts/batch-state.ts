@@ -27,7 +27,7 @@ const SLICE_MS = 5
 /** Extra records per range fetch: consecutive scripts that pop from one key each ask for a few more. */
 const READ_AHEAD_RECORDS = 32
 
-/** Tree pages fetched on either side of a missing one, for a script that keeps missing. */
+/** The number of tree pages fetched on either side of a missing page, once a script has had many cache misses. */
 const READ_AHEAD_PAGES = 16
 const MISSES_BEFORE_READ_AHEAD = 64
 const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024
@@ -51,13 +51,16 @@ export class BatchState implements MachineView {
   readonly #missingKeys = new Set<ByteString>()
   readonly #missingRanges = new Map<string, KeyRange>()
   readonly #receivers: Receivers | null
-  /** The batch's one refresh of `#receivers`. Undefined before it, and null after it. */
+  /**
+   * The pending refresh of `#receivers`, which runs at most once per batch. Undefined before it starts, and null after it
+   * ends.
+   */
   #refresh: Promise<void> | null | undefined
   #sliceEndMs: number
   #misses = 0
   #isOptimistic = true
   #hasWrongAssumption = false
-  /** The size of all that was fetched. */
+  /** The total size of the fetched records. */
   bytes = 0
   /**
    * A command has read a range up to a byte limit, as a flush does. Staged writes do not count toward that limit, so the
@@ -108,7 +111,7 @@ export class BatchState implements MachineView {
     return undefined
   }
 
-  /** The reply of PUBLISH. As after a cache miss, undefined until the next fetch. */
+  /** The reply of PUBLISH. Returns undefined, like a cache miss, until the next fetch has refreshed the subscriber counts. */
   countReceivers(message: Message): ReturnType<Receivers['count']> | undefined {
     if (this.#receivers === null) return 0
     if (this.#refresh === undefined) this.#refresh = this.#receivers.refresh()
@@ -192,7 +195,10 @@ export class BatchState implements MachineView {
       if (!this.#values.has(key) && this.#memory.get(key) === undefined) this.#missingKeys.add(key)
   }
 
-  /** The engine may have returned only a part. */
+  /**
+   * Caches the fetched records and checks the assumptions about them. The engine may have returned only some of those
+   * requested.
+   */
   #keep(view: ExecutionView, keys: readonly ByteString[]): void {
     for (const key of keys) {
       const value = view.get(key)

@@ -20,7 +20,10 @@ import { replyBytes } from '../../kv/reply-size.ts'
 import { StagedView } from '../../kv/staged-view.ts'
 import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
 
-/** Far below the limits on the reads, writes and replies of a transaction. */
+/**
+ * The maximum size of effects whose staged result the leader reuses at apply. It is far below the limits on the reads,
+ * writes and replies of a transaction.
+ */
 const REUSED_BYTES_MAX = 32 * 1024 * 1024
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
@@ -66,7 +69,7 @@ export class Effects {
     return (this.#parent?.list.length ?? 0) + this.list.length
   }
 
-  /** Why these effects cannot be logged as one command. */
+  /** The error if these effects are too large to be logged as one command, or null. */
   get excess(): ErrorReply | null {
     const countMax = transactionCommandsMax(this.context.machineVersion)
     if (this.count > countMax) return tooManyWrites(countMax)
@@ -108,7 +111,7 @@ export class Effects {
     return outcome.reply
   }
 
-  /** A layer for one attempt of a script. Drop it, or `absorb` it. */
+  /** Creates a child layer for one attempt of a script. The caller either discards it or merges it with `absorb`. */
   fork(): Effects {
     return new Effects(this.#scope, this.list.length === 0 ? this.#below : this.staged, this)
   }

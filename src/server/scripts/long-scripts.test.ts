@@ -138,7 +138,7 @@ test('a script that deletes cold keys fetches them in bulk and sees every one', 
   assert.equal(await group.call('dbsize'), 0)
 })
 
-test('a chain of dependent reads is followed to its end', async () => {
+test('a script can read a chain of keys in which each read depends on the previous one', async () => {
   const group = await openGroup()
   await evaluate(group, sumOf(60, "'setnx', i, i + 1"))
   const follow =
@@ -146,7 +146,7 @@ test('a chain of dependent reads is followed to its end', async () => {
   assert.equal(await evaluate(group, `for i = 1, 1e7 do end ${follow}`), '61')
 })
 
-test('an error after a wrong assumption is discarded with its writes', async () => {
+test("an error caused by wrongly assuming that a key is absent is discarded with the attempt's writes", async () => {
   const group = await openGroup()
   await group.call('set', 'guard', '1')
   const source = `for i = 1, 1e7 do end
@@ -169,7 +169,7 @@ for (const [name, rest] of Object.entries({
   'in a script': [['eval', FLUSH_AND_SET, '0']],
   'before a script': [['flushall'], ['eval', "return redis.call('incr', '{t}watched')", '0']],
 }))
-  test(`replicas agree on a flush ${name} whose search for tombstones ends at staged values`, async () => {
+  test(`replicas agree on a flush ${name} whose tombstone scan hits its byte limit on staged values`, async () => {
     const group = await openGroup()
     await group.call('holdfast.watch', '{t}watched')
     const fill = "for i = 1, 50 do redis.call('setrange', '{t}' .. i, 300000, 'x') end"
@@ -186,7 +186,7 @@ test('the leader executes the writes again if their replies come near the size l
   assert(!group.isReused)
 })
 
-test('time without the CPU counts only toward the limit on wall time', async () => {
+test('time spent descheduled counts toward the wall time limit, but not the CPU time limit', async () => {
   const descheduled = (stallMs: number): Clock => {
     let nowMs = 0
     const setTimer: Clock['setTimer'] = (delayMs, run) => {

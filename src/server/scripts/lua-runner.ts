@@ -3,8 +3,8 @@
  *
  * A job first runs inline with a small budget, and restarts after each cache miss. If it exceeds the budget or
  * keeps missing, it restarts in the background, where it has `SCRIPT_TIMEOUT_MS`. A background attempt continues after
- * a wrong assumption, to discover the other records that the job reads, and is then repeated. Restarts are safe because
- * the writes of an attempt are only staged.
+ * wrongly assuming that a record is absent (batch-state.ts), to discover the other records that the job reads, and is then
+ * repeated. Restarts are safe because the writes of an attempt are only staged.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
@@ -16,9 +16,9 @@ import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { type BatchState, CANCELLED } from './batch-state.ts'
 import type { ScriptCalls } from './script-calls.ts'
 
-/** The CPU time of one attempt, so that a busy host does not shorten it. */
+/** The CPU time limit of one attempt. It is not wall time, so that a busy host does not shorten it. */
 const SCRIPT_TIMEOUT_MS = 5_000
-/** The wall time of all attempts. Writes that wait behind the script time out after 10 s by default. */
+/** The wall time limit of all attempts together. Writes that wait behind the script time out after 10 s by default. */
 const WALL_MS_MAX = 8_000
 const INLINE_ATTEMPTS_MAX = 16
 /** Time in commands is not metered as fuel, so the clock is read after this many calls. */
@@ -26,7 +26,10 @@ const CALLS_PER_CLOCK_READ = 32
 const INLINE_MS_MAX = 20
 /** Bounds a loop of calls where the clock does not advance, as in the simulator. */
 const INLINE_CALLS_MAX = 10_000
-/** Limits on the background attempts that are discarded for a wrong assumption. The last attempt makes none. */
+/**
+ * Limits on the number and total duration of background attempts that assume uncached records to be absent. The final
+ * attempt makes no assumptions.
+ */
 const DISCOVERY_ATTEMPTS_MAX = 3
 const DISCOVERY_MS_MAX = 3_000
 const CANCEL_POLL_MS = 50
@@ -73,7 +76,7 @@ export class LuaRunner {
       state.beginAttempt(mayAssume ? 'optimistic' : 'strict')
       const result = await this.#runInBackground(job, state, begin(), firstMs)
       if (result === null) continue
-      // A long job is too costly to repeat for a wrong assumption later in the batch.
+      // Make no more assumptions in this batch: a wrong one would restart it, and a long job is too costly to repeat.
       state.beginAttempt('strict')
       return result
     }
@@ -132,7 +135,7 @@ export class LuaRunner {
       running.stop()
     }
     const beginMs = clock.monotonicMs()
-    // Verifies assumptions too, because a wrong one can send the job into a loop without calls.
+    // The watchdog also verifies assumptions, because a wrong one can send the job into a loop that makes no Redis calls.
     const watch = async (): Promise<void> => {
       const nowMs = clock.monotonicMs()
       const isLate =

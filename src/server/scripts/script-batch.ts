@@ -26,12 +26,15 @@ import type { ScriptCommands } from './script-commands.ts'
 
 /** A batch ends after this long, so that its first commands are not kept waiting. */
 const BATCH_MS_MAX = 50
-/** Each pass can discover records that the previous one did not reach. */
+/**
+ * The maximum number of passes that assume uncached records to be absent. Each pass can discover records that the previous
+ * one did not reach.
+ */
 const OPTIMISTIC_PASSES_MAX = 2
 const LOGGED_BYTES_MAX = 1024 * 1024
 const STAGED_WRITES_MAX = 10_000
 const MEMORY_BYTES_MAX = 32 * 1024 * 1024
-/** The reply of a probe that would have executed. */
+/** The placeholder reply of a dry run. It shows that the command is not a duplicate and that its WATCH checks pass. */
 const WOULD_RUN = status('would run')
 
 export type BatchParts = {
@@ -47,7 +50,7 @@ type Request = ClientCommand | TransactionCommand
 
 export function containsScript(command: KvCommand): command is Request {
   if (command.kind === 'client') return needsLua(command.args[0] as ByteString)
-  // Replacing an atomic commit would lose its rows. Gateways refuse scripts in one, and apply would reject it.
+  // Never rewrite an atomic commit, which would lose its rows. Gateways refuse scripts in one, and apply would reject it.
   if (command.kind !== 'transaction' || command.atomic !== undefined) return false
   return command.commands.some(([name]) => needsLua(name as ByteString))
 }
@@ -106,7 +109,8 @@ class Pass {
       if (this.#state.isSliceOver) await this.#state.yieldLoop()
     }
     await this.#state.verify()
-    // Commands before the next script need no evaluation. Left behind, they would cost that script another round.
+    // Include the commands before the next script, which need no evaluation. Otherwise they would delay that script by another
+    // batch.
     const rest = commands.slice(prepared.length)
     const nextScript = rest.findIndex((command) => containsScript(command))
     return prepared.concat(nextScript === -1 ? rest : rest.slice(0, nextScript))
@@ -203,7 +207,10 @@ class Pass {
     return replies
   }
 
-  /** Admission could not know whether a script adds data, so the space budget is charged here. */
+  /**
+   * Returns an error if the script's effects must be rejected. The space budget is charged here, because admission cannot
+   * know whether a script adds data.
+   */
   #rejection(effects: Effects, reply: Reply): ErrorReply | null {
     if (effects.excess !== null) return effects.excess
     if (replyBytes(reply) > TRANSACTION_REPLY_BYTES_MAX) return REPLY_TOO_LARGE
@@ -215,7 +222,10 @@ class Pass {
   }
 }
 
-/** The target of a move serves a slot before the catalog says so. */
+/**
+ * Adjusts the catalog's slot ownership by the group's own state, because the target of a move serves a slot before the
+ * catalog says so.
+ */
 function withScope(ownership: Ownership, scope: Scope | null): Ownership {
   if (scope === null) return ownership
   return { ...ownership, hasSlot: (slot) => scope.serves[slot] === 1 || ownership.hasSlot(slot) }

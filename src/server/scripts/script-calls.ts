@@ -41,7 +41,7 @@ const NON_LOCAL_KEY = error(
 const ALL_GROUPS = error('ERR Script called a command that spans all groups; nothing was changed')
 const INVALID_CHECK = error('ERR Invalid command passed to redis.acl_check_cmd()')
 const WRONG_CHECK_ARITY = error('ERR Wrong number of args for redis.acl_check_cmd()')
-/** A script can catch denials in a loop. */
+/** The maximum number of ACL denials that are reported, because a script can catch denials in a loop. */
 const REPORTED_DENIALS_MAX = 16
 
 export class ScriptCalls {
@@ -86,7 +86,7 @@ export class ScriptCalls {
     this.abort ??= this.#refusal(info, args)
     if (this.abort !== null) return this.abort
     const reply = this.#execute(args)
-    // Without the peer's name, the gateway retries by the script's declared keys.
+    // The error omits the redirect target, so that the gateway routes the retry by the script's declared keys.
     this.abort = reply !== undefined && isOutOfScope(reply) ? SLOTS_ARE_ELSEWHERE : this.effects.excess
     return reply
   }
@@ -115,7 +115,10 @@ export class ScriptCalls {
     return this.#check(entry.info, args) === null ? 1 : 0
   }
 
-  /** A group that has never moved a slot does not know which slots are its own, so the state machine cannot check. */
+  /**
+   * Refuses commands on keys of other groups. The state machine cannot check this, because a group that has never moved a
+   * slot does not know which slots it owns.
+   */
   #refusal(info: CommandInfo, args: readonly ByteString[]): ErrorReply | null {
     if (this.#ownership.hasAllSlots) return null
     if (isAboutAllKeys(info) || isScan(info)) return ALL_GROUPS

@@ -160,7 +160,10 @@ export class ScriptCommands {
       : this.#scripts.add({ ...script, confirmedMs: this.#clock.monotonicMs() })
   }
 
-  /** The recheck runs in the background, so a group keeps running its scripts while the storing group is down. */
+  /**
+   * Whether the cached script may be used without a lookup. It is revalidated in the background, so a group keeps running
+   * its scripts while the group that stores them is down.
+   */
   #isTrusted({ ownership }: Evaluation, script: CachedScript): boolean {
     if (ownership.hasSlot(SCRIPT_SLOT)) return false
     const nowMs = this.#clock.monotonicMs()

@@ -28,7 +28,7 @@ export class ScriptPermissions {
   }
 
   #checkerOf(rules: readonly ByteString[]): RuleChecker {
-    // Rules contain no line breaks.
+    // A line break is a safe separator, because rules contain none.
     const text = rules.join('\n')
     let checker = this.#checkers.get(text)
     if (checker === undefined) {

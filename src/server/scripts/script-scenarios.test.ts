@@ -97,7 +97,7 @@ test('the limits of pipelined entries do not split a batch of scripts', async ()
   assert.ok(groupAt(leader).commit - before < 10, `${groupAt(leader).commit - before} entries`)
 })
 
-test('a batch that stops at a maintenance command takes all commands before the next script', async () => {
+test('a batch that stops at a maintenance command still includes all commands before the next script', async () => {
   const script = { kind: 'client', args: ['eval', 'return 1', '0'], session: null }
   const write = { kind: 'client', args: ['set', 'a', '1'], session: null }
   const maintenance = { kind: 'collectGarbage', limit: 1 }

@@ -1,4 +1,4 @@
-/** A node's scripting service: the preparer of each data group, and SCRIPT KILL. */
+/** A node's scripting service: evaluates each data group's scripts before they are logged, and implements SCRIPT KILL. */
 import type { ByteString } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import type { GroupId } from '../../base/ids.ts'

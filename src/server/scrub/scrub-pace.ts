@@ -8,8 +8,8 @@ import { type Clock, sleep } from '../../env/clock.ts'
 /** The work between two pauses. The last chunk of a slice may take as long again. */
 const SLICE_MS = 2
 /**
- * Nine times a slice, unless a caller is waiting. This limits CPU time, which many small frames use more than
- * bytes.
+ * The pause between slices of a throttled scrub: nine times the length of a slice. It bounds CPU time, which depends more on
+ * the number of frames than on their bytes.
  */
 const PAUSE_MS = 18
 /** Shorter pauses are accumulated, because each costs a timer. */
@@ -19,7 +19,7 @@ export class ScrubPace {
   readonly #clock: Clock
   readonly #bytesPerSecond: number
   #sliceStartMs = Number.NEGATIVE_INFINITY
-  /** The time at which the bytes read so far are due at the configured rate. */
+  /** The earliest time at which the configured rate would have allowed the bytes read so far. */
   #dueMs = Number.NEGATIVE_INFINITY
   #bytes = 0
   #isUnthrottled = false
@@ -35,7 +35,7 @@ export class ScrubPace {
     return this.#bytes
   }
 
-  /** If hurried, ignores the byte rate and only yields between slices. */
+  /** An unthrottled scrub ignores the byte rate and only yields between slices. */
   setUnthrottled(isUnthrottled: boolean): void {
     this.#isUnthrottled = isUnthrottled
   }

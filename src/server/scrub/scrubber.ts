@@ -16,7 +16,7 @@ import { ScrubPace } from './scrub-pace.ts'
 import type { ScrubPart } from './scrub-parts.ts'
 import { readScrubTimes, writeScrubTimes } from './scrub-record.ts'
 
-/** Delayed, because startup already causes many reads. */
+/** The delay before the first poll, because startup already causes many reads. */
 const FIRST_POLL_MS = 300_000
 const POLL_MS = 60_000
 /** Only the most recent findings are kept. */

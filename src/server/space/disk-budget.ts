@@ -19,13 +19,19 @@ import {
 } from '../../storage/space/space-budget.ts'
 
 const MIB = 1024 * 1024
-/** A measurement is not atomic, and one taken as a compaction ends is far off. A change of state is measured again. */
+/**
+ * The number of extra measurements that must confirm a change between full and not full. A measurement is not atomic, and is
+ * inaccurate if a compaction ends during it.
+ */
 const CONFIRMATIONS = 2
 const CONFIRM_DELAY_MS = 25
-/** With this much available the reserve is not urgent, so a short-lived node never writes it. */
+/** With this much space available, creating the reserve file is delayed, so a short-lived node never writes it. */
 const SUFFICIENT_BYTES = 4_096 * MIB
 const RESERVE_DELAY_MS = 60_000
-/** While it is being stored, a write is also in the node's WAL and in the engine's. */
+/**
+ * The peak disk usage per written byte. While a write is being stored, it also has copies in the node's WAL and in the
+ * engine's WAL.
+ */
 const PEAK_COST_FACTOR = STORED_COST_FACTOR + 2
 const HINT = 'Reads and deletes continue. Delete data or add disk space; writes then resume automatically.'
 
@@ -52,7 +58,7 @@ export type Measurement = SpaceBudget & {
   readonly reserveBytes: number
   /** The running total of admitted bytes that this measurement covers. */
   readonly admittedBytes: number
-  /** The same for applied bytes, which include what a follower replicates. */
+  /** The running total of applied bytes that this measurement covers. It includes the writes that a follower replicates. */
   readonly appliedBytes: number
 }
 

@@ -1,6 +1,6 @@
 /**
- * What the members of a group do when their disks fill at different times (docs/operations/disk-space.md). A follower stores whatever its
- * leader accepts, so a local budget alone would not protect it.
+ * Coordinates the members of a group when their disks fill at different times (docs/operations/disk-space.md). A follower
+ * stores whatever its leader accepts, so a local budget alone would not protect it.
  *
  * A node whose disk is full sends a report to its peers, and each replies with its own. It keeps reporting until a
  * snapshot of each of its groups would fit.
@@ -63,7 +63,7 @@ export class PeerSpace {
     })
   }
 
-  /** This node or a peer. */
+  /** Whether the disk of this node or of any peer is full. */
   get isAnyFull(): boolean {
     return (
       this.#level > Level.available ||
@@ -81,12 +81,15 @@ export class PeerSpace {
     return this.#paused
   }
 
-  /** As the peer last reported it. */
+  /** The state of the peer's replica of the group, as the peer last reported it. */
   replicaOf(group: GroupId, peer: ReplicaId): ReplicaReport | undefined {
     return this.#reports.get(peer)?.replicas.get(group)
   }
 
-  /** A snapshot is staged beside the old state, and the compaction that removes the old state may copy it once more. */
+  /**
+   * Whether a Raft snapshot of the group fits on this disk. It is staged beside the old state, and the compaction that
+   * removes the old state may copy it once more.
+   */
   acceptsSnapshot(group: AnyGroup): boolean {
     if (group.id === CONTROL_GROUP) return true
     if (this.#level !== Level.available) return 2 * this.#leaderBytes(group) <= this.#freeBytes

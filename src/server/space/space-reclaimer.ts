@@ -16,7 +16,10 @@ import type { DiskBudget, Measurement } from './disk-budget.ts'
 
 /** With space available, an engine is compacted when this share of it, and half a WAL segment, has been deleted. */
 const GARBAGE_SHARE = 1 / 4
-/** On a full disk, deleting this share of the resume margin is enough. */
+/**
+ * On a full disk, an engine is compacted once the deleted data reaches this fraction of the free space needed to resume
+ * writes.
+ */
 const FULL_GARBAGE_SHARE = 1 / 64
 /** With space available, the pause after a compaction as a multiple of its duration. */
 const PAUSE_FACTOR = 4
@@ -39,7 +42,7 @@ type Attempt = {
   readonly replacedBytes: number
   /** The smallest size of the engine since then. */
   dataBytes: number
-  /** Free space with which the output did not fit; null if the engine was compacted. */
+  /** The free space at which the compaction's output did not fit; null if the engine was compacted. */
   readonly lackedAtBytes: number | null
   readonly episode: number
 }
@@ -68,7 +71,7 @@ export class SpaceReclaimer {
     return compacting !== null && compacting.group.store.writtenBytes >= compacting.writtenBytesMax
   }
 
-  /** On a full disk, writes since the last compaction have taken as much of the compaction headroom as they may. */
+  /** Whether the disk is full and the writes since the last compaction have used up their share of the compaction headroom. */
   isBehindRewrites(group: AnyGroup): boolean {
     const { shortage, latest } = this.#sources.budget
     if (shortage === null || latest === null) return false
@@ -93,7 +96,7 @@ export class SpaceReclaimer {
     for (const group of groups()) {
       if (!group.isRunning || group.health.kind !== 'healthy') continue
       if (budget.shortage === null) this.#rewriteBaselines.set(group, group.store.writtenBytes)
-      // An idle group would keep FLUSHALL in memory indefinitely.
+      // Flush a pending FLUSHALL to the engine, because an idle group would keep it in memory indefinitely.
       if (group.store.hasUnflushedClear) group.store.flush()
       const found = budget.latest
       const usage = found?.engines.get(groupEngineName(group.id))
@@ -115,7 +118,7 @@ export class SpaceReclaimer {
       return true
     if ((last?.lackedAtBytes ?? null) === null && this.isBehindRewrites(group)) return true
     if (last !== undefined) last.dataBytes = Math.min(last.dataBytes, usage.dataBytes)
-    // Overwrites, such as those of a shard compaction, must not use up the rest of the budget.
+    // Compact before overwrites, such as those of a shard compaction, use up the rest of the budget.
     const overwrittenBytes = Math.min(
       group.store.replacedBytes - (last?.replacedBytes ?? 0),
       usage.dataBytes - (last?.dataBytes ?? 0),
@@ -125,7 +128,7 @@ export class SpaceReclaimer {
       const bytesMin = Math.max(usage.dataBytes * GARBAGE_SHARE, plan.segmentBytes / 2)
       return garbageBytes >= bytesMin && clock.monotonicMs() >= this.#pausedUntilMs
     }
-    // Deletes from before a restart are not counted, so each episode starts with one compaction.
+    // Deletes from before a restart are not counted, so always compact once after the disk becomes full.
     const candidateBytes = last?.episode === this.#episode ? garbageBytes : usage.dataBytes
     return candidateBytes >= plan.resumeMarginBytes * FULL_GARBAGE_SHARE
   }

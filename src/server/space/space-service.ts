@@ -120,7 +120,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
   }
 
   acceptsSnapshot(id: GroupId): boolean {
-    // Replicas recover before the first measurement, and a leader may already be retrying a snapshot that does not fit.
+    // Refuse snapshots until the first measurement. Replicas recover before it, and a leader may already be retrying a snapshot
+    // that does not fit.
     if (!this.#isStarted && id !== CONTROL_GROUP) return false
     const group = this.#node.groupHere(id)
     return group === null || this.#peers.acceptsSnapshot(group)

@@ -16,7 +16,7 @@ test('a Redis command that the first release lacks declares a minimum version', 
   assert.equal(atFirst.length, 77, 'give the new command a minimumVersion; never change this number')
 })
 
-test('a write carries a limit only from version 2, and only if it is not the default', () => {
+test('a write carries its value size limit only from version 2, and only if it is not the default', () => {
   for (const command of [SET, EXEC]) {
     assert.equal(withValueLimit(command, 1_024, 1), command)
     assert.equal(withValueLimit(command, VALUE_BYTES_MAX, 2), command)

@@ -25,7 +25,7 @@ export async function controlUpgrade(
     return failure(message, 'Check the log and the disk there, then repeat the command.')
   }
   if (action === 'hold') {
-    // Through the log, so that a version entry proposed before the hold is applied first.
+    // Send a barrier through the log, so that a version entry proposed before the hold is applied first.
     const barrier = await askCluster(router, { kind: 'read' }, true)
     if (barrier.kind === 'error') return barrier
     if (upgrade.clusterVersion > version) {

@@ -132,7 +132,10 @@ export class UpgradeService {
     this.#task?.cancel()
   }
 
-  /** Above the cluster version this follows the last poll, and is false for a member that did not answer. */
+  /**
+   * Whether the member supports `version`. Above the cluster version, the result comes from the last poll and is false for a
+   * member that did not answer.
+   */
   memberSupports(member: NodeId, version: number): boolean {
     if (version <= this.#clusterVersion) return true
     return (this.#members.find(({ nodeId }) => nodeId === member)?.supported?.max ?? 0) >= version
@@ -172,7 +175,8 @@ export class UpgradeService {
     if (polled === null || this.#isStopped) return
     const members = await this.broadcast(polled, { action: 'report', version: 0 })
     this.#members = members
-    // A join or restart that was logged during the poll invalidates it. The state machine checks joins that follow the version entry.
+    // Discard the poll's result if a join or restart was logged meanwhile. The state machine checks joins that follow the version
+    // entry.
     if (this.#isStopped || catalog() !== polled || !isCatalogSettled()) return
     const version = Math.min(this.#ceiling, agreedVersion({ clusterVersion: this.#clusterVersion, members }))
     if (version > this.#clusterVersion) controlGroup()?.raiseVersion(version)

@@ -29,7 +29,7 @@ export type UpgradeStatus = {
   readonly maxValueBytes: number
 }
 
-/** The highest version that every member supports and none holds back. */
+/** The highest version that every member supports and that no member's hold forbids. */
 export function agreedVersion({ clusterVersion, members }: ClusterVersions): number {
   const limits = members.map(({ supported, hold }) =>
     supported === null ? clusterVersion : Math.min(supported.max, hold ?? supported.max),

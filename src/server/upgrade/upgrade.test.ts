@@ -46,7 +46,7 @@ async function settledVersions({ cluster }: Scenario): Promise<readonly (number 
   return cluster.nodes.map(({ running }) => running?.status().upgrade?.clusterVersion)
 }
 
-test('the version rises only when no member is older, unreachable or held', async () => {
+test('the cluster version rises only when no member is older, is unreachable or has a version hold', async () => {
   const [scenario, n1, n2, n3] = await begin(3, { holdClusterVersion: 1 })
   const blockers = (): unknown => n1.running?.status().upgrade?.blockers
   await restart(scenario, n3, NO_HOLD, 1)
@@ -93,7 +93,7 @@ test('a command above the cluster version is refused, and so is its whole transa
   assert.deepEqual(await call(scenario, node, 'INCR n'), { kind: 'integer', value: 1 })
 })
 
-test("the gateway's value limit decides a write on every replica", async () => {
+test('every replica applies the value size limit of the gateway that received the write', async () => {
   const [scenario, n1, n2, n3] = await begin(3)
   await restart(scenario, n2, SMALL)
   const half = 'x'.repeat(600)
@@ -115,7 +115,7 @@ test("the gateway's value limit decides a write on every replica", async () => {
 })
 
 for (const holdClusterVersion of [1, 2]) {
-  test(`at version ${holdClusterVersion}, a replay under another value limit repeats each decision`, async () => {
+  test(`at version ${holdClusterVersion}, WAL replay under a changed value limit gives the original results`, async () => {
     for (const [before, after, reply, length] of [
       [4_096, 1_024, OK, LARGE_VALUE.length],
       [1_024, 4_096, TOO_LONG, 0],

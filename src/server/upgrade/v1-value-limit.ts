@@ -49,7 +49,10 @@ async function readV1Limit(disk: Disk): Promise<number | null> {
   return typeof found?.bytes === 'number' && found.crc32 === crc32(String(found.bytes)) ? found.bytes : null
 }
 
-/** The first release recorded neither its limit nor its replies: only the operator knows whether it accepted a larger write. */
+/**
+ * Throws if the WAL has an unapplied write above this node's limit. The first release recorded neither its limit nor its
+ * replies, so only the operator knows whether that write was accepted.
+ */
 async function refuseAmbiguousTail(
   world: World,
   { maxValueBytes, logSegmentBytes }: NodeOptions,
@@ -107,10 +110,10 @@ function redisCommands(command: KvCommand): readonly (readonly ByteString[])[] {
   return command.kind === 'client' ? [command.args] : []
 }
 
-/** As far as the arguments show it: APPEND, and RESTORE of a compressed payload, can produce more. */
+/** The value size that the arguments imply. APPEND, and RESTORE of a compressed payload, can produce a larger value. */
 function valueBytes(args: readonly ByteString[]): number {
   const offset = args[0] === 'setrange' ? Number(args[2]) || 0 : 0
   const bytes = offset + args.slice(2).reduce((most, { length }) => Math.max(most, length), 0)
-  // Every setting refuses more than the maximum.
+  // Ignore a value above the absolute maximum, because it was refused under any configured limit.
   return bytes > VALUE_BYTES_MAX ? 0 : bytes
 }

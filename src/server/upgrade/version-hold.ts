@@ -1,8 +1,8 @@
 /**
  * The operator's hold on the cluster version. It is local to a node, because a version-1 cluster has no replicated command
- * that could record it. One held member is enough: the version rises only when every member agrees.
+ * that could record it. A hold on one member is enough: the version rises only when every member agrees.
  *
- * Failure model: a hold is durable before it is acknowledged. A torn or corrupt file holds the current version.
+ * Failure model: a hold is durable before it is acknowledged. A torn or corrupt file counts as a hold at the current version.
  */
 import type { Disk } from '../../env/disk.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'

@@ -18,7 +18,10 @@ type AccessNode = {
   readonly isServing: boolean
 }
 
-/** How long a node that is cut off from the control group keeps serving stored users. It must outlast an election. */
+/**
+ * How long a node that is partitioned from the control group keeps accepting the users in its local copy. It must outlast an
+ * election.
+ */
 export function accessLeaseMs(electionTimeoutMs: number): number {
   return Math.max(10_000, 5 * electionTimeoutMs)
 }
@@ -32,13 +35,13 @@ export function wireAccess(node: AccessNode): AccessService {
     hasher: passwordHasher,
     password: () => node.configuration.password,
     leaseMs: accessLeaseMs(node.options.electionTimeoutMs),
-    // Until the node serves, its cluster version may still be the initial one.
+    // Report no version limit until the node is serving, because the stored cluster version may not be loaded yet.
     clusterVersion: () => (node.isServing ? node.upgrade.clusterVersion : Number.POSITIVE_INFINITY),
     submit: (command) => submit(node, command),
   })
 }
 
-/** After a failed read, the next lease renewal brings the change instead. */
+/** Watches the access record in the local replica. If a read fails, the next lease renewal fetches the change. */
 export function watchAccess(access: AccessService, logger: Logger): RecordWatcher {
   return new RecordWatcher(
     ACCESS_KEY,

@@ -42,7 +42,10 @@ export function wireBackups(node: NodeContext, frozen: FrozenStates): BackupServ
   })
 }
 
-/** Every node serves its log to the archiver. Only one with `archive-interval` holds entries for it, and can become it. */
+/**
+ * Every node serves its log to the archiver. Only a node with `archive-interval` set retains entries until they are
+ * archived, and can become the archiver.
+ */
 export function wireArchive(
   node: NodeContext,
   space: SpaceService,
@@ -57,7 +60,7 @@ export function wireArchive(
   const hold = new LogHold({
     clock,
     groups: () => node.host?.groups.values() ?? [],
-    // The cluster version is unknown while the replicas recover.
+    // Also retain entries during startup, because the cluster version is unknown while the replicas recover.
     mayHold: () => (isSupported() || !node.isServing) && hasSpace(),
     bytesMax: archive?.heldBytesMax ?? HELD_BYTES_MAX,
   })

@@ -46,7 +46,8 @@ export function startBootstrap(
     isStopping: () => node.isStopping,
     onFailure: (error: Error) => node.fail(error),
   }
-  // A later attempt may come from a node that lost its catalog, in a cluster with older members.
+  // Initialise the cluster version only on the first attempt. A later attempt may come from a node that lost its catalog, in a
+  // cluster whose members run older releases.
   if (isFirst) node.upgrade.bootstrap()
   bootstrapCluster(parts, { kind: 'bootstrap', clusterId, node: facts, groups }, isFirst)
 }

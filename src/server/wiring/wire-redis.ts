@@ -80,7 +80,7 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
 function recordScriptDenial(facts: ServerFacts, { caller, info, denial }: ScriptDenial): void {
   const { user, address } = caller
   const nowMs = facts.monotonicMs()
-  // The leader knows only the address and the user of another node's client.
+  // Use a placeholder session for a client of another node, of which the leader knows only the address and the user.
   const session =
     [...facts.sessions()].find(({ remoteAddress }) => remoteAddress === address) ??
     createRedisSession({ id: 0, remoteAddress: address, localAddress: '', nowMs, principal: null })

@@ -6,7 +6,7 @@ import type { GroupId } from '../../base/ids.ts'
 import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 
-/** The term, kind and payload length of an entry take at most this much. */
+/** The maximum encoded size of an entry's term, kind and payload length. */
 const ENTRY_OVERHEAD_BYTES = 16
 
 /** The digest of a group's state after the entry at `index`. */

@@ -27,9 +27,12 @@ const MAGIC = 'HFLA'
 /** The magic string and the length of the header. */
 export const PREAMBLE_BYTES = 8
 const HEADER_BYTES_MAX = 1024 * 1024
-/** Hashing and encrypting one chunk blocks the event loop for a few milliseconds. */
+/** The chunk size. Hashing and encrypting one chunk blocks the event loop for a few milliseconds. */
 const CHUNK_BYTES = 1024 * 1024
-/** Later chunks are stored as objects of their own, because one entry can exceed the object size limit. */
+/**
+ * The maximum number of chunks inside an archive object. Further chunks are stored as separate objects, because one entry
+ * can exceed the object size limit.
+ */
 const INLINE_CHUNKS_MAX = 32
 const SEQUENCE_DIGITS = 16
 const HEX_64 = /^[0-9a-f]{64}$/
@@ -44,7 +47,7 @@ export type ArchivedRange = {
   readonly checksum: number | null
 }
 
-/** A run of objects without a gap. Only backups taken after its start can be replayed through it. */
+/** A gapless sequence of archive objects. It can be replayed only on top of backups taken after its start. */
 export type Chain = { readonly sequence: number; readonly startMs: number; readonly reason: string }
 
 export type ArchiveHeader = {
@@ -53,7 +56,10 @@ export type ArchiveHeader = {
   /** The hash of the previous header; null if there was no readable one. */
   readonly previous: string | null
   readonly chain: Chain
-  /** The start of the collection round. A restore point has every write that was acknowledged before it. */
+  /**
+   * When the archiver began to fetch this object's entries. A restore point contains every write that was acknowledged
+   * before this time.
+   */
   readonly timeMs: number
   /** No entry up to this object has a later timestamp. At least `timeMs`. */
   readonly latestMs: number
@@ -61,7 +67,10 @@ export type ArchiveHeader = {
   readonly idleUntilMs: number
   /** The chain's latest restore point, which may be this object. 0: none yet. */
   readonly restorePoint: number
-  /** No control entry in this object affects a data group, so each group may stop at any of its entries. */
+  /**
+   * True if no control group entry in this object affects a data group, so a restore may stop each group at any of its
+   * entries.
+   */
   readonly isDivisible: boolean
   readonly hasDestructive: boolean
   /** The latest earlier object with a destructive command. 0: none. */
@@ -69,7 +78,7 @@ export type ArchiveHeader = {
   readonly keyCheck: string | null
   readonly groups: readonly ArchivedRange[]
   readonly chunks: readonly ChunkName[]
-  /** The first this many chunks follow the header. */
+  /** The number of leading chunks that are stored in this object, after the header. */
   readonly inlineChunks: number
 }
 
@@ -82,7 +91,7 @@ export type StoredHeader = ArchiveHeader & {
 export type PackedObject = {
   readonly header: StoredHeader
   readonly bytes: Buffer
-  /** Must be stored before `bytes`. */
+  /** The chunks that are stored as separate objects. They must be written before `bytes`. */
   readonly overflow: readonly Chunk[]
 }
 
@@ -104,7 +113,7 @@ export function overflowObject(clusterId: string, sequence: number, hash: string
   return `${overflowPrefix(clusterId)}${padded(sequence)}-${hash}`
 }
 
-/** The sequence in the name of an archive or overflow object; NaN for a foreign object. */
+/** The sequence number in the name of an archive or overflow object; NaN for any other object. */
 export function sequenceOf(name: string): number {
   return Number(/\/(\d{16})(-[0-9a-f]{64})?$/.exec(name)?.[1])
 }
@@ -152,7 +161,7 @@ export function headerEnd(bytes: Buffer, corrupt: Corrupt): number {
 
 /** `bytes` must include the whole header of the object called `name`. */
 export function decodeHeader(bytes: Buffer, name: string, corrupt: Corrupt): StoredHeader {
-  // Copied, so that a header does not retain its object.
+  // Copy the bytes, so that a header does not keep the whole object in memory.
   const frame = Buffer.from(bytes.subarray(PREAMBLE_BYTES, headerEnd(bytes, corrupt)))
   const { format, ...header } = unframeManifest(frame, JSON.parse, corrupt) as ArchiveHeader & {
     readonly format: unknown

@@ -24,12 +24,12 @@ import {
   sequenceOf,
 } from './archive-object.ts'
 
-/** Enough for the header of a cluster with 30 groups. */
+/** The size of the first read of a header. It covers the header of a cluster with 30 groups. */
 const HEADER_READ_BYTES = 4_096
-/** With objects of up to about 16 MiB, this bounds the memory of a sequential read. */
+/** The number of objects to prefetch. With objects of up to about 16 MiB, this bounds the memory of a sequential read. */
 const READ_AHEAD_OBJECTS = 6
 
-/** The first and last stored sequence. */
+/** The first and last stored sequence number. */
 export type Bounds = { readonly first: number; readonly last: number }
 
 /** An object whose checksums are verified. */
@@ -44,7 +44,7 @@ export class Archive {
     this.clusterId = clusterId
   }
 
-  /** Null if the archive is empty. `known` is a sequence near the end, which saves requests. */
+  /** Returns null if the archive is empty. `known` is a sequence number near the end, which saves requests. */
   async bounds(known = 0): Promise<Bounds | null> {
     const [first] = await this.#list(0, 1)
     if (first === undefined) return null
@@ -52,7 +52,7 @@ export class Archive {
     let low = page.at(-1)
     if (low === undefined) return known === 0 ? null : this.bounds()
     if (page.length < OBJECT_LIST_MAX) return { first, last: low }
-    // `low` exists, and nothing follows `high`.
+    // Binary search for the last object: object `low` exists, and no object follows `high`.
     let high = 2 * low
     while ((await this.#list(high, 1)).length > 0) high *= 2
     while (low < high) {
@@ -64,7 +64,7 @@ export class Archive {
     return { first, last: low }
   }
 
-  /** Cheaper than `bounds`, which lists. */
+  /** Whether the object exists. Cheaper than `bounds`, which sends list requests. */
   async has(sequence: number): Promise<boolean> {
     return (await this.#source.store.head(archiveObject(this.clusterId, sequence))) !== null
   }
@@ -223,7 +223,7 @@ export async function listArchivedClusters(store: ObjectStore): Promise<readonly
   for (let [next] = await store.list(ARCHIVES, { limit: 1 }); next !== undefined; ) {
     const [, id = '', sequence] = next.name.split('/')
     if (sequence !== undefined) ids.push(id)
-    // The letter sorts after every sequence.
+    // Skip to the next cluster: "z" sorts after every sequence number.
     const after = `${archivePrefix(id)}z`
     ;[next] = await store.list(ARCHIVES, { after: after > next.name ? after : next.name, limit: 1 })
   }

@@ -71,9 +71,9 @@ export async function removeBackups(store: ObjectStore, names: readonly string[]
 }
 
 /**
- * Removes every run that no manifest references, and returns their count. `hold` confirms that the caller
- * still has the lease. A process could stall after that check and resume without the lease, so only runs
- * listed before the manifests were read are candidates, never those of a new holder.
+ * Removes every run that no manifest references, and returns their count. `hold` confirms that the caller still has the
+ * lease. A process could stall after that check and resume without the lease, so it removes only runs that it listed before
+ * reading the manifests, which excludes the runs of a new lease holder.
  */
 export async function removeGarbage(store: ObjectStore, hold: () => Promise<void>): Promise<number> {
   const ids = await listRuns(store)

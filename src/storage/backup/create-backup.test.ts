@@ -132,7 +132,7 @@ describe('a flipped bit', () => {
     await workload.assertAllIntact()
   })
 
-  test('during a backup fails it, and the next backup is full and independent', async () => {
+  test('during a backup fails that backup, and the next one is a full backup with new objects', async () => {
     const workload = new BackupWorkload('rot on the way')
     workload.edit(0, 60)
     const { manifest: before } = await workload.backup()
@@ -274,7 +274,7 @@ test('corruption in any key file makes the next backup full, never incorrect', a
   await workload.assertAllIntact()
 })
 
-test('two clusters that share a location do not remove the backups of each other', async () => {
+test("two clusters that share a location do not remove each other's backups", async () => {
   const workload = new BackupWorkload('neighbours')
   workload.edit(0, 10)
   for (let round = 0; round < 5; round++) await workload.backup({ isFull: true })

@@ -69,7 +69,7 @@ export type BackupRequest = {
   readonly verifies: Verification
   /** Backups older than this are removed; null keeps all. */
   readonly keepMs: number | null
-  /** The log is archived: see `chooseExpired`. */
+  /** Set if the log is archived. Keeps the newest expired backup as the base for replay (see `chooseExpired`). */
   readonly keepsBase?: boolean
   /**
    * Snapshots every group, in ascending order. The result includes all writes acknowledged before the call.
@@ -87,7 +87,7 @@ export type BackupOutcome = {
   readonly writtenBytes: number
   /** The expired backups that were removed. */
   readonly removed: readonly string[]
-  /** The backup itself is valid, but a secondary step failed. */
+  /** The error of a secondary step that failed, or null. The backup itself is valid either way. */
   readonly problem: StorageError | null
 }
 
@@ -345,7 +345,10 @@ class Attempt {
   }
 }
 
-/** A key file only saves work, and the space it takes could cause client writes to be rejected. */
+/**
+ * Throws if the disk is too full for a key file. A key file is only an optimisation, and the space it takes could cause
+ * client writes to be rejected.
+ */
 async function assertFreeSpace(disk: Disk): Promise<void> {
   const { freeBytes, totalBytes } = await disk.freeSpace()
   if (freeBytes >= totalBytes * FREE_SHARE_MIN) return

@@ -14,7 +14,7 @@ import { makeRunId } from './backup-name.ts'
 
 const JOB = 'job'
 const RENEW_MS = 60_000
-/** Longer than any expected clock skew or upload. */
+/** The lease duration, which exceeds any expected clock skew or upload time. */
 const EXPIRY_MS = 10 * 60_000
 
 /** A run that is being written. */
@@ -115,7 +115,7 @@ async function put({ store }: LeaseWorld, record: JobRecord, condition: PutCondi
     const found = await store.head(JOB)
     if (found === null) throw error
     if (decode(await store.get(JOB))?.token === record.token) return found.version
-    // A service may leave both of two concurrent writers without a response.
+    // The store may answer neither of two concurrent writers, so report a conflict if the object has changed.
     const isUnchanged = condition.kind === 'ifVersion' && condition.version === found.version
     if (isUnknown(error) && !isUnchanged) throw storageError('objectChanged', { cause: error })
     throw error

@@ -15,11 +15,14 @@ import { recordLanes } from '../../base/hash64.ts'
 import type { Disk, DiskFile } from '../../env/disk.ts'
 
 const BLOCK_BYTES = 256 * 1024
-/** A block ends after the entry that fills it, and a key is at most 1 MiB. */
+/** The maximum block size. A block ends after the entry that fills it, and a key is at most 1 MiB. */
 const BLOCK_BYTES_MAX = 2 * 1024 * 1024
 const HEADER_BYTES = 8
 const FINGERPRINT_BYTES = 8
-/** For longer values the record hash has only 32 bits, too few to detect every change. */
+/**
+ * Values longer than this are fingerprinted with SHA-256. For them the record hash has only 32 bits, too few to detect every
+ * change.
+ */
 const HASHED_VALUE_BYTES = 256
 
 export type KeyFile = { readonly path: string; readonly entries: number; readonly sizeBytes: number }
@@ -28,7 +31,7 @@ export class KeyFileUnusable extends Error {
   override readonly name = 'KeyFileUnusable'
 }
 
-/** Call immediately after `recordHash` for the same record: this reads the `recordLanes` that it set. */
+/** Call immediately after `recordHash` for the same record: this reads the hash words that it left in `recordLanes`. */
 export function fingerprintOf(value: ByteString): ByteString {
   if (value.length > HASHED_VALUE_BYTES) {
     return createHash('sha256').update(value, 'latin1').digest('latin1').slice(0, FINGERPRINT_BYTES)

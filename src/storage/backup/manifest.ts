@@ -26,7 +26,7 @@ import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifes
 import type { Run } from '../objects/run-records.ts'
 
 export const MANIFEST_FORMAT = FORMAT_VERSIONS.backupManifest
-/** Twice the size needed for 256 groups with 24 runs each. */
+/** The maximum manifest size: twice that needed for 256 groups with 24 runs each. */
 export const MANIFEST_BYTES_MAX = 4 * 1024 * 1024
 const HEX_64 = /^[0-9a-f]{64}$/
 const RUN_ID = /^[0-9a-f]{24}$/
@@ -37,7 +37,7 @@ export type Verification = (typeof VERIFICATIONS)[number]
 
 export type GroupBackup = {
   readonly group: number
-  /** The applied record, in base64. */
+  /** The group's applied-state record, in base64. */
   readonly applied: string
   readonly digest: string
   readonly records: number
@@ -48,7 +48,7 @@ export type GroupBackup = {
 export type Manifest = {
   readonly name: string
   readonly madeMs: number
-  /** When the oldest runs were made. */
+  /** The time of the full backup that this backup builds on. */
   readonly fullMs: number
   readonly clusterId: string
   readonly nodeId: string

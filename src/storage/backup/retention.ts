@@ -45,8 +45,8 @@ export function manifestsOf(backups: readonly StoredBackup[], clusterId: string)
 }
 
 /**
- * Among the backups of one cluster, the names of those that are older than `keepMs` and not protected. With `keepsBase`,
- * the newest of them stays too: the start of the retention period is restored by replaying the log archive on it.
+ * Returns the names of one cluster's backups that are older than `keepMs` and not protected by `lastGood`. With `keepsBase`,
+ * the newest of them is kept, because restoring to the start of the retention period replays the log archive on top of it.
  */
 export function chooseExpired(
   backups: readonly StoredBackup[],

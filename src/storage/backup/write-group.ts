@@ -9,13 +9,13 @@ import type { KeyValue } from '../../base/machine.ts'
 import type { RunWriter } from '../objects/run-writer.ts'
 import { fingerprintOf, type KeyFileReader, type KeyFileWriter } from './key-file.ts'
 
-/** A hash lane that never ends a chunk before its maximum size. */
+/** A record hash value that never triggers a chunk boundary before the chunk's maximum size. */
 const NO_BOUNDARY_LANE = 0xffff_ffff
 
 /** A snapshot of a group's state at one log index. */
 export type StateSource = {
   readonly group: number
-  /** The applied record. */
+  /** The group's applied-state record. */
   readonly applied: ByteString
   /** The state hash that the replica maintains. */
   readonly digest: string
@@ -42,7 +42,7 @@ export async function writeGroup({ source, run, before, keys, yieldLoop }: Group
   for await (const page of source.pages()) {
     for (const { key, value } of page) {
       hash.add(source.partitionOf(key), key, value)
-      // Read the lane now, because hashing the next record overwrites it.
+      // Read the hash word now, because hashing the next record overwrites it.
       const lane = recordLanes[0] as number
       const fingerprint = before === null && keys === null ? '' : fingerprintOf(value)
       if (before !== null && before.key !== null && before.key < key) await skipTo(run, before, key)

@@ -6,7 +6,10 @@ import { StorageError } from '../../base/errors/errors.ts'
 import { DiskFault } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 
-/** The backoff between attempts doubles, for a total of a few seconds. */
+/**
+ * The number of failed reads after which a file counts as corrupt. The backoff between attempts doubles, for a total of a
+ * few seconds.
+ */
 const ATTEMPTS_MAX = 5
 
 export class FailedReads {

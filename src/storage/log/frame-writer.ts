@@ -32,7 +32,7 @@ const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const VARINT_BYTES_MAX = 8
 /** Upper bound on the size of a record's numeric fields, excluding its byte strings. */
 const RECORD_NUMBERS_BYTES_MAX = 1 + 6 * VARINT_BYTES_MAX
-/** Ensures that a `loss` record fits in the same sector as its `start` record. */
+/** The maximum length of a `loss` record's detail, so that the record fits in the same sector as its `start` record. */
 const LOSS_DETAIL_LENGTH_MAX = 100
 
 export type SegmentStart = {

@@ -97,7 +97,7 @@ export class GroupReplay {
     if (this.#base !== null) {
       index.setBase(this.#base.position, this.#base.membership, this.#base.segment, true)
     }
-    // The lost entries may include committed ones.
+    // The lost entries may include committed ones, so clamp the commit index to the last recovered entry.
     const isBeyond = corruption !== null && hardState.commit > index.last
     const recovered = {
       group: this.#group,

@@ -57,7 +57,8 @@ export class GroupTracker {
         bytes += newCorruptionBytes + (known === undefined ? 0 : boundOfCorruption(known))
       }
     }
-    // One tag per sector, including the sectors that hold the displaced bytes.
+    // Each sector needs one tag byte. The bytes that tags replace move to the end of the frame, where their sectors need tags
+    // too.
     bytes += Math.ceil(bytes / 256)
     assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
     return bytes
@@ -128,7 +129,8 @@ export class GroupTracker {
     const { group, base, membership, entries, hardState } = record
     const index = this.#indexOf(group)
     const corruption = this.corruptGroups.get(group)
-    // The record that reset the group may be among those lost. The indexed base then predates the reset.
+    // Accept the new base of a corrupt group: the record that reset the group may have been lost, in which case the base in the
+    // index predates the reset.
     if (corruption !== undefined) index.setBase(base, membership, segment, false)
     // A lost vote may have become readable again. The replica never saw it, so it still counts as lost.
     if (corruption?.isVoteLost === true) index.hardState = null

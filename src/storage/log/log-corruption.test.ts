@@ -202,7 +202,7 @@ describe('deleting the active segment of a running WAL', () => {
   })
 })
 
-test('the loss of the segment named by a seal is detected, even if all later segments are lost too', async () => {
+test('the loss of the segment named by a seal record is detected, even if all later segments are lost too', async () => {
   const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
   for (let index = 1; index <= 3; index++) await put(entries(1, index, 1, 1000))
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
@@ -236,7 +236,7 @@ test('every open detects the loss of the newest segment, even if the preallocate
   for (const fault of ['breakSector', 'zeroSector', 'flipBit'] as const) {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
-    // Startup continues in a new segment that no seal names.
+    // Startup continues in a new segment, which no `seal` record refers to.
     sim.crash()
     const log = await openLogOn(sim)
     await append(log, entries(1, 2, 1, 100))
@@ -257,7 +257,7 @@ test('every open detects the loss of the newest segment, even if the preallocate
 })
 
 describe('repair', () => {
-  test('corruption is reported until a repaired record is durable, even after new entries arrive', async () => {
+  test('corruption is reported until the repair record is durable, even after new entries arrive', async () => {
     const { sim, put } = await simpleLog()
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 100))
     sim.kill()
@@ -399,8 +399,7 @@ describe('repair', () => {
     assert.deepEqual([log.takeRecovered()[0]?.corruption, log.losses], [null, []])
     for (let index = 7; index <= 12; index++) await append(log, entries(1, index, 1, 20))
 
-    // So are the sectors after the last synced frame of the failed segment, and those of the preallocated
-    // one.
+    // The sectors after the last synced frame of the failed segment hold no live data, nor do those of the preallocated segment.
     for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
     const active = lastUsedSegment(sim)
     const prepared = segmentsOf(sim).at(-1) as string
@@ -495,7 +494,7 @@ describe('repair', () => {
     )
   })
 
-  test('is not needed where later records replaced all that was lost', async () => {
+  test('is not needed if later records replaced all the lost ones', async () => {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
     await put(entries(1, 2, 1, 100))

@@ -18,7 +18,7 @@ export const LOG_VERSION = FORMAT_VERSIONS.wal
 /** A frame with more groups than this omits its group list. */
 export const LISTED_GROUPS_MAX = 1024
 export const GROUPS_UNLISTED = 0xffff
-/** A larger batch is a bug in the caller, which must limit how much it queues. */
+/** The maximum frame size. A larger batch is a bug in the caller, which must limit how much it queues. */
 export const FRAME_BYTES_MAX = 1024 * 1024 * 1024
 
 /** The first eight bytes of a segment: "HFLOGSEG". */
@@ -110,7 +110,7 @@ export function sectorsFor(bytes: number): number {
   return Math.ceil(bytes / SECTOR_BYTES)
 }
 
-/** Where the group list ends and the displaced bytes begin. */
+/** The offset just after the group list. The bytes that sector tags replaced are stored from there on (see `putTags`). */
 export function displacedStart(recordBytes: number, listedGroups: number): number {
   return FRAME_HEADER_BYTES + recordBytes + 4 * listedGroups
 }

@@ -1,8 +1,8 @@
 /**
  * Removes the oldest WAL segments, one at a time, once no group needs their records.
  *
- * For crash safety, each step is durable before the next begins: copy the live records forward, raise the
- * floor, then remove each file and sync the directory.
+ * For crash safety, each step is durable before the next begins: copy the live records forward, raise the floor (the number
+ * of the oldest live segment), then remove each file and sync the directory.
  */
 import assert from 'node:assert/strict'
 import type { Entry } from '../../base/log-entry.ts'

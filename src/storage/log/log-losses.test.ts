@@ -1,6 +1,6 @@
 /**
- * A loss that cannot be attributed to groups may hide an entire group, so every open reports it until it is
- * settled.
+ * A loss that cannot be attributed to specific groups may include an entire group, so every open reports it until
+ * `settleLosses` clears it.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -68,7 +68,7 @@ test('a loss is still reported after a reopen, and after all segments from that 
   assert.equal((await openLogOn(sim)).losses.length, 1)
 })
 
-test('a loss that only a seal reveals is still reported after a crash during the open that found it', async () => {
+test('a loss that only a seal record reveals is still reported after a crash during the open that found it', async () => {
   for (let calls = 0, isOpened = false; !isOpened; calls++) {
     const sim = createSimDisk({ random: createSimRandom(`seal ${calls}`) })
     const log = await openLogOn(sim)
@@ -86,7 +86,7 @@ test('a loss that only a seal reveals is still reported after a crash during the
   }
 })
 
-test('a loss is settled, permanently, only when the WAL holds every group that may have been on this node', async () => {
+test('a loss is cleared permanently, and only when the WAL holds every group that may have been on this node', async () => {
   const { sim, log } = await afterLoss()
   assert.equal(await log.settleLosses([KEPT, LOST]), false)
   assert.equal(log.losses.length, 1)
@@ -97,7 +97,7 @@ test('a loss is settled, permanently, only when the WAL holds every group that m
   assert.deepEqual((await openLogOn(sim)).losses, [])
 })
 
-test('a failure while settling leaves either the loss or the group that it hid', async () => {
+test('after a failure while clearing a loss, the loss is still reported or the lost group is recovered', async () => {
   const outcomes = new Set<string>()
   for (let calls = 0; calls < 60; calls++) {
     const { sim, log } = await afterLoss(calls)

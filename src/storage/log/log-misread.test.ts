@@ -69,7 +69,7 @@ describe('a misdirected read', () => {
     let refused = 0
     for (const path of segmentsOf(built.sim)) {
       for (const shift of SHIFTS) {
-        // Start with the file's first read, or only after its header was validated.
+        // Misdirect reads starting with the file's first read, or only after its header was validated.
         for (const from of [1, 2, 3]) {
           const copy = built.sim.fork(createSimRandom(`${path} ${shift} ${from}`))
           let seen = 0

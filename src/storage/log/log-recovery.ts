@@ -32,7 +32,7 @@ export type SegmentInfo = {
   sizeBytes: number
   /** Bytes after this offset are ignored. */
   end: number
-  /** Corruption was found in the segment, so it is kept as evidence. */
+  /** Corruption was found in the segment, so garbage collection moves it to the `evidence` directory instead of deleting it. */
   isCorrupt: boolean
 }
 
@@ -56,7 +56,10 @@ export type LogContents = {
   readonly reusable: number | null
   readonly nextNumber: number
   readonly floor: number
-  /** Losses that cannot be attributed to groups: the newly found ones, or else an earlier unsettled one. */
+  /**
+   * Losses that cannot be attributed to groups: the newly found ones, or else an earlier one that `settleLosses` has not
+   * cleared.
+   */
   readonly losses: readonly LogCorruption[]
   /** The tail that may be truncated once the next segment's start frame is durable. */
   readonly unusedTail: UnusedTail | null
@@ -193,15 +196,18 @@ class LogReplay {
   readonly groups = new Map<number, GroupReplay>()
   readonly segments: SegmentInfo[] = []
   readonly losses: Cause[] = []
-  /** Losses found by an earlier open, which already marked the groups it knew. They mark no groups now. */
+  /**
+   * Uncleared losses found by an earlier open. That open already marked the groups it knew as corrupt, so this one marks no
+   * groups for them.
+   */
   readonly unsettled: Cause[] = []
   carried: CarriedRecord[] = []
   link: SegmentLink = NO_PREDECESSOR
   unusedTail: UnusedTail | null = null
   floor = 1
   /**
-   * The number of a missing segment that a seal names. No records are carried in that case, because a seal is
-   * alone in its frame.
+   * The number of a missing segment that a `seal` record refers to. No records are then copied to the next segment, because
+   * a `seal` record is alone in its frame.
    */
   announced: number | null = null
 
@@ -239,13 +245,19 @@ class LogReplay {
     })
   }
 
-  /** If no segment remains, the next one names the missing segment as its predecessor, as above. */
+  /**
+   * Records the loss of the active segment. If no segment remains, the next segment names the missing one as its
+   * predecessor, so that every later open detects the loss again.
+   */
   recordLostEnd(path: string, number: number): void {
     if (this.link === NO_PREDECESSOR) this.link = { ...NO_PREDECESSOR, predecessor: number }
     this.#recordLoss(null, { path, offset: 0, detail: 'the segment in use is missing' })
   }
 
-  /** Only the head segment records the latest floor and whether a loss is still unsettled. */
+  /**
+   * Reads the floor (the number of the oldest live segment) and any uncleared loss. Only the head segment has their latest
+   * values.
+   */
   async #readHead(head: Inspected): Promise<void> {
     this.floor = Math.max(this.floor, head.start?.floor ?? 1)
     await this.#scan(head, this.#tail?.end ?? null, (region) => {
@@ -351,7 +363,7 @@ class LogReplay {
     this.link = { predecessor: head.number, low: identity.low, high: identity.high, end, crc }
   }
 
-  /** Carries the last valid frame into the next segment, and ends this segment before it. */
+  /** Queues the records of the last valid frame for copying into the next segment, and ends this segment before that frame. */
   #carry(head: Inspected, lastFrame: FrameRegion, info: SegmentInfo): void {
     this.#linkTo(head, lastFrame.offset, lastFrame.previousCrc)
     info.end = lastFrame.offset
@@ -359,7 +371,7 @@ class LogReplay {
     assert(records !== null)
     const [first] = records
     if (first?.record.kind === 'start') {
-      // The head's only frame is carried, so the next segment replaces the head.
+      // The head's only frame is copied to the next segment, which therefore replaces the head.
       const { floor: _, ...link } = first.record.start
       this.link = link
       this.segments.pop()

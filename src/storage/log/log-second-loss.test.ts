@@ -36,8 +36,8 @@ function snapshot(term: number): LogRecord[] {
 }
 
 /**
- * Damage is recorded in the first segment and in the start frame of the second. Later segments come from
- * rotation.
+ * Builds a WAL whose group is marked as corrupt in the first segment and in the start frame of the second. Later segments
+ * come from rotation.
  */
 async function underRepair(): Promise<SimDisk> {
   const sim = createSimDisk({ random: createSimRandom('second loss') })

@@ -24,9 +24,12 @@ import type { UnusedTail } from './log-recovery.ts'
 /** An unused tail is truncated only if it is at least the segment size divided by this. */
 const TRUNCATION_GAIN_DIVISOR = 8
 const ZERO_CHUNK_BYTES = 1024 * 1024
-/** Zeros are synced in steps, so that an append's sync never waits for the whole preallocation. */
+/** The number of zero bytes written between syncs, so that an append's sync never waits for the whole preallocation. */
 const ZERO_SYNC_BYTES = 4 * ZERO_CHUNK_BYTES
-/** A segment preallocates at most this share of the free space. The rest of it is sparse, which leaves space to the engines. */
+/**
+ * A segment preallocates at most this fraction of the free space. The rest of the segment is sparse, which leaves space for
+ * the engines.
+ */
 const PREALLOCATION_SHARE_MAX = 1 / 8
 const ZERO_CHUNK = Buffer.alloc(ZERO_CHUNK_BYTES)
 
@@ -76,7 +79,7 @@ export class SegmentFiles {
       await this.#allocate(file)
       await file.writeAndSync([header], 0)
     } catch (error) {
-      // A partial file would hold the last free space. If removing it fails too, that error is thrown.
+      // Remove the partial file, which would occupy the last free space. If the removal fails too, its error is thrown.
       if (error instanceof DiskFault && error.errno === 'ENOSPC') await this.#disk.remove(preparing)
       throw error
     } finally {
@@ -148,8 +151,8 @@ export class SegmentFiles {
   }
 
   /**
-   * Every startup begins a new segment, so a crash loop would fill the disk without this truncation. A
-   * failure is harmless: the file only stays longer.
+   * Truncates the unused tail of a segment. Every startup begins a new segment, so a crash loop would otherwise fill the
+   * disk. A failure is harmless: the file keeps its size.
    */
   async truncateUnusedTail({ segment, usedBytes }: UnusedTail, logger: Logger): Promise<void> {
     assert(usedBytes >= segment.end, 'live data must not be truncated')
@@ -170,7 +173,7 @@ export class SegmentFiles {
     }
   }
 
-  /** Moves a corrupt segment to the evidence directory. */
+  /** Moves a corrupt segment to the `evidence` directory, for later diagnosis. */
   async keepAsEvidence(number: number): Promise<void> {
     const evidence = `${this.directory}/evidence`
     await this.#disk.makeDirectory(evidence)

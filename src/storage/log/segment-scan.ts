@@ -326,7 +326,8 @@ type Tail =
   | { readonly kind: 'corrupt'; readonly detail: string }
 
 /**
- * Classifies an invalid frame at `at` with no known successor. It is torn only if no sector contradicts that.
+ * Classifies an invalid frame at `at` with no known successor. It counts as torn only if every sector is consistent with a
+ * torn write.
  */
 async function classifyTail(
   bytes: SegmentBytes,

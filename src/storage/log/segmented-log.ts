@@ -90,7 +90,7 @@ export class SegmentedLog implements SharedLog {
   #isReopening = false
   /** The number of full WAL reads in progress. No segment is removed during one. */
   #readers = 0
-  /** Segments up to this number take no new frames even if they have free space, because of corruption. */
+  /** After corruption is found, segments up to this number take no new frames, even if they have free space. */
   #lastAbandonedSegment = 0
   #openCount = 0
   #counts = { appendedBytes: 0, appendedRecords: 0, syncs: 0, lastSyncMs: 0 }
@@ -262,7 +262,8 @@ export class SegmentedLog implements SharedLog {
   }
 
   /**
-   * If the active segment was deleted externally, further writes to it would be lost when the process exits.
+   * Abandons the active segment if it was deleted externally, because further writes to it would be lost when the process
+   * exits.
    */
   async #abandonIfDeleted(): Promise<void> {
     const { number } = (this.#active as FreshSegment).identity
@@ -271,9 +272,7 @@ export class SegmentedLog implements SharedLog {
     await this.#abandonSegment(number, [{ path, offset: 0, detail: 'the file is missing' }])
   }
 
-  /**
-   * Verifies the unwritten tail of the active segment. Returning Infinity ends the check after a rotation.
-   */
+  /** Verifies the unwritten tail of the active segment. After a rotation, the callback returns Infinity to end the check. */
   #verifyTail(context: VerifyContext): Promise<CorruptLocation | null> {
     const active = this.#active as FreshSegment
     const { number } = active.identity
@@ -369,7 +368,7 @@ export class SegmentedLog implements SharedLog {
       boundBytes + SECTOR_BYTES > capacityBytes
     ) {
       segment = number + 1
-      // Header, start and seal.
+      // Reserve one sector each for the segment header, the start frame and the seal frame.
       capacityBytes = this.#options.segmentBytes - 3 * SECTOR_BYTES
     }
     const frame = { writer, callbacks: [], segment, capacityBytes, isInFlight: false }
@@ -528,7 +527,7 @@ export class SegmentedLog implements SharedLog {
       await this.#switchTo(fresh, openingFrame(contents, recovered))
     } catch (error) {
       await this.#closeFile(fresh)
-      // Remove a new segment, so that retries do not fill the disk. Keep a reused one: a seal may name it.
+      // Remove a new segment, so that retries do not fill the disk. Keep a reused one: a `seal` record may refer to it.
       if (contents.reusable === null) await this.#files.removeIfPossible(fresh.identity.number, logger)
       throw error
     }

@@ -466,7 +466,7 @@ describe('repeated restarts', () => {
     }
   })
 
-  test('the last frame is still in the old segment when its copy is lost', async () => {
+  test('recover the last frame from the old segment if its copy in the new segment is lost', async () => {
     const { open, sim } = fixture(SEGMENT_BYTES)
     let log = await open()
     await append(log, base(1, 0, 0), entries(1, entry(1, 1)), hardState(1, 1, 1))

@@ -43,8 +43,8 @@ export type LogRecord =
    */
   | ({ readonly kind: 'whole'; readonly group: GroupId } & WholeGroup)
   /**
-   * Clears the group's corruption: the replica can again vouch for its log up to the current end and for its
-   * latest hard state. Every open reports the corruption until this record is durable.
+   * Clears the group's corruption: its log up to the current end and its latest hard state are known to be complete again.
+   * Every open reports the corruption until this record is durable.
    */
   | { readonly kind: 'repaired'; readonly group: GroupId }
 
@@ -116,15 +116,15 @@ export interface SharedLog {
    */
   takeRecovered(): readonly RecoveredGroup[]
   /**
-   * Losses found by `open` or `reopen` that cannot be attributed to groups. One is kept across restarts until
-   * `settleLosses`. A recovered group without `corruption` is still intact, because later records prove it. A
+   * Losses found by `open` or `reopen` that cannot be attributed to groups. One of them is persisted across restarts until
+   * `settleLosses` clears it. A recovered group without `corruption` is still intact, because later records prove it. A
    * group that the replica host expects but `takeRecovered` omits has lost all its records.
    */
   readonly losses: readonly LogCorruption[]
   /**
-   * Clears `losses` if the WAL holds records of each of `groups`, since the losses then hide no group. The
-   * caller guarantees that `groups` includes every group that may have been on this node and is still wanted.
-   * Returns false if the losses cannot be cleared yet, and rejects if the WAL fails meanwhile.
+   * Clears `losses` if the WAL holds records of each of `groups`, since no needed group can then have been lost entirely.
+   * The caller guarantees that `groups` includes every group that may have been on this node and is still needed. Returns
+   * false if the losses cannot be cleared yet, and rejects if the WAL fails meanwhile.
    */
   settleLosses(groups: readonly GroupId[]): Promise<boolean>
   /**

@@ -6,7 +6,7 @@ import { FrameWriter, type SegmentStart } from './frame-writer.ts'
 import type { LogContents } from './log-recovery.ts'
 import type { LogCorruption, RecoveredGroup } from './shared-log.ts'
 
-/** The one-sector start frame for a rotation. The first unsettled loss represents all of them. */
+/** The one-sector start frame for a rotation. It records only the first of `losses`, which represents all of them. */
 export function startFrame(start: SegmentStart, losses: readonly LogCorruption[]): FrameWriter {
   const frame = new FrameWriter()
   frame.start(start)
@@ -15,7 +15,8 @@ export function startFrame(start: SegmentStart, losses: readonly LogCorruption[]
 }
 
 /**
- * The start frame after recovery. It also holds the carried records and a corruption record per corrupt group.
+ * The start frame after recovery. It also holds the records copied from the last recovered frame, and a corruption record
+ * for each corrupt group.
  */
 export function openingFrame(contents: LogContents, recovered: readonly RecoveredGroup[]): FrameWriter {
   const frame = startFrame({ ...contents.link, floor: contents.floor }, contents.losses)

@@ -14,9 +14,15 @@ import { type BackupKey, NONCE_BYTES, TAG_BYTES } from './backup-key.ts'
 
 const MAGIC = `HFB${FORMAT_VERSIONS.backupChunk}`
 const HEADER_BYTES = 9
-/** Prevents an attacker with write access to the store from exhausting a reader's memory. */
+/**
+ * The maximum uncompressed size of a chunk. It prevents an attacker with write access to the store from exhausting a
+ * reader's memory.
+ */
 const PLAIN_BYTES_MAX = 64 * 1024 * 1024
-/** Float vectors shrink by less than a tenth, which is not worth decompressing them on every read. */
+/**
+ * A chunk is stored compressed only if it shrinks to this fraction of its size. Float vectors shrink by less than a tenth,
+ * which is not worth decompressing them on every read.
+ */
 const COMPRESSED_RATIO_MAX = 7 / 8
 const Flag = { compressed: 1, sealed: 2 } as const
 

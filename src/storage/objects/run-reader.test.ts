@@ -5,7 +5,7 @@ import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
 import { readRun } from './run-reader.ts'
 import { RunWriter } from './run-writer.ts'
 
-test('a run is read from any key, also where values are split across chunks', async () => {
+test('a run can be read starting at any key, even if values are split across chunks', async () => {
   const bucket = createSimObjectStore()
   const source = { store: bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
   const records = Array.from({ length: 20 }, (_, at) => ({

@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts'
 
 export type Run = {
   readonly id: string
-  /** Hash of the list of its chunks. */
+  /** The hash of the run's chunk list. */
   readonly list: string
   /** The number of chunks; manifests store it under this name. */
   readonly pieces: number

@@ -18,14 +18,14 @@ import { writePart, writeRecord } from './run-records.ts'
 /** The minimum size of every chunk but the last. */
 const CHUNK_BYTES_MIN = 512 * 1024
 /**
- * Record hashes choose the chunk boundaries. A chunk averages twice the minimum size, and ends at this
- * multiple.
+ * The maximum chunk size, as a multiple of the minimum. Record hashes choose the chunk boundaries, and a chunk averages
+ * twice the minimum size.
  */
 const CHUNK_SIZE_FACTOR_MAX = 4
 /** Values larger than this multiple of the minimum chunk size are split into parts. */
 const PART_SIZE_FACTOR = 2
 const UPLOADS_MAX = 4
-/** The chunk list is a single object, written in one call. */
+/** The maximum number of chunks in a run, because the chunk list is a single object that is written in one call. */
 export const CHUNKS_MAX = 1_000_000
 const TWO_TO_32 = 0x1_0000_0000
 
@@ -33,7 +33,7 @@ export type RunWriterOptions = {
   readonly store: ObjectStore
   readonly codec: ChunkCodec
   readonly id: string
-  /** An earlier attempt may have left chunks there. */
+  /** True if an earlier attempt may already have stored chunks of this run. */
   readonly isResumed: boolean
   /** Called before each chunk. Throws if the writer may no longer write. */
   readonly beforeChunk: () => Promise<void>
@@ -68,8 +68,8 @@ export class RunWriter {
   }
 
   /**
-   * Keys must ascend. `lane` is 32 bits of the record's hash. If it returns true, call `cut` before the next
-   * record.
+   * Adds a record; keys must ascend. `lane` is 32 bits of the record's hash, which choose the chunk boundaries. Returns true
+   * if `cut` must be called before the next record.
    */
   add(key: ByteString, value: ByteString | null, lane: number): boolean {
     assert(!this.#isDue, 'cut must be called before the next record')

@@ -12,7 +12,7 @@ export class LowWatermark {
     this.#makeError = makeError
   }
 
-  /** Carries the figures of the latest update. */
+  /** The error for the current shortage, with the amounts from the latest update. Null if there is no shortage. */
   get shortage(): StorageError | null {
     return this.#shortage
   }

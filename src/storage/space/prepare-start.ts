@@ -19,7 +19,10 @@ export async function prepareStart(disk: Disk, logger: Logger): Promise<SpacePla
   return plan
 }
 
-/** The preallocated WAL segment holds only a header and zeros, and a segment of any length is valid. */
+/**
+ * Shrinks the preallocated WAL segment. That is safe, because it holds only a header and zeros, and a segment of any length
+ * is valid.
+ */
 async function shrinkUnusedSegment(disk: Disk, logger: Logger): Promise<void> {
   const { reusable } = await readLog(disk, LOG_DIRECTORY, logger, null)
   if (reusable === null) return

@@ -1,16 +1,16 @@
 /**
- * The node's disk space budget (docs/operations/disk-space.md): how much must stay free so that the WAL, flushes and compaction never
- * meet ENOSPC. Pure arithmetic.
+ * The node's disk space budget (docs/operations/disk-space.md): how much must stay free so that the WAL, flushes and
+ * compaction never fail with ENOSPC. Pure arithmetic.
  *
- * Each consumer is budgeted at its peak, less what it occupies now. The balance therefore stays level while WAL segments and
- * compaction outputs come and go, and moves only when the data does.
+ * The budget reserves each consumer's peak usage minus its current usage. The available space therefore stays constant while
+ * WAL segments and compaction outputs are created and removed, and changes only with the amount of data.
  */
 import { LOG_SEGMENT_BYTES } from '../../base/limits.ts'
 import type { FreeSpace } from '../../env/disk.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 
 const MIB = 1024 * 1024
-/** A written byte ends up in a table file, and adds as much compaction headroom. */
+/** The disk space budgeted per written byte: one byte in a table file, and one of headroom for compaction. */
 export const STORED_COST_FACTOR = 2
 
 /** Sizes that scale with the filesystem. */
@@ -48,7 +48,7 @@ export type SpaceBudget = {
   readonly requiredBytes: number
   /** Free space less `requiredBytes`; negative when the budget is overdrawn. */
   readonly availableBytes: number
-  /** The part of `requiredBytes` that no consumer claims. It absorbs writes between two measurements. */
+  /** The safety margin within `requiredBytes`, which is reserved for no consumer. It absorbs writes between two measurements. */
   readonly slackBytes: number
 }
 
@@ -56,7 +56,7 @@ export function computeBudget(usage: SpaceUsage, minFreeBytes: number): SpaceBud
   const { space, engines } = usage
   const plan = planSpace(space.totalBytes)
   const slackBytes = Math.floor(Math.min(minFreeBytes, space.totalBytes / 20))
-  // The engines of a process share one compaction thread.
+  // Budget only the largest compaction, because the engines of a process share one compaction thread.
   const compactionBytes = Math.max(0, ...engines.map((engine) => engine.compactionBytes))
   const engineBytes = engines.reduce((sum, one) => sum + one.flushBytes - one.temporaryBytes, compactionBytes)
   const claimedBytes =

@@ -18,10 +18,10 @@ import {
 import { allocateCollectionId } from './hash-tag.ts'
 import { refuseLife } from './row-life.ts'
 
-/** The catalog is a single record that every change rewrites. */
+/** The number of collections is limited because the catalog is a single record that every change rewrites. */
 export const COLLECTIONS_MAX = 4_096
 const DATABASES_MAX = 64
-/** Excludes the dynamic field. */
+/** The maximum number of fields per collection, excluding the dynamic field. */
 export const FIELDS_MAX = 64
 
 export function changeCollections(
@@ -51,7 +51,7 @@ export function changeCollections(
       }
     default: {
       const collection = collectionNamed(collections, change.database, change.collection)
-      // It may have been dropped by an earlier copy of the request.
+      // The collection may have been dropped by an earlier attempt of the same request.
       if (collection === null && change.kind === 'dropCollection') return { collections }
       if (collection === null) return notFound(collections, change.database, change.collection)
       return changeCollection(collections, collection, change, timeMs)

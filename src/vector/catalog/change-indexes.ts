@@ -8,14 +8,14 @@ import { isSamePath } from './json-index-path.ts'
 type IndexChange = Extract<CollectionsChange, { readonly kind: 'createIndex' | 'dropIndex' | 'alterIndex' }>
 type Created = Extract<IndexChange, { readonly kind: 'createIndex' }>
 
-/** Searches and built graphs depend on these. */
+/** The index parameters that cannot be altered, because searches and existing HNSW graphs depend on them. */
 const FIXED_PARAMETERS = ['index_type', 'metric_type']
 
 export function changeIndex(collections: Collections, collection: Collection, change: IndexChange): Outcome {
   if (change.kind === 'createIndex') return createIndex(collections, collection, change)
   const known = indexNamed(collection, change.index)
   if (known === null) {
-    // It may have been dropped by an earlier copy of the request.
+    // The index may have been dropped by an earlier attempt of the same request.
     return change.kind === 'dropIndex'
       ? { collections }
       : refuse('indexNotFound', `index not found[collection=${collection.name}][index=${change.index}]`)

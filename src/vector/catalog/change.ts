@@ -79,7 +79,7 @@ export type CollectionsChange =
   | (OfCollection & { readonly kind: 'release'; readonly partitions: readonly string[] | null })
   /** Reserves the row IDs up to the new `nextRowId`. */
   | { readonly kind: 'allocateRowIds'; readonly count: number }
-  /** Reported once the records of all the dropped collection's shards have been removed. */
+  /** Removes a dropped collection from the catalog. Proposed once the records of all its shards have been removed. */
   | { readonly kind: 'forgetDropped'; readonly id: number }
 
 export type RefusalKind =

@@ -41,7 +41,10 @@ export type Collection = {
   readonly indexes: readonly Index[]
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
-  /** Set by a restore: for each shard, the `next` of its head once it is complete. A replica that lags may not be there yet. */
+  /**
+   * Set by a restore: each shard's next sequence number once its restore is complete. A lagging replica may not have reached
+   * it yet.
+   */
   readonly restoredNext?: readonly number[]
   /**
    * The ids of the loaded partitions. Null if the collection is not loaded and takes no memory for searches.
@@ -69,9 +72,12 @@ export type DroppedCollection = { readonly id: number; readonly shardCount: numb
 export type Collections = {
   /** Increases with every change. */
   readonly version: number
-  /** Grants of an earlier revision may name objects that have since been dropped or renamed. Absent before cluster version 4. */
+  /**
+   * The minimum revision of the grants that is consistent with this catalog. Earlier grants may name objects that have since
+   * been dropped or renamed. Absent before cluster version 4.
+   */
   readonly accessRevision?: number
-  /** Shared by collections, partitions, databases and indexes. */
+  /** The next unused ID. Collections, partitions, databases and indexes share this counter. */
   readonly nextId: number
   /** All generated primary keys are below this. */
   readonly nextRowId: number
@@ -82,7 +88,7 @@ export type Collections = {
 }
 
 export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
-/** The whole record is written, replicated and read at every change. */
+/** The maximum encoded size of the catalog, because the whole record is written, replicated and read at every change. */
 export const COLLECTIONS_BYTES_MAX: number = 16 * 1024 * 1024
 export const SHARDS_MAX = 16
 export const DEFAULT_DATABASE = 'default'

@@ -1,6 +1,7 @@
 /**
- * Places a single-shard collection in the slot of a hash tag, so that its rows stay in one group with the keys `{tag}…`.
- * A shard's slot is a hash of its collection's ID, so the allocation skips IDs: 16,384 on average.
+ * Places a single-shard collection in the slot of a hash tag, so that its rows stay in one group with the keys `{tag}…`. A
+ * shard's slot is a hash of its collection's ID, so the allocator skips IDs until one hashes to that slot: 16,384 IDs on
+ * average.
  */
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { slotOf } from '../../base/key-slot.ts'
@@ -10,7 +11,10 @@ import type { Collections, Properties } from './collections.ts'
 
 export const HASH_TAG_PROPERTY = 'hash_tag'
 export const HASH_TAG_VERSION = 4
-/** Partitions draw their IDs from the same counter, and views store those in 32 bits. */
+/**
+ * The upper bound on the ID of a collection with a hash tag. Partition IDs come from the same counter, and views store them
+ * in 32 bits.
+ */
 const PLACED_ID_MAX = 2 ** 31
 
 export function isHashTag(text: string): boolean {

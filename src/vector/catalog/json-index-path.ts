@@ -3,7 +3,10 @@ import type { Properties } from './collections.ts'
 
 export const JSON_PATH_INDEXES_VERSION = 4
 
-/** The first name is the field, or a key of the dynamic field; the others lead into its value. Empty if no path is given. */
+/**
+ * Splits the path into names. The first is the field, or a key of the dynamic field; the others are nested keys within its
+ * value. Empty if no path is given.
+ */
 export function jsonPathOf(parameters: Properties): readonly string[] {
   const path = parameters['json_path'] ?? nestedPath(parameters['params'])
   return Array.from(

@@ -1,6 +1,6 @@
 /**
- * Walks a row bitmap 32 rows at a time, so that the cost of a selective filter is close to that of its
- * matches. It assumes a little-endian host, like WebAssembly memory; Node supports SIMD on no other.
+ * Iterates over a row bitmap 32 rows at a time, so that the cost of a selective filter depends mostly on its number of
+ * matches. It assumes a little-endian host, like WebAssembly memory; Node supports SIMD only on such hosts.
  */
 import assert from 'node:assert/strict'
 

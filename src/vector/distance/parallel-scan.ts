@@ -1,7 +1,7 @@
 /**
- * Divides a scan into kernel calls that several threads run at once on the shared memory of the vectors. Each call has a lane of
- * its region for its row list and its scores. The scanning thread ranks the scores in row order, so the hits equal those of a
- * serial scan.
+ * Divides a scan into kernel calls that several threads run concurrently on the vectors' shared memory. Each call has its
+ * own scratch area (a `Lane`) for its row list and scores. The calling thread ranks the scores in row order, so the hits
+ * equal those of a serial scan.
  */
 import { collectAllowed } from './allowed-rows.ts'
 import type { Ranking } from './ranking.ts'
@@ -11,9 +11,9 @@ export type ScoreCall = { readonly region: Region; readonly args: Parameters<Ker
 
 /** Threads that help with scans. The simulator has none. */
 export interface ScanPool {
-  /** Whether other searches are waiting. A single search keeps to one thread. */
+  /** Whether scans may use the pool now. True only while several queries are pending; a single query runs on one thread. */
   readonly isActive: boolean
-  /** Returns when all calls have finished. There are at most `LANE_COUNT`. */
+  /** Runs at most `LANE_COUNT` calls, and returns when all have finished. */
   run(calls: readonly ScoreCall[]): void
 }
 
@@ -31,9 +31,12 @@ export type Scan<Block extends ScannedBlock> = {
 
 type Batch = ScoreCall & { readonly lane: Lane; readonly first: number; readonly count: number }
 
-/** Small enough to balance the threads, large enough to hide the cost of claiming a call. */
+/**
+ * The vector bytes scored per kernel call: small enough to balance the threads, large enough to amortise the cost of
+ * claiming a call.
+ */
 const CALL_BYTES = 512 * 1024
-/** Less work than this takes less time than waking a thread. */
+/** The minimum size of a parallel scan. A smaller scan takes less time than waking a thread. */
 export const PARALLEL_BYTES_MIN: number = 2 * CALL_BYTES
 
 export function scanInParallel<Block extends ScannedBlock>(

@@ -59,7 +59,7 @@ export class Ranking {
     }
   }
 
-  /** Empties the ranking. */
+  /** Returns the hits, best first, and empties the ranking. */
   finish(): Hits {
     const rows = new Uint32Array(this.#size)
     const scores = new Float32Array(this.#size)

@@ -28,7 +28,10 @@ export const QUERY_ADDRESS = 0
 export const WIDE_ADDRESS = QUERY_ADDRESS + QUERY_BYTES_MAX
 export const PICKS_ADDRESS = WIDE_ADDRESS + QUERY_BYTES_MAX
 export const SCORES_ADDRESS = PICKS_ADDRESS + BATCH_ROWS * 4
-/** Lanes repeat the last three areas for each kernel call of a parallel scan. Their pages are untouched until one runs. */
+/**
+ * The number of lanes. A lane is a private copy of the last three scratch areas, for one kernel call of a parallel scan. Its
+ * pages are untouched until such a call runs.
+ */
 export const LANE_COUNT = 16
 export const LANE_WIDE_BYTES: number = 3_072 * 4
 const LANES_ADDRESS = SCORES_ADDRESS + BATCH_ROWS * 4

@@ -110,7 +110,7 @@ test('a flipped bit or a truncated file throws, and never changes a score', () =
   assert(storage.isCorrupt)
 })
 
-test('rows stay in memory while writes fail, and leave it when one succeeds', () => {
+test('rows stay in memory while writes fail, and move to the file once a write succeeds', () => {
   let isFull = true
   const storage = createStorage((operation) => (operation === 'write' && isFull ? 'error' : null))
   const table = createTable(storage, 300_000)

@@ -62,8 +62,8 @@ export class SpilledRows {
   }
 
   /**
-   * Reads as many of the `rows` from position `from` on as fit into `into`, and stops at the first that is not in the file. Writes
-   * their ascending positions in `into`, counted in rows, to `picks`. Returns their number.
+   * Reads rows into `into`, starting at `rows[from]`, until `into` is full or a row is not in the file. Writes each row's
+   * position in `into`, counted in rows and ascending, to `picks`. Returns the number of rows read.
    */
   read(rows: Uint32Array, from: number, into: Uint8Array, picks: Uint32Array): number {
     const stride = this.#stride
@@ -110,7 +110,7 @@ export class SpilledRows {
   #verify(row: number, bytes: Uint8Array, at: number): void {
     if (crc32OfRange(bytes, at, at + this.#width) !== this.#checksums[row])
       throw this.#corruption(`checksum mismatch in row ${row}`)
-    // The kernel reads the padding too, which the checksum does not cover.
+    // Zero the padding, which the kernel reads but the checksum does not cover.
     if (this.#width < this.#stride) bytes.fill(0, at + this.#width, at + this.#stride)
   }
 

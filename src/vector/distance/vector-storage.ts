@@ -1,6 +1,6 @@
 /** The files in which a view keeps original vectors. They are injected, so that this layer does no I/O of its own. */
 
-/** Derived data that lives no longer than its view, so it is never synced. Calls block. */
+/** A file of derived data that lives no longer than its view, so it is never synced. All calls are blocking. */
 export interface VectorFile {
   /** Writes all bytes or throws. */
   write(bytes: Uint8Array, position: number): void

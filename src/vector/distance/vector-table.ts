@@ -271,7 +271,7 @@ export class VectorTable {
     for (let done = 0; done < rows.length; ) {
       const { block, count } = this.#pick(rows, done)
       const { kernel, picks, scores } = block.region
-      // Inverse norms are not spilled. The kernel computes the same bits again.
+      // Recompute the inverse norms, which are not stored in the file. The results are bit-identical to the originals.
       if (block === this.#staging && metric === 'COSINE') {
         const staged = (picks[count - 1] as number) + 1
         kernel.measure(
@@ -291,8 +291,8 @@ export class VectorTable {
   }
 
   /**
-   * Finds a block in memory that holds `count` of the `rows` from position `from` on, reading them from the file if needed. Writes
-   * their positions in the block to its region's picks.
+   * Returns an in-memory block that holds the next `count` of `rows`, starting at `rows[from]`, and reads them from the file
+   * if needed. Writes their positions within the block to `block.region.picks`.
    */
   #pick(rows: Uint32Array, from: number): { readonly block: RowBlock; readonly count: number } {
     const first = rows[from] as number
@@ -376,12 +376,12 @@ export class VectorTable {
     return this.#type === DataType.float16Vector || this.#type === DataType.bfloat16Vector
   }
 
-  /** Scores `count` rows from `start`, or the picked rows. */
+  /** Scores `count` rows from `start`, or, if `isPicked`, the rows listed in the region's `picks`. */
   #score(metric: Metric, inverse: number, block: RowBlock, start: number, count: number, isPicked: boolean) {
     block.region.kernel.score(...this.#argumentsOf(metric, inverse, block, start, count, isPicked, null))
   }
 
-  /** `lane`: null for a serial scan. */
+  /** `lane` is the scratch area of one call of a parallel scan, or null for a serial scan. */
   #argumentsOf(
     metric: Metric,
     inverse: number,

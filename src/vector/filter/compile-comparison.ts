@@ -76,9 +76,8 @@ export function kindOfValue(value: ScalarValue): 'text' | 'boolean' | 'number' {
 }
 
 /**
- * If the JSON value is missing or has another type, the result is unknown: the row passes neither `==` nor
- * `!=`, nor their negations. Milvus adopted this in 2026 (its issue 50699); before that, such rows passed
- * `!=`.
+ * If the JSON value is missing or has another type, the result is unknown: the row passes neither `==` nor `!=`, nor their
+ * negations. Milvus adopted this behaviour in 2026; before that, such rows passed `!=`.
  */
 function compareJson(
   operator: ComparisonOperator,
@@ -105,7 +104,7 @@ function compareBoolean(operator: ComparisonOperator, at: number, source: Source
   return compareDouble(operator, source, Number(value))
 }
 
-/** Both bounds are included, so that one loop serves all six operators. */
+/** Compiles a comparison to an inclusive range test, so that one loop serves all six operators. */
 export function compareDouble(operator: ComparisonOperator, source: Source, value: number): Condition {
   const low = operator === '>' ? neighbour(value, 1) : operator.startsWith('<') ? -Infinity : value
   const high = operator === '<' ? neighbour(value, -1) : operator.startsWith('>') ? Infinity : value
@@ -196,7 +195,7 @@ export function wideMembers(
   isSingle: boolean,
 ): { readonly form: 'doubles' | 'longs'; readonly set: ReturnType<typeof makeWideSet> } {
   if (!isLong) {
-    // Loops, because `from` with a mapping function is several times slower on a million items.
+    // Use a loop, because `from` with a mapping function is several times slower on a million items.
     const doubles = new Float64Array(values.length)
     for (let at = 0; at < values.length; at++) {
       const value = Number(values[at])

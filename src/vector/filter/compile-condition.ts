@@ -79,7 +79,10 @@ function isTime(operand: Operand): boolean {
   return operand.type === typeName(DataType.timestamptz)
 }
 
-/** A string that is compared with a Timestamptz is a time, if it is in UTC. Templates have no other way to pass one. */
+/**
+ * Interprets a string constant as a time if it is compared with a Timestamptz and ends in `Z` (UTC). Templates have no other
+ * way to pass a time.
+ */
 function asTime(operand: Operand, other: Operand): Operand {
   if (operand.kind !== 'constant' || !isTime(other)) return operand
   return { ...operand, constant: { ...operand.constant, value: toInstant(operand.constant.value) } }
@@ -89,7 +92,7 @@ function toInstant(value: ScalarValue): ScalarValue {
   return typeof value === 'string' && value.endsWith('Z') ? (parseInstant(value) ?? value) : value
 }
 
-/** `flag` is `flag == true`. */
+/** Compiles a value that is used as a condition: `flag` means `flag == true`. */
 function compileTruth(operand: Operand, at: number): Condition {
   if (operand.kind === 'boolean') return compareDouble('==', operand.source, 1)
   if (operand.kind === 'constant' && typeof operand.constant.value === 'boolean') {

@@ -550,7 +550,7 @@ describe('filters', () => {
     assert.deepEqual(passing('name like "%%"', rows), [0, 1, 2, 3, 4, 5, 6])
   })
 
-  test('times', () => {
+  test('timestamp fields compare with ISO literals, to the microsecond', () => {
     const rows = numbered([0n, 1_767_225_600_000_000n, -1n, 1_767_225_600_000_001n], 'when')
     assert.deepEqual(passing('when == ISO "2026-01-01T00:00:00Z"', rows), [1])
     assert.deepEqual(passing("when > iso '2026-01-01T02:00:00+02:00'", rows), [3])

@@ -31,8 +31,8 @@ import {
 export type FilterResult = { readonly bitmap: Uint8Array; readonly count: number }
 
 /**
- * Returns a bitmap in the layout of `Validity`, with a set bit for each row that passes. Bits beyond the last
- * row are clear. Complete blocks of `earlier` are not evaluated again.
+ * Returns a bitmap in the layout of `Validity`, with a set bit for each row that passes. Bits beyond the last row are clear.
+ * `earlier` is a previous result for the leading rows; its complete blocks are not evaluated again.
  */
 export function evaluateFilter(
   filter: Filter,

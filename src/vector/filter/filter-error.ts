@@ -3,7 +3,7 @@
  * it.
  */
 
-/** The most names suggested for an unknown one. */
+/** The maximum number of suggestions for an unknown name. */
 const NEAR_NAMES_MAX = 5
 
 export class FilterError extends Error {

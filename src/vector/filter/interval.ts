@@ -5,11 +5,11 @@ export type Interval = { readonly months: number; readonly microseconds: bigint 
 const SHAPE =
   /^P(?!$)(?:(\d+)Y)?(?:(\d+)M)?(?:(\d+)W)?(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?$/
 const DAY_SECONDS = 86_400
-/** The range of a Timestamptz. Longer intervals could overflow the calendar. */
+/** The maximum length of an interval, which is the range of a Timestamptz. Longer intervals could overflow date arithmetic. */
 const YEARS_MAX = 10_000
 const DAY_MICROSECONDS = 86_400_000_000n
 
-/** Null if the text is not a duration or is longer than any two timestamps are apart. */
+/** Returns null if the text is not a duration, or if it exceeds the range of a Timestamptz. */
 export function parseInterval(text: string): Interval | null {
   const parts = SHAPE.exec(text.toUpperCase())
   if (parts === null) return null
@@ -24,7 +24,10 @@ export function negateInterval({ months, microseconds }: Interval): Interval {
   return { months: -months, microseconds: -microseconds }
 }
 
-/** Days beyond the end of a month carry into the next: 31 January plus one month is 3 March. Null outside the calendar. */
+/**
+ * Adds an interval. Days beyond the end of a month carry into the next: 31 January plus one month is 3 March. Returns null
+ * if the date is out of range.
+ */
 export function addInterval(instant: bigint, { months, microseconds }: Interval): bigint | null {
   if (months === 0) return instant + microseconds
   const timeOfDay = ((instant % DAY_MICROSECONDS) + DAY_MICROSECONDS) % DAY_MICROSECONDS

@@ -1,6 +1,6 @@
 /**
- * The constants, of any types, that a JSON list is searched for. 1, 1.0 and 1e0 are equal, 1 and "1" are not,
- * and no constant equals an object or a list.
+ * The set of constants, of mixed types, to search for in a JSON list. 1, 1.0 and 1e0 are equal, 1 and "1" are not, and no
+ * constant equals an object or a list.
  */
 import { Buffer } from 'node:buffer'
 import type { ScalarValue } from '../schema.ts'
@@ -25,7 +25,7 @@ export function makeJsonMembers(values: readonly ScalarValue[]): JsonMembers {
   return { size: texts.size + others.size, texts, others }
 }
 
-/** The ordinal of a value from which the members were made. */
+/** The ordinal of `value`, which must be one of the constants that the set was built from. */
 export function ordinalOfMember({ texts, others }: JsonMembers, value: ScalarValue): number {
   if (typeof value !== 'string') return others.get(toUnique(value)) ?? -1
   const text = Buffer.from(value, 'utf8')

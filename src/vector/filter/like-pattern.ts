@@ -24,7 +24,7 @@ export function compilePattern(pattern: string, at: number): LikePattern {
     const what = `a pattern has ${bytes.length} bytes; the limit is ${PATTERN_BYTES_MAX}`
     throw new FilterError(what, at, 'use a shorter one')
   }
-  // The parts are views of `bytes`, which is unescaped in place, because a filter can have millions of them.
+  // Unescape `bytes` in place and make the parts views of it, because a filter can have millions of parts.
   const parts: Uint8Array[] = []
   const { buffer, byteOffset } = bytes
   let [start, end, isPlain] = [0, 0, true]

@@ -65,7 +65,10 @@ export function testListEquals(
   return markUnknown(truths, missingOf(validity, start, count))
 }
 
-/** Tests whether one of `count` items, numbered from `from`, equals the expected value at a position. */
+/**
+ * Returns a predicate that tests whether an item equals the expected value at a position. It covers `count` items, numbered
+ * relative to `from`.
+ */
 function itemTest(
   items: Column,
   expected: ListItems,

@@ -72,7 +72,7 @@ function findOrdinals(items: Column, members: Contains['members'], from: number,
 class MemberCounter {
   found = 0
   #row = 0
-  /** The last row that had the member. */
+  /** For each member, the last row that contained it. */
   readonly #seenIn: Int32Array
 
   constructor(size: number) {

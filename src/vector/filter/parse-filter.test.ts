@@ -150,7 +150,7 @@ describe('templates', () => {
   })
 })
 
-describe('mistakes', () => {
+describe('filter errors', () => {
   test('in syntax are reported with their position', () => {
     assertError('id = 1', 3, /'=' has no meaning.*compare with ==/)
     assertError('id == ', 6, /expected a value, found the end/)
@@ -202,7 +202,7 @@ describe('mistakes', () => {
     assertError('array_contains_all(tags, "a")', 0, /contains_all needs/)
   })
 
-  test('include Milvus features that are not supported yet', () => {
+  test('identify Milvus features that are not supported yet', () => {
     for (const text of [
       'text_match_fuzzy(name, "a")',
       'st_within(place, "POINT(0 0)")',
@@ -237,7 +237,7 @@ describe('limits', () => {
     assert.equal(condition.kind === 'or' && condition.operands.length, 100_000)
   })
 
-  test('conditions, time literals and match texts count over the whole filter', () => {
+  test('the limits on conditions, time literals and match texts apply to the whole filter', () => {
     for (const text of [`${'flag||flag&&'.repeat(65_536)}flag`, `1${'<1'.repeat(131_073)}`])
       assert.throws(() => compileFilter(text, schema), /more than 131072 conditions/)
     const times = `id in [${'ISO "2026-01-31",'.repeat(16_385)}]`
@@ -284,7 +284,7 @@ test('keysNamedBy returns the primary keys that a filter lists', () => {
   assert.throws(() => named('id =='), FilterError)
 })
 
-test('repeated templates count towards a limit', () => {
+test('the size added by repeated uses of a template is limited', () => {
   const long = 'x'.repeat(2 * 1024 * 1024)
   const templates: FilterTemplates = new Map<string, string | string[]>([
     ['text', long],

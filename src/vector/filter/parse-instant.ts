@@ -9,7 +9,7 @@ const SHAPE =
 
 const DAY_SECONDS = 86_400
 
-/** A safe integer until the year 2255, then a bigint. */
+/** Returns a number until the year 2255, and a bigint for later times, which exceed the safe integer range. */
 export function parseInstant(text: string, zone: string = UTC): number | bigint | null {
   const parts = SHAPE.exec(text)
   if (parts === null) return null

@@ -442,10 +442,7 @@ function sizeOf(value: TemplateValue): number {
   return items.reduce<number>((size, item) => size + 1 + (typeof item === 'string' ? item.length : 0), 0)
 }
 
-/**
- * Clients can send template values that no literal could express: non-finite numbers, and lists that contain
- * null, lists or objects.
- */
+/** Rejects template values that no literal could express: non-finite numbers, and lists that contain null, lists or objects. */
 function assertScalar(value: unknown, name: string, at: number): void {
   const isScalar =
     value !== null && typeof value !== 'object' && (typeof value !== 'number' || Number.isFinite(value))

@@ -109,7 +109,10 @@ export type Condition =
       readonly isAll: boolean
       readonly members: JsonMembers
     }
-  /** An array has exactly these items. A number stands for a long only if no long equals it. */
+  /**
+   * An array has exactly these items. For an Int64 array, an expected item stays a number only if it is a fraction, which
+   * matches no item.
+   */
   | { readonly kind: 'listEquals'; readonly field: number; readonly expected: ListItems }
   /** The list at `path` has exactly the members with these ordinals, in this order. */
   | {

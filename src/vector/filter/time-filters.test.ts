@@ -20,7 +20,7 @@ function passes(filter: string, time: string | null): boolean {
   )
 }
 
-test('a wall-clock time takes the offset of its zone, or the one before a transition', () => {
+test("a wall-clock time uses its zone's offset, or the earlier offset if it is skipped or ambiguous", () => {
   for (const [local, zone, utc] of [
     ['2025-01-01T09:00:00', 'Asia/Tokyo', '2025-01-01T00:00:00Z'],
     ['2025-01-01T09:00:00+01:00', 'Asia/Tokyo', '2025-01-01T08:00:00Z'],
@@ -34,7 +34,7 @@ test('a wall-clock time takes the offset of its zone, or the one before a transi
     assert.equal(parseInstant(local, zone), parseInstant(utc), `${local} in ${zone}`)
 })
 
-test('intervals shift fields and constants by the calendar', () => {
+test('adding an interval to a field or a constant uses calendar arithmetic', () => {
   assert(passes("t + INTERVAL 'P1Y2M3DT4H5M6S' == ISO '2026-03-04T04:05:06Z'", '2025-01-01'))
   assert(passes("t + interval 'P1M' == ISO '2025-03-03T12:00:00Z'", '2025-01-31T12:00:00Z'))
   assert(passes("ISO '1969-03-01T01:00:00Z' - INTERVAL 'P1M' - INTERVAL 'P1W' == t", '1969-01-25T01:00:00Z'))
@@ -49,7 +49,7 @@ test('intervals shift fields and constants by the calendar', () => {
     assert.throws(() => compileFilter(filter, schema), { message })
 })
 
-test('random_sample passes its share of rows, independently for different seeds', () => {
+test('random_sample passes the requested fraction of rows, independently for different seeds', () => {
   const count = 20_000
   const rows = {
     count,

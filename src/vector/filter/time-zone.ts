@@ -40,7 +40,7 @@ function formatOf(timeZone: string): Intl.DateTimeFormat {
   const known = formats.get(timeZone)
   if (known !== undefined) return known
   const format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset', year: 'numeric' })
-  // Names are case-insensitive, so clients can send any number of them.
+  // Bound the cache: zone names are case-insensitive, so clients can send very many spellings.
   if (formats.size === FORMATS_MAX) formats.clear()
   formats.set(timeZone, format)
   return format

@@ -1,8 +1,9 @@
 /**
  * The replicated state of a background job, independent of what the job does. server/vector/jobs runs it.
  *
- * A job consists of lanes. Lanes run in parallel, and the tasks of one lane run in order. A worker claims a job by raising its
- * epoch; updates that carry an older epoch are ignored, which fences the workers of former leaders.
+ * A job consists of ordered lists of tasks, called lanes. Lanes run in parallel, and the tasks of one lane run in order. A
+ * worker claims a job by raising its epoch; updates that carry an older epoch are ignored, which fences the workers of
+ * former leaders.
  */
 import { unreachable } from '../../base/unreachable.ts'
 

@@ -58,7 +58,7 @@ export const ShardStep = {
 /** The maximum records per merge. Decoding and encoding them blocks the event loop for about 3 ms. */
 export const RUN_RECORDS_MAX = 256
 
-/** Receipts are small: in the limit and the reply of `drop`, this many count as one record batch. */
+/** Receipts are small, so `drop` counts this many receipts as one record batch, both in its limit and in its reply. */
 const RECEIPTS_PER_BATCH = 32
 
 /** The reply if the shard was dropped. No other reply is empty. */
@@ -97,8 +97,8 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   if (step === ShardStep.drop) return drop(records, head, found !== null, Number(rest[0]))
   if (head.isDropped) return DROPPED
   if (step === ShardStep.want) return writeMerges(records, { ...merges, wanted: head.next })
-  // Only merges change existing records. If the merge count is unchanged, so are the records that the leader
-  // read.
+  // Only merges change existing records. Reject the step if the merge count has changed, because the records that the leader read
+  // may have changed too.
   if (merges.count !== Number(rest[0])) return formatMerges(NO_MERGES)
   if (step === ShardStep.merge) return merge(records, merges, rest)
   assert(step === ShardStep.swept, `unknown shard step: ${step}`)
@@ -129,7 +129,7 @@ function merge(
   assert(living !== undefined, 'a merge needs the bitmap of live rows')
   const pins = records.get(PINS_KEY)
   if (pins === undefined) return undefined
-  // A merge keeps only the rows that are live now, so it could remove rows of a snapshot.
+  // Reject a merge of pinned records: it keeps only the rows that are live now, so it could remove rows of a snapshot.
   if (Number(first) < pinnedBelow(pins)) return formatMerges(NO_MERGES)
   const run = records.range(batchKey(Number(first)), batchKey(Number(last) + 1), RUN_RECORDS_MAX + 1)
   if (run === undefined) return undefined
@@ -212,7 +212,7 @@ export function parseHeadReply(reply: ByteString): HeadReply | null {
   return reply === DROPPED ? null : parseHead(reply)
 }
 
-/** How many records were removed; fewer than the limit means all. Null if a snapshot still pins the shard. */
+/** The number of records removed; a number below the limit means that none remain. Null if a snapshot still pins the shard. */
 export function parseDropped(reply: ByteString): number | null {
   return reply === PINNED ? null : Number(readU64(reply, 0))
 }

@@ -68,7 +68,7 @@ test('compaction that discards a tombstone does not hide the conflict', () => {
   }
 })
 
-test('a reservation holds off writes to its keys until its owner writes or the lease ends', () => {
+test('a key reservation blocks other writes to its keys until its owner writes or the lease expires', () => {
   for (const end of ['release', 'expiry']) {
     const shard = new MemoryShard()
     write(shard, upsert(1))
@@ -81,7 +81,7 @@ test('a reservation holds off writes to its keys until its owner writes or the l
   }
 })
 
-test('too many writes to check count as a conflict that reserves every key; ignoring it is still detected', () => {
+test('exceeding the conflict check limit reserves all keys; a write that bypasses the reservation causes a conflict', () => {
   const shard = new MemoryShard()
   for (let key = 0; key <= CHECKED_RECORDS_MAX; key++) write(shard, upsert(key))
   assert.equal(write(shard, upsert(-1), { unchangedSince: 1, reserve }), 'conflict')

@@ -28,7 +28,7 @@ export type WriteGuards = {
   readonly unchangedSince?: number
   /** On a conflict the write reserves its keys; on success it releases them. */
   readonly reserve?: { readonly owner: number; readonly leaseMs: number }
-  /** The gateway has waited long enough for reservations. */
+  /** Set once the gateway has waited long enough: the write proceeds even if another writer has reserved its keys. */
   readonly ignoresReservation?: boolean
   /** `result` is stored with the receipt, and returned to retries. */
   readonly request?: RequestTag & { readonly result: number }
@@ -81,9 +81,9 @@ export function guardedWrite(
 
 function mustWait(reservation: KeyReservation, guards: WriteGuards, batches: readonly ByteString[]): boolean {
   if (guards.ignoresReservation === true) return false
-  // A shard has one reservation at a time.
+  // A shard holds one reservation at a time, so a write that may need its own must wait.
   if (guards.reserve !== undefined) return true
-  // A write too large to check would fail the owner's conflict check, whatever its keys.
+  // A write that is too large to check must wait: whatever its keys, it would fail the reservation owner's conflict check.
   if (batches.reduce((sum, { length }) => sum + length, 0) > CHECKED_BYTES_MAX) return true
   return coversAnyKey(reservation, keysOfBatches(batches, guards.keyField))
 }
@@ -99,12 +99,13 @@ function detectConflict(
   if (unchangedSince === next) return false
   const changed = keysWrittenBetween(records, unchangedSince, next, keyField)
   if (changed === undefined) return undefined
-  // If the other writes could not be checked, only a pause of all of them helps.
+  // If the keys of the intervening writes are unknown, treat all keys as conflicting, so that a reservation blocks every other
+  // write.
   const keys = changed === 'any' ? changed : keysOfBatches(batches, keyField)
   if (!shareAnyKey(changed, keys)) return false
   if (reserve !== undefined) {
     const untilMs = records.timeMs + reserve.leaseMs
-    // A conflict under the owner's reservation means that its keys vary between attempts.
+    // A conflict while the writer already holds the reservation means that its keys vary between attempts, so reserve all keys.
     const filter = keyFilter(holdsReservation ? 'any' : keys)
     records.write(RESERVATION_KEY, formatReservation({ owner: reserve.owner, untilMs, filter }))
   }

@@ -16,7 +16,7 @@ const FILTER_BYTES = 2 ** HASH_BITS / 8
 
 export type KeyReservation = {
   readonly owner: number
-  /** In the group's logical time. */
+  /** The expiry time of the lease, in the group's logical time. */
   readonly untilMs: number
   /** One bit for each key hash. A collision makes an unrelated write wait. */
   readonly filter: ByteString

@@ -75,7 +75,7 @@ const arbitraryStep = fc.oneof(
     weight: 3,
     arbitrary: fc.record({ from: fc.nat(), count: fc.integer({ min: 1, max: 6 }), by: fc.nat() }),
   },
-  // Continues where the last sweep step ended, with writes in between.
+  // Continues the compaction sweep from where its previous step ended; writes may occur between steps.
   { weight: 3, arbitrary: fc.record({ sweep: fc.integer({ min: 1, max: 5 }), by: fc.nat() }) },
   { weight: 1, arbitrary: fc.constant('load' as const) },
 )

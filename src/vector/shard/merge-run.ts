@@ -112,7 +112,7 @@ function withSeconds({ count, columns }: Rows, time: HybridTime): Rows {
   }
 }
 
-/** `dead` is null if all rows are live. */
+/** Splits rows into live and dead ones. `dead` is null if all rows are live. */
 function divide(
   rows: Rows,
   bits: Uint8Array,
@@ -133,7 +133,7 @@ function keysOf({ count, columns }: Rows, keyField: number): Rows {
   return { count, columns: new Map([[keyField, keys]]) }
 }
 
-/** An estimate without headers, which make up most of a single-row record. */
+/** Estimates the size of the rows without headers, which make up most of a single-row record. */
 function contentBytes(rows: Rows): number {
   const HEADER_BYTES = 24
   return rowsBytes(rows) - HEADER_BYTES * rows.columns.size

@@ -1,5 +1,5 @@
 /**
- * Receipts of the client requests that a shard has applied, by which it recognises a retry through any node
+ * Receipts of the client requests that a shard has applied, which let it deduplicate a retry sent through any node
  * (docs/internals/formats/collections.md, "Receipts"). Pure.
  */
 import type { ByteString } from '../../base/bytes.ts'
@@ -7,14 +7,17 @@ import type { KeyValue } from '../../base/machine.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import { u64Bytes } from './shard-records.ts'
 
-/** Receipts are found in the epoch that wrote them and in the next one. */
+/** The length of a receipt epoch. A lookup finds a receipt during the epoch in which it was written and during the next one. */
 export const RECEIPT_EPOCH_MS = 600_000
 const PREFIX = 'r'
 const PREFIX_END = 's'
-/** Identifiers are uniform, so one request in 64 deletes expired receipts, four times as fast as they accumulate. */
+/**
+ * A request whose identifier sorts below this value also deletes expired receipts. Identifiers are uniformly distributed, so
+ * that is one request in 64, which deletes receipts four times as fast as they accumulate.
+ */
 const COLLECTING_IDS_END = '04'
 const COLLECTED_MAX = 256
-/** Receipts under one identifier, and connections in one receipt. The oldest is discarded. */
+/** The maximum number of receipts per identifier, and of connections per receipt. Beyond it, the oldest is discarded. */
 const LIST_MAX = 64
 
 /** One transmission of a request whose identifier other requests of the same client may share. */
@@ -41,7 +44,7 @@ export type ReceiptLookup = {
   readonly save: (result: number) => void
 }
 
-/** Writes nothing. Undefined: a record is not in memory. */
+/** Looks up the receipt of a request without writing. Returns undefined if a required record is not in memory. */
 export function lookUpReceipt(
   records: ShardRecords,
   { id, delivery }: RequestTag,
@@ -54,7 +57,7 @@ export function lookUpReceipt(
     id < COLLECTING_IDS_END ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX) : []
   if (current === undefined || previous === undefined || expired === undefined) return undefined
   const receipts = JSON.parse(current ?? previous ?? '[]') as readonly Receipt[]
-  // Retries of identical requests each take a receipt of their own.
+  // Choose the matching receipt with the fewest connections, so that retries of identical requests match different receipts.
   const [match] = receipts
     .filter((receipt) => isSameRequest(receipt, delivery))
     .toSorted((left, right) => left.connections.length - right.connections.length)
@@ -72,8 +75,9 @@ export function lookUpReceipt(
 }
 
 /**
- * A node never answers an applied write with a retryable status, so the client retries one only after losing its connection. Two
- * transmissions on one connection are therefore two requests, and so are two originals.
+ * Whether a transmission belongs to the same request as a receipt. A node never answers an applied write with a retryable
+ * status, so a client retries such a write only after losing its connection. Two transmissions on one connection are
+ * therefore distinct requests, as are two that are not marked as retries.
  */
 function isSameRequest({ connections, hasOriginal }: Receipt, delivery: Delivery | null): boolean {
   if (delivery === null) return true

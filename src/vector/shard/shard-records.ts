@@ -22,7 +22,7 @@ export type ShardMerges = {
   readonly count: number
   /** Compaction has been requested for all records below this sequence. */
   readonly wanted: number
-  /** A sweep from the first record has reached this sequence, merging records where that was worthwhile. */
+  /** The sequence that a compaction pass has reached, starting from the first record and merging records where worthwhile. */
   readonly swept: number
 }
 

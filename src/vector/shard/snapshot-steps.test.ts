@@ -15,7 +15,7 @@ function importOf(from: number, to: number, ...sequences: readonly number[]): re
   )
 }
 
-test('a pin keeps its first cut, and blocks merges below it and drops', () => {
+test('a repeated pin returns the same head; a pin blocks merges of pinned records and dropping the shard', () => {
   const shard = new MemoryShard()
   const merge = (first: number, merges: number): boolean =>
     hasMerged(
@@ -59,7 +59,7 @@ test('a pin that arrives after its unpin is refused, in whichever order the unpi
   }
 })
 
-test('imports ignore gaps and duplicates, and take only the new part of an overlap', () => {
+test('an import ignores a range that is a duplicate or leaves a gap, and applies only the new part of an overlap', () => {
   const shard = new MemoryShard()
   const cursors = [importOf(4, 9, 6), importOf(1, 4, 1, 3), importOf(2, 9, 3, 6), importOf(1, 4, 1, 3)].map(
     (step) => {

@@ -1,8 +1,9 @@
 /**
  * Shard steps for snapshots and restores (docs/internals/formats/collection-snapshots.md).
  *
- * Only `merge` and `drop` change existing records. A shard pin blocks both below its cut, so those records are immutable
- * until they have been exported. Every step is idempotent and harmless when it arrives late.
+ * Only `merge` and `drop` change existing records. A pin records the shard's current head (the `cut`) and blocks both steps
+ * for the records below it, so those records are immutable until they have been exported. Every step is idempotent and
+ * harmless when it arrives late.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -43,7 +44,10 @@ export type RecordRange = {
   readonly records: readonly SequencedRecord[]
 }
 
-/** A snapshot with an id below `horizon` may hold a pin only if it is `kept`. This fences a `pin` that follows its `unpin`. */
+/**
+ * A snapshot with an id below `horizon` may hold a pin only if it is listed in `kept`. This rejects a delayed `pin` that
+ * arrives after its `unpin`.
+ */
 export type PinFence = { readonly horizon: number; readonly kept: readonly number[] }
 type ShardPins = PinFence & {
   readonly pins: readonly { readonly snapshot: number; readonly cut: PinnedHead }[]
@@ -165,7 +169,7 @@ export function parsePinnedHead(reply: ByteString): PinnedHead | null {
   return reply === GONE ? null : (JSON.parse(reply) as PinnedHead)
 }
 
-/** Parses the reply to `export`. Empty at the cut; null if the shard does not hold the pin. */
+/** Parses the reply to `export`. Empty once the export has reached the pinned head; null if the shard does not hold the pin. */
 export function parseExported(reply: ByteString): readonly SequencedRecord[] | null {
   if (reply === GONE) return null
   let at = U64_BYTES

@@ -13,7 +13,10 @@ import { batchKey, u64Bytes } from './shard-records.ts'
 /** `'any'`: the keys are unknown, so every key counts as written. */
 export type WrittenKeys = readonly Column[] | 'any'
 
-/** These bound the CPU time of one conflict check. They decide apply results, so they are part of the format. */
+/**
+ * The maximum records and bytes that one conflict check reads, which bounds its CPU time. These limits affect the result of
+ * applying a log entry, so they are part of the format.
+ */
 export const CHECKED_RECORDS_MAX = 512
 export const CHECKED_BYTES_MAX: number = 4 * 1024 * 1024
 /** Records requested from the engine at a time. */
@@ -57,7 +60,7 @@ function keysOfRecords(records: readonly ByteString[], keyField: number): Writte
   const keys: Column[] = []
   for (const record of records) {
     const { batch } = decodeStoredBatch(extractBatch(0, record))
-    // Readers hide expired rows by the clock, so this batch changes nothing that they see.
+    // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
     if (batch.kind === 'expiry') continue
     if (batch.kind === 'droppedPartition') return 'any'
     // Compaction wrote the record, and may have discarded tombstones.

@@ -83,7 +83,8 @@ export function publishRestore(
     updatedMs: timeMs,
     request: `restore ${id}`,
   }
-  // Rows keep their partition ids and generated keys, which another cluster may have allocated.
+  // Restored rows keep their partition ids and generated keys, which another cluster may have allocated, so advance the id
+  // counters past them.
   const published: Collections = {
     ...collections,
     nextId: Math.max(collections.nextId, descriptor.nextId),

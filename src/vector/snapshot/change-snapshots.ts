@@ -24,12 +24,12 @@ import {
   visibleSnapshot,
 } from './snapshot-state.ts'
 
-/** The state is one record, rewritten by every change. */
+/** The maximum numbers of snapshots and pins. They bound the size of the state, a single record that every change rewrites. */
 const SNAPSHOTS_MAX = 2_048
 const PINS_MAX = 4_096
 const REQUESTS_MAX = 256
 const PROBLEM_CHARS_MAX = 512
-/** A snapshot that is not captured by then has lost the node that was creating it. */
+/** The time allowed for capturing a snapshot. After it, the node that was creating the snapshot is presumed to have failed. */
 export const CAPTURE_TIMEOUT_MS = 60_000
 
 const NOT_FOUND = refuse('snapshotNotFound', 'snapshot not found: it was dropped, or its creation timed out')
@@ -113,7 +113,7 @@ function begin(
   )
 }
 
-/** Only a captured snapshot holds its name, so an interrupted create does not block its own retry. */
+/** Refuses a duplicate snapshot name. Only captured snapshots count, so an interrupted create does not block its own retry. */
 function refuseTakenName(
   { snapshots }: CollectionSnapshotState,
   collection: Collection,
@@ -169,7 +169,7 @@ function transition(
         heartbeat: snapshot.heartbeat + 1,
       })
     case 'failExport':
-      // The new epoch turns the attempt's objects into garbage.
+      // Incrementing the epoch makes the failed attempt's objects eligible for garbage collection.
       return setIf(isPending && change.epoch === epoch, {
         epoch: epoch + 1,
         heartbeat: 0,
@@ -204,7 +204,10 @@ function transition(
   }
 }
 
-/** The descriptor is taken after the cuts, so it covers every field, partition and generated key in the pinned records. */
+/**
+ * Records the collection descriptor. This happens after the shards are pinned, so it covers every field, partition and
+ * generated key in the pinned records.
+ */
 function capture({ state, collections }: ChangeContext, snapshot: CollectionSnapshot): SnapshotOutcome {
   if (snapshot.isCaptured) return { state }
   if (snapshot.phase !== 'PENDING') return NOT_FOUND
@@ -237,7 +240,7 @@ export function markDropped(
   }
 }
 
-/** Applies every deadline. Returns `state` itself if none has passed. */
+/** Applies the effects of all deadlines that have passed. Returns `state` itself if none has. */
 export function expire(
   state: CollectionSnapshotState,
   timeMs: number,

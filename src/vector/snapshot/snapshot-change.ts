@@ -24,9 +24,9 @@ export type Allocation =
 /** Changes of one existing snapshot. */
 export type Transition = { readonly snapshot: number } & (
   | { readonly kind: 'capture' }
-  /** Gives up a snapshot whose creation failed, unless it was captured after all. */
+  /** Discards a snapshot whose creation failed. Has no effect if the snapshot was in fact captured. */
   | { readonly kind: 'abandon' }
-  /** Gives up a PENDING snapshot whose shards have lost its pin. */
+  /** Discards a PENDING snapshot whose shards no longer hold its pin. */
   | { readonly kind: 'abort' }
   | { readonly kind: 'claimExport' }
   | { readonly kind: 'reportExport'; readonly epoch: number; readonly progress: number }

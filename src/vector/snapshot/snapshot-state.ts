@@ -28,14 +28,14 @@ export type CollectionSnapshot = {
   readonly phase: SnapshotPhase
   /** Every shard is pinned and the descriptor is recorded. Until then clients do not see the snapshot. */
   readonly isCaptured: boolean
-  /** Shards may still hold its pin. */
+  /** True while shards may still hold this snapshot's pin. */
   readonly pinsShards: boolean
   readonly createdMs: number
   /** Numbers the export attempts. Only the latest may commit. */
   readonly epoch: number
-  /** Percent exported by that attempt. */
+  /** The progress of the latest export attempt, in percent. */
   readonly progress: number
-  /** Rises with each report of a running attempt; 0 while none has been claimed. */
+  /** Incremented by each progress report of the running export attempt; 0 while no node has claimed the export. */
   readonly heartbeat: number
   readonly exported: ExportResult | null
   /** Why the last export attempt failed; otherwise empty. */
@@ -76,7 +76,7 @@ export type RestoreJob = Job & {
 export type CollectionSnapshotState = {
   /** Increases with every change. */
   readonly version: number
-  /** Shared by snapshots, pins and jobs. */
+  /** The next id to allocate. Snapshots, pins and jobs share this counter. */
   readonly nextId: number
   /** Counts completed restores, so that a backup can detect one that overlaps it. */
   readonly published: number

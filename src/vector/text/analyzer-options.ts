@@ -1,4 +1,4 @@
-/** Validates the JSON values in `analyzer_params`. An option that Holdfast does not implement is refused by name. */
+/** Validates the JSON values in `analyzer_params`. An unsupported option is rejected with an error that names it. */
 
 export class AnalyzerError extends Error {
   override readonly name = 'AnalyzerError'

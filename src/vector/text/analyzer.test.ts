@@ -47,7 +47,7 @@ test('filters', () => {
   )
 })
 
-test('unsupported and malformed definitions are refused by name', () => {
+test('unsupported and malformed analyzer definitions are rejected with an error that names the problem', () => {
   const cases: readonly (readonly [object, RegExp])[] = [
     [{ type: 'arabic' }, /analyzer type 'arabic'/],
     [{ type: 'english', tokenizer: 'standard' }, /option 'type'/],
@@ -67,7 +67,7 @@ test('unsupported and malformed definitions are refused by name', () => {
   for (const [params, message] of cases) assert.throws(() => terms(params, ''), message)
 })
 
-test('phrases: gaps, order, repeats and removed stop words', () => {
+test('phrase matching computes the slop for gaps, reordered words, repeated words and removed stop words', () => {
   const analyzer = analyzerOf('{"type":"english"}')
   const leastSlop = (text: string, phrase: string): number =>
     [0, 1, 2, 3, 4].findIndex((slop) => containsPhrase(analyzer, text, analyzer.tokens(phrase), slop))

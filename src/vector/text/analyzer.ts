@@ -28,7 +28,10 @@ const PARAMS_CHARS_MAX = 65_536
 const FILTERS_MAX = 32
 const CACHED_ANALYZERS = 16
 const CACHED_TOKENS_MAX = 32_768
-/** V8 represents a longer substring as a reference to its source, so caching it would retain the whole text. */
+/**
+ * The maximum length of a cached token. V8 represents a longer substring as a reference to its source, so caching it would
+ * retain the whole text.
+ */
 const CACHED_TOKEN_CHARS_MAX = 12
 
 const BUILT_IN: ReadonlyMap<string, { readonly tokenizer: string; readonly filter: readonly unknown[] }> =

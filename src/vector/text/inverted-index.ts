@@ -2,7 +2,7 @@
  * The inverted index of one field of a segment: of an analyzed text field, where weights are term frequencies, or of a
  * sparse vector field, where each dimension is a term. It is derived from the column and never stored.
  *
- * Deleted rows keep their postings until the segment is rewritten, but leave the statistics at once.
+ * Deleted rows keep their postings until the segment is rewritten, but are removed from the statistics immediately.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -19,7 +19,7 @@ export type IndexedRows = Rows & { readonly indexes?: ReadonlyMap<number, Invert
 
 const NO_POSTINGS: Postings = { rows: new Uint32Array(0), weights: new Float32Array(0) }
 const SPARSE_ITEM_BYTES = 8
-/** Counting a shorter list again is cheaper than caching the count. */
+/** The minimum length of a posting list whose deleted-row count is cached. Recounting a shorter list is cheaper than caching. */
 const CACHED_POSTINGS_MIN = 1_024
 
 export class InvertedIndex {
@@ -35,7 +35,7 @@ export class InvertedIndex {
   #documentCount = 0
   #tokenCount = 0
   #hasDeletions = false
-  /** Deleted rows in long posting lists, by term id. Valid until the next deletion. */
+  /** The number of deleted rows in each long posting list, by term id. Valid until the next deletion. */
   readonly #deletedPostings = new Map<number, number>()
 
   constructor({ analyzerParams }: Field) {
@@ -56,7 +56,7 @@ export class InvertedIndex {
     return this.#documentCount
   }
 
-  /** The total length of those rows. */
+  /** The total number of tokens in the live rows that have a value. */
   get tokenCount(): number {
     return this.#tokenCount
   }
@@ -116,7 +116,7 @@ export class InvertedIndex {
   }
 }
 
-/** Sparse vectors that clients write, and texts that a BM25 function or a filter searches. */
+/** True for sparse vector fields that clients write, and for text fields that a BM25 function or a filter searches. */
 export function needsInvertedIndex({ fields }: Schema, field: Field): boolean {
   if (field.type === DataType.sparseFloatVector) return field.bm25 === undefined
   if (field.analyzerParams === undefined) return false

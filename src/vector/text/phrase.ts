@@ -2,8 +2,9 @@
 import type { Analyzer, Token } from './analyzer.ts'
 
 /**
- * Each token of the phrase needs an occurrence of its own. An occurrence's shift is its position in the text minus the
- * token's position in the phrase, and the shifts may differ by at most `slop`. Swapping two adjacent words thus costs 2.
+ * Each token of the phrase must match a distinct occurrence in the text. An occurrence's shift is its position in the text
+ * minus the token's position in the phrase, and the shifts may differ by at most `slop`. Swapping two adjacent words thus
+ * costs 2.
  */
 export function containsPhrase(
   analyzer: Analyzer,
@@ -15,7 +16,7 @@ export function containsPhrase(
   analyzer.forEachTerm(text, (term, _start, _end, position) => positions.get(term)?.push(position))
   const cursors = new Uint32Array(phrase.length)
   const taken = new Map<string, number>()
-  // Every token takes its first free occurrence with a shift of at least `lowest`, which only ever rises.
+  // Match each token to its first unused occurrence with a shift of at least `lowest`. `lowest` never decreases.
   for (let lowest = -(phrase.at(-1)?.position ?? 0); ; ) {
     let highest = lowest
     taken.clear()

@@ -15,7 +15,10 @@ export class PostingLists {
   #used = 0
   #starts = new Uint32Array(0)
   #lengths = new Uint32Array(0)
-  /** The first vacant block of each capacity, by its log2. A vacant block's first row holds the next one. */
+  /**
+   * The head of the free list for each block capacity, indexed by log2 of the capacity. The first row slot of a free block
+   * links to the next free block.
+   */
   readonly #vacant = new Int32Array(32).fill(NO_BLOCK)
 
   get memoryBytes(): number {

@@ -1,5 +1,5 @@
 /**
- * The best rows of one inverted index for a weighted list of terms, exactly. Scores accumulate term by term.
+ * Finds the exact top-scoring rows of one inverted index for a weighted list of terms. Scores accumulate term by term.
  *
  * BM25 bounds each term's contribution, which allows MaxScore pruning: once the remaining terms together cannot lift a new
  * row into the result, their posting lists are only probed for the rows that can still win.
@@ -19,7 +19,7 @@ export type Saturation = { readonly base: number; readonly perToken: number }
 export type TermQuery = {
   /** With `saturation`: positive weights, in descending order. */
   readonly terms: readonly QueryTerm[]
-  /** Null: the inner product. */
+  /** Null if rows are scored by inner product instead of BM25. */
   readonly saturation: Saturation | null
 }
 
@@ -78,7 +78,7 @@ function reserve(rowCount: number): void {
   scores = withCapacity(scores, rowCount)
 }
 
-/** Returns the new number of candidates, as do the functions below. */
+/** Adds one term's inner-product contributions to the scores. Returns the new number of candidates. */
 function addProducts(
   { rows, weights }: Postings,
   weight: number,

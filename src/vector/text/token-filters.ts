@@ -19,7 +19,7 @@ const ENGLISH_STOP_WORDS =
   'a an and are as at be but by for if in into is it no not of on or such that the their then there these they this to was will with'
 const STOP_LISTS = new Map([['_english_', ENGLISH_STOP_WORDS.split(' ')]])
 const STEMMERS = new Map([['english', stem]])
-/** The decompounder's work for each character grows with the square of its longest word. */
+/** The maximum word length in a decompounder's word list. The cost per character grows with the square of the longest word. */
 const COMPOUND_PART_CHARS_MAX = 64
 
 /** Characters that have an ASCII equivalent but no Unicode decomposition into it. */

@@ -1,7 +1,7 @@
 /** Growth of the typed arrays that an inverted index consists of. */
 import { allocateLike } from '../allocate-like.ts'
 
-/** `values` itself if it has `length` elements, and otherwise a copy that is at least half again as long. */
+/** Returns `values` itself if it has at least `length` elements, and otherwise a copy that is at least 1.5 times as long. */
 export function withCapacity<
   Values extends Uint8Array | Uint16Array | Uint32Array | Float32Array | Float64Array,
 >(values: Values, length: number): Values {

@@ -23,7 +23,7 @@ const arbitraryRows = fc.array(
 
 type Row = { readonly id: bigint; readonly colour: string | null; readonly place: number }
 
-test('the nearest groups are filled with their nearest rows, however few groups there are', () => {
+test('a grouping search returns the nearest rows of the nearest groups, even with fewer groups than the limit', () => {
   const size = fc.integer({ min: 1, max: 3 })
   fc.assert(
     fc.property(arbitraryRows, fc.integer({ min: 1, max: 6 }), size, (all, limit, members) => {

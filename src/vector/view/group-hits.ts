@@ -1,5 +1,5 @@
 /**
- * Grouping search: returns at hitsMax `size` hits with the same value of a field. Groups are ordered by their
+ * Grouping search: returns at most `size` hits with the same value of a field. Groups are ordered by their
  * nearest hit, and the hits of a group are adjacent. The search is repeated with a growing limit until it has
  * enough groups or runs out of rows.
  */
@@ -45,7 +45,7 @@ export function searchGroups(
 }
 
 /**
- * The maximum number of hits that a query can return, if the allowed rows form at hitsMax `request.limit`
+ * The maximum number of hits that a query can return, if the allowed rows form at most `request.limit`
  * groups. A query that has this many need not search further. Infinity if there are more groups.
  */
 function maxHits(view: ShardView, request: SearchRequest, { field, size }: Grouping): number {

@@ -2,7 +2,8 @@
  * Maps the labels of a vector index to the rows of its segment. Compaction renumbers rows, in memory and across a restart, but a
  * label never changes. The index file stores a row ID for each label: the CRC32 of the primary key and that of the vector.
  *
- * Failure model: if two IDs collide, the index proposes a row for the wrong queries. Candidates are rescored, so no score is wrong.
+ * Failure model: if two IDs collide, the index returns a row as a candidate for the wrong queries. Candidates are rescored,
+ * so no score is wrong.
  */
 import assert from 'node:assert/strict'
 import { crc32OfRange } from '../../base/checksum.ts'
@@ -20,7 +21,7 @@ export type IndexLabels = {
   readonly rows: Uint32Array
   /** The number of labels that have a row. */
   readonly mappedCount: number
-  /** No row from this one on has a label. */
+  /** The number of leading rows that the index covers. No later row has a label. */
   readonly covered: number
   /** The live rows below `covered` that have a vector but no label, ascending. */
   readonly skipped: Uint32Array
@@ -119,7 +120,10 @@ export function rowNumberLabels(indexed: IndexedField, count: number): IndexLabe
   return labelsOf(indexed, ids, rows, count)
 }
 
-/** `indexed` is the compacted copy of a segment, and `kept` holds the earlier number of each of its rows, ascending. */
+/**
+ * `indexed` is the compacted copy of a segment, and `kept` holds the row number that each of its rows had before compaction,
+ * ascending.
+ */
 export function renumberLabels(
   indexed: IndexedField,
   { ids, rows }: IndexLabels,

@@ -82,7 +82,8 @@ export class RowOrigins {
 
   #put(at: number, { sequence, time, segment, first, end }: Origin): void {
     let [a, b] = first === 0 ? [0, 0] : this.#wordsAt(at - 1)
-    // Include the previous sequence: a merge can move rows in from earlier records and drop equally many.
+    // Hash the previous sequence too: a merge can move rows in from earlier records and drop equally many, which leaves the row
+    // count unchanged.
     const before = at === 0 ? 0 : (this.#sequences[at - 1] as number)
     const [low, high] = [Number(time & LOW_BITS), Number(time >> 32n)]
     const words = [before, before / 2 ** 32, sequence, sequence / 2 ** 32, low, high, end - first]
@@ -130,7 +131,8 @@ type Origin = {
 }
 
 /**
- * The row number of an end position. Not `rowOf`, because the end of a full segment is the start of the next.
+ * Converts an end position to a row number. `rowOf` would be wrong here, because the end of a full segment equals the start
+ * of the next.
  */
 function endRowOf(end: number, segment: number): number {
   return end - placeOf(segment, 0)

@@ -2,7 +2,8 @@
  * Filtered search that tests only a sample of the segment and the candidates of its index, instead of every row. The cost of a
  * search then does not grow with the segment, even if its filter is never repeated.
  *
- * Failure model: the sample only sizes the proposal. If too few candidates pass, the caller evaluates the filter on all rows.
+ * Failure model: the sample only determines how many candidates are requested from the index. If too few candidates pass,
+ * the caller evaluates the filter on all rows.
  */
 import { hasValue } from '../column.ts'
 import type { Hits } from '../distance/metric.ts'
@@ -11,19 +12,28 @@ import { type Proposer, proposalSize, rescoredCount, type SearchRequest, scanCos
 import type { Segment } from './segment.ts'
 
 const SAMPLE_ROWS = 512
-/** Testing every row costs less unless the segment has this many rows per query. */
+/** The minimum segment size, in rows per query, for a sampled search. Below it, evaluating the filter on every row costs less. */
 const ROWS_PER_QUERY_MIN = 32_768
-/** Rows after the index are tested one by one, which pays off only while they are few. */
+/**
+ * The maximum share of rows that the index does not cover yet. A sampled search tests these one by one, which pays off only
+ * while they are few.
+ */
 const UNINDEXED_SHARE_MAX = 1 / 16
-/** Evaluating a simple filter on one row, in scanned vector components. */
+/**
+ * The cost of evaluating a simple filter on one row, as the number of vector components that a scan compares in the same
+ * time.
+ */
 const FILTER_ROW_COST = 5
-/** Multiples of the golden ratio spread evenly and match no period in the data. */
+/**
+ * The sampling stride. Multiples of the golden ratio are evenly distributed and do not align with periodic patterns in the
+ * data.
+ */
 const SAMPLE_STEP = (Math.sqrt(5) - 1) / 2
 
 /** Returns null if the search must evaluate the filter on all rows. */
 export type SampledSearch = (vector: Uint8Array) => Hits | null
 
-/** Whether a search of this segment will first try to avoid testing every row. */
+/** Whether a search of this segment first tries sampling instead of evaluating the filter on every row. */
 export function isSampled(
   segment: Segment,
   { filter, partitions, bounds, queryCount }: SearchRequest,

@@ -59,23 +59,23 @@ function search(
   return { hits: Array.from(scores, Math.sqrt), sizes }
 }
 
-test('a proposal grows with the selectivity of the filter, until a scan costs less', () => {
+test('a more selective filter requests more index candidates, until a scan costs less', () => {
   assert.deepEqual(search(null), { hits: [0, 1, 2], sizes: [32] })
   assert.deepEqual(search(filterOf('id % 5 == 1')), { hits: [1, 6, 11], sizes: [64] })
   assert.deepEqual(search(filterOf('id % 100 == 1')), { hits: [1, 101, 201], sizes: [] })
   assert.deepEqual(search(filterOf('id < 0')), { hits: [], sizes: [] })
 })
 
-test('a proposal with too few allowed rows is widened while that costs less than a scan', () => {
+test('if too few candidates pass the filter, the search requests more while that costs less than a scan', () => {
   assert.deepEqual(search(filterOf('id >= 100')), { hits: [100, 101, 102], sizes: [33, 515] })
   assert.deepEqual(search(filterOf('id >= 2500')), { hits: [2500, 2501, 2502], sizes: [40] })
 })
 
-test('rows after the index are scanned, and found once', () => {
+test('rows that the index does not cover are scanned, and no row is returned twice', () => {
   assert.deepEqual(search(null, 2).hits, [0, 1, 2])
 })
 
-test('a search that tests only its candidates finds what an exact search finds', (t) => {
+test('a sampled search, which filters only the index candidates, returns the same hits as an exact search', (t) => {
   const [covered, count] = [40_000, 40_100]
   const view = new ShardView(SCHEMA, new VectorArena())
   insert(view, 0, 39_990)

@@ -1,9 +1,9 @@
 /**
  * Finds the nearest rows of one segment, by an exact scan or through an index, whichever is estimated to cost less.
  *
- * An index ignores filters. It proposes the nearest of all rows, so the allowed rows among them are the nearest allowed rows. A
- * selective filter therefore needs a larger proposal, while it makes the scan cheaper. The estimates depend only on the request and
- * the rows, never on a clock, so the choice is deterministic.
+ * An index ignores filters. It returns the nearest of all rows as candidates (a proposal), so the candidates that pass the
+ * filter are the nearest allowed rows. A selective filter therefore needs a larger proposal, while it makes the scan
+ * cheaper. The estimates depend only on the request and the rows, never on a clock, so the choice is deterministic.
  */
 
 import { countBits, hasBit } from '../bitmap.ts'
@@ -82,17 +82,26 @@ export type Lookup = {
   readonly count: number
 }
 
-/** Candidates per unit of `expansion`. The surplus makes up for the sparse graph and for the order that quantisation disturbs. */
+/**
+ * The number of candidates requested per unit of `expansion`. The surplus compensates for the sparse graph and for ranking
+ * errors caused by quantisation.
+ */
 const CANDIDATE_FACTOR = 2
-/** Under a filter, a proposal should contain this many allowed rows per hit, and this many more per unit of `expansion`. */
+/**
+ * In a filtered search, the candidates should include `ALLOWED_PER_HIT` allowed rows per hit, plus `ALLOWED_PER_EXPANSION`
+ * per unit of `expansion`.
+ */
 const ALLOWED_PER_HIT = 2
 const ALLOWED_PER_EXPANSION = 1 / 8
-/** Rescoring corrects the order that quantisation disturbs, which moves a candidate by few ranks. */
+/**
+ * The minimum number of candidates rescored beyond the limit. Rescoring corrects quantisation errors, which move a candidate
+ * by only a few ranks.
+ */
 const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
 /** The per-row overhead of a scan, excluding the comparison, in vector components. */
 const ROW_COST = 20
-/** For a vector file in the page cache: one read, one checksum call, and each byte that is copied or verified. */
+/** The costs of reading a vector file from the page cache: per read, per checksum call, and per byte copied or verified. */
 const READ_COST = 10_000
 const CHECKSUM_COST = 500
 const BYTE_COST = 0.5
@@ -130,7 +139,10 @@ export function searchSegment(
   return mergeTwo(near, late, metric, limit, compareRows)
 }
 
-/** The nearest of the first `covered` rows. Null: there is no index, or a scan costs less than finding enough allowed rows in it. */
+/**
+ * Uses the index to find the nearest hits among the first `covered` rows. Returns null if there is no index, or if a scan
+ * costs less than finding enough allowed rows through it.
+ */
 function searchIndex(
   table: VectorTable,
   { segment, number, allowed, compareRows }: SearchedSegment,
@@ -153,14 +165,19 @@ function searchIndex(
       const others = table.nearestAmong(skipped, metric, vector, limit, allowed, compareRows)
       return { near: mergeTwo(near, others, metric, limit, compareRows), covered }
     }
-    // The index declined the query or has no more rows. A proposal is also somewhat short if compaction has removed rows.
+    // Fall back to a scan: the index declined the query or has no more rows. A smaller shortfall is tolerated, because compaction
+    // may have removed some candidates.
     if (rows.length < count / 2) return null
-    // Allowed rows are rarer near this query than in the segment. At least doubles the size, since fewer than `limit` were found.
+    // Allowed rows are rarer near this query than in the whole segment, so request more candidates. The size at least doubles,
+    // since fewer than `limit` rows were found.
     size *= allowedWanted(request) / Math.max(near.rows.length, 0.5)
   }
 }
 
-/** The later candidates only widen the walk through the graph, and rescoring them rarely changes the hits. */
+/**
+ * The number of leading candidates to rescore. Later candidates only widen the graph traversal, and rescoring them rarely
+ * changes the hits.
+ */
 export function rescoredCount({ limit, expansion }: SearchRequest): number {
   return Math.max(
     ALLOWED_PER_HIT * limit,
@@ -178,7 +195,10 @@ function firstAllowed(rows: Uint32Array, allowed: Uint8Array | null, countMax: n
   return first.subarray(0, count)
 }
 
-/** The candidates of the first lookup, and the cost that all lookups share, so that a search costs at most two scans. */
+/**
+ * Returns the candidate count of the first index lookup and the cost budget for all lookups. The budget equals one scan, so
+ * a search costs at most two scans.
+ */
 function planLookup(
   segment: Segment,
   allowed: Uint8Array | null,
@@ -195,7 +215,7 @@ function planLookup(
 /** The candidates to ask for when `share` of the rows are allowed. */
 export function proposalSize(request: SearchRequest, share: number): number {
   const unfiltered = CANDIDATE_FACTOR * Math.max(request.expansion, request.limit)
-  // The second term is the expected number of rejected rows among those that contain enough allowed ones.
+  // The second term is the expected number of rows that the filter rejects before enough allowed rows are found.
   return unfiltered + allowedWanted(request) * (1 / share - 1)
 }
 

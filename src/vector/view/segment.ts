@@ -22,14 +22,17 @@ import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inv
 /** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20
 const COLUMN_BYTES_MAX = 1024 * 1024 * 1024
-/** The same rows can take a little more space when they are reloaded in other batches. */
+/**
+ * The column size limit during a reload. It is slightly higher, because the same rows can take more space when they arrive
+ * in different batches.
+ */
 const RELOADED_BYTES_MAX = COLUMN_BYTES_MAX * (1 + 1 / 16)
 const INITIAL_ROWS = 64
 /** Rows per batch when a segment is copied. */
 const COPY_ROWS = 2_048
-/** Cached filter results. Each takes one bit per row. */
+/** The maximum number of cached filter results. Each takes one bit per row. */
 const FILTER_RESULTS_MAX = 64
-/** A filter that is used more often is evaluated on all rows and cached. */
+/** The maximum number of uses of a filter without caching. After that, it is evaluated on all rows and the result is cached. */
 const UNCACHED_USES_MAX = 8
 
 /** The searchable table of a dense vector field, and a bitmap of the rows that have a value. */
@@ -53,7 +56,10 @@ export class Segment {
   #aliveCount = 0
   /** Columns of fields that the schema lacks so far, because rows can arrive before the schema change. */
   readonly #early = new Map<number, EarlyColumn[]>()
-  /** Keyed weakly, because the plan of a filter that is used once can be large. */
+  /**
+   * Cached filter results. The keys are weak, so that the cache does not retain the possibly large plan of a filter that is
+   * used once.
+   */
   #filterResults = new WeakMap<Filter, FilterResult>()
   #filterResultCount = 0
   #uncachedUses = new WeakMap<Filter, number>()
@@ -247,10 +253,14 @@ export class Segment {
     return bitmap
   }
 
-  /** True if `select` can evaluate `filter`, and it is neither cached nor used often enough to be. */
+  /**
+   * True if `filter` should be evaluated through `select`: `select` supports it, its result is not cached, and it has not
+   * been used often enough to be cached.
+   */
   prefersSelecting(filter: Filter): boolean {
     if (this.#filterResults.has(filter)) return false
-    // An inverted index knows rows only by their numbers in the segment.
+    // `select` cannot evaluate filters on indexed fields, because an inverted index identifies rows only by their numbers in the
+    // segment.
     if (fieldsOf(filter).some((id) => this.#indexes.has(id) || !this.#scalars.has(id))) return false
     return (this.#uncachedUses.get(filter) ?? 0) < UNCACHED_USES_MAX
   }

@@ -33,7 +33,7 @@ export type QueryRequest = Choice & {
   readonly limit: number
 }
 
-/** `kept` holds the earlier number of each row of `segment`. */
+/** `kept` holds the row number that each row of `segment` had before compaction. */
 type CompactionListener = (number: number, segment: Segment, kept: Uint32Array) => void
 
 /** A segment is compacted once it has this many dead rows, and at least as many dead rows as live ones. */
@@ -55,7 +55,7 @@ export class ShardView {
   readonly #pinned = new Set<number>()
   #onCompacted: CompactionListener = () => {}
   readonly #segmentStarts: number[] = []
-  /** The sequences at which segments are yet to start, ascending. */
+  /** The sequences at which new segments must start during a reload, ascending. See `startSegmentsAt`. */
   #plannedStarts: readonly number[] = []
   readonly #storage: VectorStorage | null
 
@@ -110,7 +110,10 @@ export class ShardView {
     return this.#segments
   }
 
-  /** Per segment, a sequence that is above those of all earlier segments and not above any of its own. */
+  /**
+   * The start sequence of each segment: above every sequence in earlier segments, and at most the lowest sequence in the
+   * segment itself.
+   */
   get segmentStarts(): readonly number[] {
     return this.#segmentStarts
   }
@@ -120,7 +123,10 @@ export class ShardView {
     return this.#segments.reduce((sum, { memoryBytes }) => sum + memoryBytes, own)
   }
 
-  /** Reproduces the `segmentStarts` of an earlier view, so that each of its indexes finds its rows in one segment. */
+  /**
+   * Reproduces the `segmentStarts` of an earlier view, so that the rows of each vector index built for that view stay in one
+   * segment.
+   */
   startSegmentsAt(sequences: readonly number[]): void {
     this.#plannedStarts = sequences.toSorted((left, right) => left - right)
   }

@@ -1,4 +1,4 @@
-/** ACL commands for a real redis-server and a node: fixed conversations, and seeded random rules and calls. */
+/** ACL commands for a real redis-server and a node: fixed command sequences, and seeded random rules and calls. */
 import type { Random } from '../../../src/env/random.ts'
 
 type Call = readonly string[]
@@ -134,7 +134,7 @@ const RULES = (
   '+client -client|id +select|1 +mget|a1 (+@all·%R~b*) (+@write·~a*) (+@pubsub·&b*) (+@all·%W~*·&1) clearselectors'
 ).split(' ')
 const WORDS = ['1', '1', 'a1', 'a2', 'b', 'b1', 'c', 'a*']
-/** Forms whose keys or access depend on keywords. */
+/** Command forms whose key positions or required access depend on keywords. `?` stands for a random word. */
 const FORMS = callsOf(`
 set ? ? get
 set ? get
@@ -159,7 +159,10 @@ pfmerge ? ? ?
 mset ? ? ? ?
 subscribe ? ?
 `)
-/** Without valid sources, Redis does not check their destination properly. Holdfast does. */
+/**
+ * Commands that are tested only through `FORMS`. Without valid source keys, Redis does not check access to their destination
+ * key properly, whereas Holdfast does.
+ */
 const ONLY_AS_FORMS = ['pfmerge', 'zdiffstore', 'zinterstore', 'zunionstore']
 
 function pick<Item>(random: Random, items: readonly Item[]): Item {

@@ -13,7 +13,10 @@ import { type Endpoint, type RunningServer, redisServerMissing, startRedisServer
 import { connectRespClient, type RespClient } from './resp-client.ts'
 import type { WireReply } from './resp-reply.ts'
 
-/** More of them: ACL_RULE_SETS=2000 node --test test/compatibility/differential/acl.test.ts */
+/**
+ * The number of random rule sets. For a longer run: ACL_RULE_SETS=2000 node --test
+ * test/compatibility/differential/acl.test.ts
+ */
 const RULE_SETS = Number(process.env['ACL_RULE_SETS'] ?? 30)
 /** The commands that Redis has too, and that rules can allow. */
 const COMMON = REDIS_COMMANDS.entries
@@ -52,10 +55,11 @@ describe('ACL', { skip: redisServerMissing() ?? false }, () => {
     await node?.stop()
   })
 
-  test('a conversation gets the replies of redis-server and leaves the same ACL LOG', async () => {
+  test('a fixed command sequence produces the same replies and ACL LOG as on redis-server', async () => {
     for (const call of CONVERSATION) await compare(...call)
     const logs = await both('acl', 'log', '100')
-    // The rest of an entry is times and addresses. Redis shows unknown names.
+    // Compare only the first fields of each entry; the rest are times and addresses. Redis logs the name of an unknown user,
+    // whereas Holdfast masks it.
     const [found, expected] = logs.map((log) =>
       membersOf(log).map((entry) => textsOf(entry).slice(0, 10).join(' ')),
     )
@@ -69,7 +73,7 @@ describe('ACL', { skip: redisServerMissing() ?? false }, () => {
     assert.deepEqual(fields, expectedFields, 'the fields of client-info')
   })
 
-  test('ACL GENPASS returns fresh digits of the length that Redis returns', async () => {
+  test('ACL GENPASS returns a different password each time, with the same length as in Redis', async () => {
     const lengthOf = (reply: WireReply): number => JSON.stringify(reply).length
     for (const bits of [[], ['5'], ['4096']]) {
       const [found, expected] = await both('acl', 'genpass', ...bits)
@@ -87,7 +91,7 @@ describe('ACL', { skip: redisServerMissing() ?? false }, () => {
     }
   })
 
-  test(`${RULE_SETS} random rule sets print alike and decide every command alike`, async (t) => {
+  test(`${RULE_SETS} random rule sets are listed as in Redis, and allow and deny the same commands`, async (t) => {
     const random = createSimRandom('acl')
     await both('hello', '3')
     const outcomes = new Map<string, number>()

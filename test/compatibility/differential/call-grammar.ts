@@ -26,7 +26,7 @@ export const mostly =
   (random) =>
     call(random.chance(0.92) ? usual : rare)(random)
 export const options = (...makes: readonly Make[]): Make => maybe(times(3, either(...makes)))
-/** Now and then enough to outgrow a record. */
+/** Repeats the parts a few times, or occasionally often enough that the value exceeds one storage record. */
 export const several = (...parts: readonly Part[]): Make => mostly(times(4, ...parts), times(400, ...parts))
 export const number =
   (low: number, high: number) =>

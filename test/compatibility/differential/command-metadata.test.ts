@@ -49,7 +49,8 @@ describe('command metadata', { skip: redisServerMissing() ?? redisServerMissing(
             {
               name: info.name,
               arity: info.arity,
-              // Subscriptions belong to the connection, so we do not queue them in a transaction.
+              // Ignore `no_multi` on pub/sub commands: Holdfast does not queue them in a transaction, because subscriptions
+              // belong to the connection.
               flags: info.flags
                 .filter((flag) => flag !== 'no_multi' || !info.flags.includes('pubsub'))
                 .sort(),

@@ -16,7 +16,7 @@ const SEEDS = [1, 2, 3, 4, 5, 6]
 const PIPELINES = 300
 /** The total over all seeds. A longer run: `node test/compatibility/differential/compare.ts --commands 500000`. */
 const CALLS_MIN = 20_000
-/** Compared in another way, or only between our own nodes. */
+/** Commands without a random generator: they are compared by a separate check, or only between Holdfast nodes. */
 const WITHOUT_GENERATOR = new Set([
   'dbsize',
   'scan',
@@ -29,7 +29,7 @@ const WITHOUT_GENERATOR = new Set([
   'cluster|getkeysinslot',
 ])
 
-test('every key command is among the random calls', () => {
+test('every key command has a random call generator', () => {
   // Scripts need a real node: see scripts.test.ts and node-commands.test.ts.
   const isCoveredElsewhere = (name: string): boolean => kvCommands.get(name)?.info.docs.group === 'scripting'
   const missing = [...kvCommands.keys()].filter(
@@ -76,7 +76,7 @@ describe('the same replies as redis-server', { skip: redisServerMissing() ?? fal
   })
 })
 
-describe('the comparison itself', { skip: redisServerMissing() ?? false }, () => {
+describe('the comparison harness', { skip: redisServerMissing() ?? false }, () => {
   let left: RunningServer
   let right: RunningServer
   before(async () => {

@@ -21,7 +21,7 @@ import { connectRespClient, type RespClient } from './resp-client.ts'
 import { isError, type WireReply } from './resp-reply.ts'
 
 export type Comparison = {
-  /** The reference. */
+  /** The reference server. */
   readonly left: Endpoint
   readonly right: Endpoint
   readonly seed: number
@@ -99,7 +99,10 @@ function runStep(pair: Pair, other: Pair, random: SimRandom): Promise<string | n
   return comparePipeline(pair, calls)
 }
 
-/** Redis' SORT fails if an earlier command left ERANGE in `errno`. Parsing a score clears it, and XX writes nothing. */
+/**
+ * Prepends a ZADD that clears `errno` to each SORT, because Redis' SORT fails if an earlier command left ERANGE there.
+ * Parsing the score clears it, and XX writes nothing.
+ */
 function withClearedErrno(call: Call): readonly Call[] {
   return /^sort/i.test(forwardedCall(call)[0] as string) ? [['zadd', 'absent', 'XX', '1', 'm'], call] : [call]
 }

@@ -85,13 +85,19 @@ function sameDescription(left: WireReply, right: WireReply, label: string): bool
   return members.every((member, at) => sameDescription(member, right.members[at] as WireReply, labelAt(at)))
 }
 
-/** We store a score of -0 as 0. Redis does so only in small sorted sets (known-differences.test.ts). */
+/**
+ * Normalises a score of -0 to 0. Holdfast always stores it as 0, but Redis does so only in small sorted sets
+ * (known-differences.test.ts).
+ */
 function unsigned(reply: WireReply): WireReply {
   if (isQueue(reply)) return { type: reply.type, members: reply.members.map(unsigned) }
   return reply.text === '-0' ? { type: reply.type, text: '0' } : reply
 }
 
-/** Redis sometimes prints a coordinate with one more digit than identifies the double. */
+/**
+ * Normalises coordinates to their shortest form, because Redis sometimes prints one more digit than is needed to identify
+ * the double.
+ */
 function shortest(reply: WireReply): WireReply {
   if (isQueue(reply)) return { type: reply.type, members: reply.members.map(shortest) }
   return /^-?\d+\.\d{10,}$/.test(reply.text ?? '')

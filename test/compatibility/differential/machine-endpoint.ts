@@ -33,7 +33,7 @@ export async function startMachineEndpoint(): Promise<RunningServer> {
   const query = (command: KvCommand): Done<Reply> | NeedTime =>
     host.query(command, { timeMs, seed, machineVersion: machine.version, scope: '', clockMs: Date.now() })
 
-  // Like a leader, reads at the applied state unless the state machine's clock must advance first.
+  // Like a leader, serves reads from the applied state unless the state machine's clock must advance first.
   const transact = (request: ParsedTransaction, respond: (reply: Reply) => void): void => {
     const { kind, watches } = request
     const commands = request.commands.map(({ args }) => args)

@@ -167,7 +167,7 @@ describe('messaging compared with redis-server', { skip: redisServerMissing() ??
     assert.deepEqual(actual, expected)
   })
 
-  test('client tracking with redirection to a RESP2 subscriber, until that closes', async () => {
+  test('client tracking redirects invalidations to a RESP2 subscriber, and reports its disconnection', async () => {
     const [actual, expected] = await both(async (endpoint) => {
       const [client, subscriber] = [connect(endpoint), connect(endpoint)]
       const id = (await subscriber.exchange('CLIENT ID', 1)).slice(1, -2)

@@ -5,7 +5,10 @@ import { compareEndpoints } from './compare-endpoints.ts'
 import { type RunningNodes, startNodes } from './node-endpoint.ts'
 import { type RunningServer, redisServerMissing, startRedisServer } from './redis-server.ts'
 
-/** More of them: COMPARE_PIPELINES=5000 node --test test/compatibility/differential/node-commands.test.ts */
+/**
+ * The number of random pipelines. For a longer run: COMPARE_PIPELINES=5000 node --test
+ * test/compatibility/differential/node-commands.test.ts
+ */
 const PIPELINES = Number(process.env['COMPARE_PIPELINES'] ?? 60)
 
 for (const { nodes, through, seed } of [

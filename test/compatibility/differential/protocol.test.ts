@@ -77,7 +77,7 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
   let guarded: RunningServer
 
   before(async () => {
-    // On a busy machine any command may be slow, and SLOWLOG LEN would count it.
+    // Disable the slow log: on a busy host any command may be slow, and SLOWLOG LEN would count it.
     open = await startRedisServer(['--slowlog-log-slower-than', '-1'])
     guarded = await startRedisServer(['--requirepass', PASSWORD])
   })
@@ -86,7 +86,10 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
     await guarded?.stop()
   })
 
-  /** Redis 7.2 omits the error of a failed AUTH if an earlier reply is unsent, so it answers `first` beforehand. */
+  /**
+   * Compares the output of both servers for `bytes`. The request `first` is sent and answered beforehand, because Redis 7.2
+   * omits the error of a failed AUTH while an earlier reply is unsent.
+   */
   async function compare(
     reference: RunningServer,
     bytes: ByteString,

@@ -53,7 +53,7 @@ export function bitmapGenerators(key: (random: SimRandom) => string): Readonly<R
   }
 }
 
-/** Mostly on keys of their own, because the bytes of a sparse value depend on its history in Redis. */
+/** The calls mostly use dedicated keys, because in Redis the bytes of a sparse HyperLogLog depend on its history. */
 export function hyperLogLogGenerators(): Readonly<Record<string, Make>> {
   const key = (random: SimRandom): string => `hll:${random.below(5)}`
   const element = (random: SimRandom): string => '\xe9'.repeat(random.below(20)) + random.below(100_000)

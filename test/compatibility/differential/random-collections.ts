@@ -35,7 +35,7 @@ const HASHES: Words = ['hash:1', 'hash:2']
 /** All scores are 0: otherwise lexicographic ranges are undefined. */
 const LEX: Words = ['lex:1', 'lex:2']
 const STREAMS: Words = ['stream:1', 'stream:2']
-/** The servers hold different members here, but equally many. */
+/** A set from which SPOP removes random members, so the servers hold different members but the same number of them. */
 export const POPPED_SET = 'set:popped'
 export const TIMED_STREAM = 'stream:timed'
 export const SCANNED: readonly Words[] = [
@@ -98,7 +98,7 @@ const set = mostly(SETS, SHARED)
 const zset = mostly(ZSETS, SHARED)
 const anyZset = mostly(zset, LEX)
 const input = mostly(zset, SETS)
-/** A large result stays among the keys of its type. */
+/** Picks the destination and the sources from the same key pool, so that a large result is never stored in a shared key. */
 const stored = (keys: Words, make: (source: Part) => Make): Make =>
   mostly(call(keys, make(keys)), call(SHARED, make(SHARED)))
 
@@ -119,7 +119,7 @@ const LIST_CALLS: Readonly<Record<string, Make>> = {
   brpoplpush: call(list, list, timeout),
   llen: call(list),
   lindex: call(list, index),
-  // Redis truncates this index to 32 bits in a small list.
+  // Use only small indexes, because Redis truncates this index to 32 bits in a small list.
   lset: call(list, mostly(number(-200, 200), 'x'), element),
   lrange: call(list, either(call(index, index), call('0', '-1'))),
   ltrim: call(list, mostly(call(number(0, 70), number(-70, -1)), call(index, index))),
@@ -236,7 +236,7 @@ const fields = times(2, ['f', 'g', ''], element)
 const trimming = either(call('MAXLEN', maybe('='), mostly(number(150, 900), count)), call('minid', id))
 /** Approximate trimming depends on the block layout, so only short streams agree. */
 const approximate = call('MAXLEN', '~', count, maybe('LIMIT', count))
-/** Far apart, so that the servers' clocks do not decide. */
+/** Idle thresholds of zero or far above the test's duration, so that the result does not depend on the servers' clocks. */
 const minIdle = mostly(['0', '0', '1000000'], ['-1', 'x'])
 const entriesRead = maybe('ENTRIESREAD', mostly(number(-2, 20), 'x'))
 const readOptions = options(
@@ -327,15 +327,19 @@ const order = options(
   call('LIMIT', index, index),
   call('GET', ['#', 'key:*', 'hash:*->1', 'none']),
 )
-/** Without BY, equal elements are indistinguishable. A numeric BY breaks ties by the element. */
+/**
+ * SORT arguments with a deterministic result: without BY, equal elements are indistinguishable, and a numeric BY breaks ties
+ * by the element.
+ */
 const sorting = either(
   call([...LISTS, ...SETS, ...ZSETS], either(call('BY', ['key:*', 'hash:*->1']), call()), order),
-  // Without STORE, Redis compares only up to the first NUL, which only the lists contain.
+  // Sort lists with ALPHA only together with STORE. Without STORE, Redis compares only up to the first NUL, and only the lists
+  // contain NULs.
   either(call([...SETS, ...ZSETS], 'ALPHA', order), call(LISTS, 'ALPHA', order, 'STORE', LISTS)),
   call([...LISTS, ...ZSETS], 'BY', 'nosort', order),
 )
 
-/** Whole calls of other commands on the large keys. */
+/** Complete calls, including the command name, of hash, generic and SORT commands on the large keys. */
 export const largeKeyCall: Make = either(
   call('hset', HASHES, several(member, element)),
   call('hdel', HASHES, several(member)),
@@ -352,7 +356,7 @@ export const largeKeyCall: Make = either(
   call('sort_ro', sorting),
 )
 
-/** Entries in quick succession, so that streams outgrow their records. */
+/** A burst of XADD calls, so that a stream grows beyond one storage record. */
 export const streamBurst = (random: SimRandom): string[][] => {
   const [key, entry] = [random.pick(STREAMS), call(random.pick(['1-*', '2-*', '3-*']), fields)]
   return Array.from({ length: random.between(1, 150) }, () => ['xadd', key, ...entry(random)])

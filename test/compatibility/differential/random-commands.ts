@@ -401,7 +401,7 @@ export const GENERATORS: Readonly<Record<string, Make>> = {
   unlink: manyKeys,
 }
 
-/** Drawn more often, so that there is something to read. */
+/** Write commands that are drawn more often, so that reads find data. */
 const WRITERS: readonly string[] = [
   'set',
   'set',
@@ -424,7 +424,7 @@ const COLLECTION_WRITERS: readonly string[] = [
   'xgroup|create',
   'xreadgroup',
 ]
-/** A missing or extra argument would make these wait forever, or pop at random. */
+/** Commands that never get a missing or extra argument, because it would make them block forever or pop random members. */
 const WITHOUT_MISTAKES = /^(b[lrz]|xread|spop|sadd)/
 
 function randomName(random: SimRandom): string {

@@ -1,4 +1,7 @@
-/** Random calls that are compared with Redis 8: hash field expiry, and the geospatial commands, whose numbers it prints as we do. */
+/**
+ * Random calls that are compared with Redis 8: hash field expiry, and the geospatial commands, for which Redis 8 formats
+ * numbers as Holdfast does.
+ */
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { call, either, type Make, maybe, mostly, number, options, type Part, times } from './call-grammar.ts'
 
@@ -87,7 +90,7 @@ const position = mostly(
 const length = mostly(['0', '0.5', '3', '40', '150', '900'], ['-1', 'x'])
 const unit = mostly(['m', 'km', 'KM', 'ft', 'mi'], 'yd')
 const details = options(call(['WITHDIST', 'WITHCOORD', 'withhash']))
-/** Without an order, Redis leaves it undefined. */
+/** Always specifies ASC or DESC, because Redis otherwise leaves the result order undefined. */
 const order = call(
   ['ASC', 'DESC'],
   maybe('COUNT', mostly(['1', '3', '50'], ['0', 'x'])),

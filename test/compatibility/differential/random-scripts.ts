@@ -11,7 +11,7 @@ local function forward(_, args) return redis.pcall(unpack(args)) end
 redis.register_function('forward', forward)
 redis.register_function{function_name = 'forward_ro', callback = forward, flags = {'no-writes'}}`
 
-/** The arguments of each command before its key count. */
+/** For each scripting command, the argument before the key count: the script, its SHA or the function name. */
 export const SCRIPT_FORMS: Readonly<Record<string, string>> = {
   eval: FORWARD,
   evalsha: SHA,

@@ -11,7 +11,10 @@ import { connectRespClient, type RespClient } from './resp-client.ts'
 import type { WireReply } from './resp-reply.ts'
 import { SCRIPT_CASES } from './script-cases.ts'
 
-/** Per protocol, of 50 calls each. For a longer run: SCRIPT_PIPELINES=2000 node --test test/compatibility/differential/scripts.test.ts */
+/**
+ * The number of pipelines per protocol version, each of 50 calls. For a longer run: SCRIPT_PIPELINES=2000 node --test
+ * test/compatibility/differential/scripts.test.ts
+ */
 const PIPELINES = Number(process.env['SCRIPT_PIPELINES'] ?? 40)
 const RESET: readonly Call[] = [['flushall'], ['script', 'flush'], ['function', 'flush']]
 const FORWARD = 'return redis.pcall(unpack(ARGV))'
@@ -109,7 +112,7 @@ describe('the same replies as redis-server', { skip: redisServerMissing() ?? fal
     }
   })
 
-  test('a script uses field expiry and a geospatial index on its own writes', async () => {
+  test("hash field expiry and geospatial commands in a script see the script's own writes", async () => {
     const script = `redis.call('hsetex', 'fields', 'EX', 100, 'FIELDS', 2, 'a', 1, 'b', 2)
       redis.call('hpexpire', 'fields', 0, 'FIELDS', 1, 'b')
       redis.call('geoadd', 'places', 13.4, 52.5, 'near', 14.4, 52.5, 'far')
@@ -122,7 +125,7 @@ describe('the same replies as redis-server', { skip: redisServerMissing() ?? fal
     const corrupt = `HYLL\x01${'\0'.repeat(10)}\x80\x7f`
     const uses = (name: string): Call[] => [
       ['pfcount', name],
-      // Redis' PFADD decodes only the start of a sparse value.
+      // Skip PFADD on the corrupt value: Redis decodes only the start of a sparse value, so it can miss the corruption.
       ['pfadd', name === 'bad' ? 'good' : name, 'a'],
       ['pfmerge', 'new', name],
     ]

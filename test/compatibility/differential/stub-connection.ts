@@ -148,7 +148,7 @@ export type StubConnection = {
   bufferedBytes: number
   receive(bytes: ByteString): void
   endTurn(): void
-  /** Ends turns until no reply is pending. For commands that wait for promises, such as AUTH. */
+  /** Ends event loop turns until no reply is pending. Needed for commands that wait for promises, such as AUTH. */
   settle(): Promise<void>
   /** Whether a callback is scheduled for the end of this turn or for a later one. */
   readonly isWaiting: boolean
@@ -201,7 +201,7 @@ export function connectStubbed(
       else if (transact !== undefined) transact(request, respond)
       else throw new Error('this test has no transactions')
     },
-    // One attempt, as if the timeout then passed.
+    // A blocking command runs once, and an empty result is returned as a timeout.
     block: ({ command }, respond) => {
       execute(command, (reply) => turnEnds.push(() => respond(isEmptyReply(reply) ? NIL_ARRAY : reply)))
       return { interrupt: () => {} }

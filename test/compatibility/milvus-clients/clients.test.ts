@@ -11,7 +11,7 @@ import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'
 import { type Messages, unhandledFields } from '../../support/vector/request-descriptors.ts'
 
 const PROGRAMS = fileURLToPath(new URL('../../../.programs/', import.meta.url))
-/** The last is that of the Python environment itself. */
+/** The tested pymilvus versions. The last one is installed in the Python environment itself. */
 const PYMILVUS = ['2.4.15', '2.5.18', '2.6.19', '3.0.5']
 const NODE_SDKS = ['2.5', '2.6', '3.0']
 /** Constants of pymilvus that are not parameters on the wire. */
@@ -124,7 +124,7 @@ test('clients', { timeout: 240_000, concurrency: 4 }, async (t) => {
   ])
 })
 
-test('every request field and parameter of the newest pymilvus has a treatment', async () => {
+test('every request field and parameter of the newest pymilvus is declared as supported, ignored or rejected', async () => {
   const { messages, parameters } = JSON.parse(
     await python('pymilvus_descriptors.py', PYMILVUS.at(-1) as string),
   ) as {

@@ -24,7 +24,8 @@ test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA, an exp
     client_pem_path: certificatePath('client.crt'),
     client_key_path: certificatePath('client.key'),
   }
-  // pymilvus retries a failed handshake until its timeout. The failures come first, because it reuses a connection to the same URI.
+  // pymilvus retries a failed handshake until its timeout. The failing attempts run first, because pymilvus reuses an open
+  // connection to the same URI.
   const attempts = [
     { ...oneWay, server_pem_path: WRONG_CA_FILE, timeout: 3 },
     { ...oneWay, server_pem_path: CA_FILE },

@@ -1,4 +1,7 @@
-/** Backups against real services, whose conditional writes must give the guarantees that the simulated store tests for. */
+/**
+ * Backups against real object stores, whose conditional writes must provide the guarantees that the tests with the simulated
+ * store assume.
+ */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, before, describe, test } from 'node:test'
@@ -17,7 +20,7 @@ async function keepBackups(url: string): Promise<void> {
   const store = await openForTest(url)
   try {
     const workload = new BackupWorkload(url.slice(0, 5), null, () => store)
-    // The service timestamps lease renewals with its own clock.
+    // Use the real time, because the service timestamps lease renewals with its own clock.
     workload.nowMs = Date.now()
     workload.edit(0, 150)
     for (let round = 0; round < 4; round++) {

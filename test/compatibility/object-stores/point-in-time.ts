@@ -103,7 +103,7 @@ const url = await createBucket()
 const cluster = await startCluster({
   nodes: 3,
   fixedMilvusPorts: true,
-  // A low threshold makes the logs compact during the outage, unless they are held.
+  // With this low threshold, the Raft logs would be compacted during the outage unless they are retained for the archiver.
   flags: [`--backup-to=${url}`, '--archive-interval=1s', '--groups=2', '--raft-snapshot-threshold=256KiB'],
   environment: () => environment,
 })

@@ -1,6 +1,6 @@
 /**
  * Writers of keys, scripts and rows that record when each of their numbered steps was sent and acknowledged. A step is
- * idempotent and is repeated until it succeeds, so the state at any time is that after a known range of step counts.
+ * idempotent and is repeated until it succeeds, so the number of steps applied at any time lies within a known range.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -66,7 +66,7 @@ export class Recorder {
   }
 }
 
-/** The latest step that wrote each of `slots` slots in turn, ascending. */
+/** Steps write `slots` slots in rotation. Returns the last step that wrote each slot, ascending. */
 function latestSteps(steps: number, slots: number): readonly number[] {
   return Array.from({ length: Math.min(steps, slots) }, (_, at) => Math.max(0, steps - slots) + at + 1)
 }

@@ -149,7 +149,7 @@ async function whileFrozen<Result>(processId: number, body: () => Promise<Result
   }
 }
 
-/** A process's threads stop one by one, and any running thread can still reply. */
+/** Whether every thread of the process has stopped. Threads stop one by one, and any running thread can still reply. */
 function isStopped(processId: number): boolean {
   return readdirSync(`/proc/${processId}/task`).every((thread) =>
     /^State:\s+T/m.test(readFileSync(`/proc/${processId}/task/${thread}/status`, 'utf8')),

@@ -72,7 +72,8 @@ async function checkTarget(
     await checkBulkRows(await milvusAddress(directory), collection_name, ROWS)
     const { properties } = await succeeded(milvus.describeCollection({ collection_name }))
     assert.equal(properties.find(({ key }) => key === TTL)?.value, '3600')
-    // A TTL just below the age of the original rows expires them all. Rows stamped by the restore would survive it.
+    // Check that the restore kept the write times: a TTL just below the age of the original rows must expire them all. Rows
+    // timestamped by the restore would survive.
     const seconds = Math.max(1, Math.floor((Date.now() - writtenMs) / 1_000) - 1)
     await succeeded(milvus.alterCollectionProperties({ collection_name, properties: { [TTL]: seconds } }))
     assert.equal(await count(), 0)
@@ -105,7 +106,7 @@ async function restoreWithKill(
   )
 }
 
-test(`${RESTORES} restores of ${ROWS} rows survive kill -9, row-exact and with their TTLs`, {
+test(`${RESTORES} restores of ${ROWS} rows survive kill -9 and preserve every row and its TTL`, {
   skip: NO_SERVERS,
 }, async (t) => {
   const { endpoint, account, secret } = findServer('S3')!

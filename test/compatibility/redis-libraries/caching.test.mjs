@@ -84,29 +84,34 @@ async function checkRound(t, admin, readers, label, fault) {
   t.diagnostic(`${label}: ${writes} writes, ${reads} reads, no stale value`)
 }
 
-test('once writes stop, no client keeps a stale value through kills and slot moves', TIMEOUT, async (t) => {
-  const cluster = await startCluster({ nodes: 3, flags: ['--groups=2'] })
-  const admin = new Cluster([...cluster.endpoints], { maxRedirections: 100 }).on('error', () => {})
-  t.after(() => {
-    admin.disconnect()
-    return cluster.destroy()
-  })
-  for (const key of KEYS) await admin.set(key, 0)
-  const readers = { rueidis: rueidisReader(t, cluster.endpoints) }
-  for (const node of cluster.nodes) readers[`node-redis on ${node.id}`] = await nodeRedisReader(t, node.redis)
-  for (const [round, node] of cluster.nodes.entries()) {
-    await checkRound(t, admin, readers, `slot moves ${round + 1}`, async (moreWrites) => {
-      await moveSlots(admin, round)
-      await moreWrites()
+test(
+  'after node kills and slot moves, no client cache serves a stale value once writes stop',
+  TIMEOUT,
+  async (t) => {
+    const cluster = await startCluster({ nodes: 3, flags: ['--groups=2'] })
+    const admin = new Cluster([...cluster.endpoints], { maxRedirections: 100 }).on('error', () => {})
+    t.after(() => {
+      admin.disconnect()
+      return cluster.destroy()
     })
-    await checkRound(t, admin, readers, `killing ${node.id}`, async (moreWrites) => {
-      await node.kill()
-      await moreWrites()
-      await node.start()
-      await cluster.untilSettled()
-    })
-  }
-})
+    for (const key of KEYS) await admin.set(key, 0)
+    const readers = { rueidis: rueidisReader(t, cluster.endpoints) }
+    for (const node of cluster.nodes)
+      readers[`node-redis on ${node.id}`] = await nodeRedisReader(t, node.redis)
+    for (const [round, node] of cluster.nodes.entries()) {
+      await checkRound(t, admin, readers, `slot moves ${round + 1}`, async (moreWrites) => {
+        await moveSlots(admin, round)
+        await moreWrites()
+      })
+      await checkRound(t, admin, readers, `killing ${node.id}`, async (moreWrites) => {
+        await node.kill()
+        await moreWrites()
+        await node.start()
+        await cluster.untilSettled()
+      })
+    }
+  },
+)
 
 test('rueidis treats a standalone node as one server', TIMEOUT, async (t) => {
   const nodes = await startNodes(1, ['--redis-mode', 'standalone'])

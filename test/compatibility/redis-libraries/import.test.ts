@@ -123,7 +123,7 @@ async function openSource(
 }
 
 for (const name of ['redis-6.2', 'redis-7.2', 'redis-8', 'valkey', 'kvrocks'] as const) {
-  test(`${name}: every type arrives with its expiry`, name.startsWith('redis') ? {} : FULL, async (t) => {
+  test(`${name}: every type is imported with its expiry`, name.startsWith('redis') ? {} : FULL, async (t) => {
     const { source, url } = await openSource(t, name, DATA)
     const result = await runImport(url)
     assert.equal(result.code, 0, result.stderr)
@@ -137,7 +137,7 @@ for (const name of ['redis-6.2', 'redis-7.2', 'redis-8', 'valkey', 'kvrocks'] as
   })
 }
 
-test('databases and functions are copied, and the rest is named', async (t) => {
+test('databases and functions are imported, and skipped keys and databases are reported', async (t) => {
   const { source, url } = await openSource(t, 'redis-8', [
     ['function', 'load', LIBRARY],
     ...[
@@ -172,7 +172,7 @@ test('databases and functions are copied, and the rest is named', async (t) => {
   assert.deepEqual(await texts('get taken'), ['theirs'])
 })
 
-test('a list whose items exceed the size of one transaction arrives whole', FULL, async (t) => {
+test('a list that exceeds the transaction size limit is imported completely', FULL, async (t) => {
   const fill = "for n = 1, 140 do redis.call('rpush', KEYS[1], string.rep('x', 2^20) .. n) end"
   const { source, url } = await openSource(t, 'valkey', [['eval', fill, '1', 'wide']])
   const result = await runImport(url)
@@ -181,7 +181,7 @@ test('a list whose items exceed the size of one transaction arrives whole', FULL
   assert.deepEqual(await target.pipeline(checks), await source.pipeline(checks))
 })
 
-test('oversize values and a denied command are named, and the other keys arrive', async (t) => {
+test('oversized values and a denied command are reported, and the other keys are imported', async (t) => {
   const { url } = await openSource(t, 'redis-7.2', [
     ['rpush', 'list', 'a', 'x'.repeat(2_000_000)],
     ...['setrange huge 2000000 x', 'set small 1'].map(words),

@@ -1,6 +1,6 @@
 /**
- * Unmodified libraries on a cluster of three real nodes, each client on another node. JavaScript, because the type
- * check runs without these packages. Run setup.sh first.
+ * Unmodified libraries on a cluster of three real nodes, with the clients connected to different nodes. JavaScript, because
+ * the type check runs without these packages. Run setup.sh first.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -105,7 +105,7 @@ describe('BullMQ', () => {
     assert.equal(await queue.removeJobScheduler('interval'), true)
   })
 
-  test('a large queue is filled and obliterated', TIMEOUT, async (t) => {
+  test('obliterate() removes a large queue', TIMEOUT, async (t) => {
     const queue = closing(t, new Queue('large', through(1)))
     // Small steps keep each pipeline and script far from its timeout on a busy machine.
     const bulk = Array.from({ length: 100 }, (_, n) => ({ name: 'job', data: { n } }))
@@ -128,7 +128,7 @@ test('rate-limiter-flexible grants exactly its points across nodes', TIMEOUT, as
   assert.equal((await limiters[0].get('user')).consumedPoints, 150)
 })
 
-test('redlock excludes, extends and releases', TIMEOUT, async (t) => {
+test('redlock provides mutual exclusion, and a lock can be extended and released', TIMEOUT, async (t) => {
   let holders = 0
   const turns = async (node) => {
     const redlock = new Redlock([client(t, node)], { retryCount: -1, retryDelay: 10, retryJitter: 10 })

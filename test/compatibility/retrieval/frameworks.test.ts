@@ -16,7 +16,7 @@ type Store = {
 type StoreClass = new (embeddings: object, options: object) => Store
 
 const question = 'electing leaders'
-/** `both` is second in the dense and in the lexical ranking, and therefore first after fusion. */
+/** The document `both` ranks second in both the dense and the lexical ranking, and therefore first after fusion. */
 const documents = [
   { id: 'lexical', text: 'Raft elects a leader', year: 2014, vector: [0, 1] },
   { id: 'dense', text: 'Voting chooses a coordinator', year: 2021, vector: [1, 0] },

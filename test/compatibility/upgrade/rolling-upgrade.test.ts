@@ -13,7 +13,7 @@ const LARGE_VALUE = 'x'.repeat(2_000_000)
 
 type LoadedCluster = {
   readonly nodes: readonly [UpgradeNode, UpgradeNode, UpgradeNode]
-  /** Not started. */
+  /** An additional node that has not been started. */
   readonly spare: UpgradeNode
   readonly join: string
   /** Returns once all three nodes acknowledge writes again. */
@@ -96,7 +96,7 @@ async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise
     await n1.cli('doctor'),
     new RegExp(`version ${clusterVersion} cannot rise to ${NEWEST}: n3 runs an older release`),
   )
-  // Release 0.1 has no stored holds.
+  // Release 0.1 cannot persist a version hold, so the CLI must point to the startup flag instead.
   if (clusterVersion === 1) assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
   assert.match(await n1.cli('cluster', 'can-stop', 'n3', '--wait'), /^n3 can be stopped/)
   await cluster.restart(n3, 'SIGTERM', 'current')
@@ -122,7 +122,7 @@ async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Pr
   await untilBlockedBy(n1, 'n2 runs an older release,n3 runs an older release')
   assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'current')
-  // Release 0.1 has no stored holds.
+  // Release 0.1 cannot persist a version hold, so in its cluster only n1 has one.
   const holders = previous.clusterVersion === 1 ? [n1] : cluster.nodes
   await untilBlockedBy(n3, holders.map(({ id }) => `${id} has a hold`).join())
   await cluster.restart(n1, 'SIGKILL', 'previous')
@@ -135,10 +135,10 @@ async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Pr
 }
 
 for (const previous of PREVIOUS_RELEASES) {
-  test(`from ${previous.name}: three nodes are upgraded one at a time under load: nothing is lost, and the version rises at the end`, (t) =>
+  test(`from ${previous.name}: a rolling upgrade under load loses no write, and then raises the cluster version`, (t) =>
     upgradeInTurn(t, previous))
 
-  test(`from ${previous.name}: with a hold, all three nodes are upgraded and rolled back under load; a release finishes the upgrade`, (t) =>
+  test(`from ${previous.name}: a version hold allows a rollback under load, and releasing it finishes the upgrade`, (t) =>
     upgradeAndRollBack(t, previous))
 }
 
@@ -165,7 +165,7 @@ test('a write acknowledged under a large max-value-size survives kill -9 and a r
   await withClients(node.directory, async (redis) => assert.deepEqual(await redis.keys('*'), ['accepted']))
 })
 
-test("a single node keeps the previous release's large writes, and can be rolled back if held from its first start", async (t) => {
+test("a single node keeps the previous release's large writes, and can roll back if its version is held", async (t) => {
   const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
   await node.start('previous')
   await writeLarge(node, 'before')

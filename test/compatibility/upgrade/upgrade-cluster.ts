@@ -16,7 +16,7 @@ import {
 export type Release = 'previous' | 'current'
 type Ports = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', number>>
 
-/** Only ends a test that hangs. */
+/** A generous timeout that only a hung test reaches. */
 const TIMEOUT_MS = 120_000
 
 export class UpgradeNode {

@@ -107,7 +107,7 @@ export class UpgradeLoad {
     })
     this.#done = Promise.all([
       Promise.all([
-        // APPEND shows a write that was applied twice, too.
+        // Use APPEND, so that a write that is applied twice is detected too.
         this.#write(this.keys, (id) => redis.append(`key:${id}`, `${id};`)),
         hasScripts &&
           this.#write(this.scripts, (id) =>

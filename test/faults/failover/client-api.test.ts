@@ -90,7 +90,7 @@ test('the failover client behaves like the clients that it wraps', async (t) => 
   })
 })
 
-test('without its peer dependencies, the client loads and names the package to install', async (t) => {
+test('without its peer dependencies, the client loads, and its error says which package to install', async (t) => {
   const directory = await temporaryDirectory(t)
   for (const path of ['package.json', 'src/client', 'src/base'])
     cpSync(join(PROJECT_ROOT, path), join(directory, path), { recursive: true })

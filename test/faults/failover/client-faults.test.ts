@@ -18,26 +18,31 @@ before(async () => {
 })
 after(() => cluster?.destroy())
 
-test('a killed host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
-  rideThrough(t, 'killed', { inject: ({ node }) => node.kill(), repair: ({ node }) => node.start() }),
+test(
+  'a killed host causes no failed call or duplicate write, and is readmitted after it recovers',
+  TEST,
+  (t) => rideThrough(t, 'killed', { inject: ({ node }) => node.kill(), repair: ({ node }) => node.start() }),
 )
 
-test('a frozen host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
-  rideThrough(t, 'frozen', {
-    inject: ({ node }) => node.signal('SIGSTOP'),
-    repair: ({ node }) => node.signal('SIGCONT'),
-  }),
+test(
+  'a frozen host causes no failed call or duplicate write, and is readmitted after it recovers',
+  TEST,
+  (t) =>
+    rideThrough(t, 'frozen', {
+      inject: ({ node }) => node.signal('SIGSTOP'),
+      repair: ({ node }) => node.signal('SIGCONT'),
+    }),
 )
 
 // The slow host applies each write at once, so every retry on another host is a duplicate.
-test('a slow host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
+test('a slow host causes no failed call or duplicate write, and is readmitted after it recovers', TEST, (t) =>
   rideThrough(t, 'slow', {
     inject: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(3_000)),
     repair: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(0)),
   }),
 )
 
-/** The victim is the leader of the data, so the cluster fails over at the same time as the client. */
+/** Injects the fault into the data group's leader under load, so that the cluster fails over at the same time as the client. */
 async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<void> {
   await cluster.untilSettled()
   const node = await cluster.leader()

@@ -10,7 +10,7 @@ import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'
 const [OLD_ADDRESS, NEW_ADDRESS] = ['127.0.0.1', '127.0.0.2']
 const skip = process.platform === 'linux' ? false : 'needs a second loopback address'
 
-test('the Milvus side follows a name to its new address', { skip }, async (t) => {
+test('the Milvus client re-resolves a host name and connects to its new address', { skip }, async (t) => {
   const node = await startMilvusNode(t)
   const nodePort = Number(node.address.split(':').at(-1))
 

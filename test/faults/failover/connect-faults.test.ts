@@ -20,7 +20,7 @@ before(async () => {
 after(() => cluster?.destroy())
 
 // The node applies writes whose replies the proxy still holds, so their retries are duplicates.
-test('a killed node causes no failed call, doubled write or lost element', TEST, (t) =>
+test('a killed node causes no failed call, duplicate write or lost element', TEST, (t) =>
   rideThrough(t, 'killed', {
     inject: async ({ node, proxy }) => {
       proxy.setDelay(60_000)
@@ -34,14 +34,17 @@ test('a killed node causes no failed call, doubled write or lost element', TEST,
   }),
 )
 
-test('a frozen node causes no failed call, doubled write or lost element', TEST, (t) =>
+test('a frozen node causes no failed call, duplicate write or lost element', TEST, (t) =>
   rideThrough(t, 'frozen', {
     inject: ({ node }) => node.signal('SIGSTOP'),
     repair: ({ node }) => node.signal('SIGCONT'),
   }),
 )
 
-/** The victim serves the key calls, the waits and the subscription, and leads the first data group. */
+/**
+ * Injects the fault under load into the node that serves the key commands, the blocking commands and the subscription, and
+ * that leads the first data group.
+ */
 async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<void> {
   await cluster.untilSettled()
   const node = await cluster.leader()

@@ -89,7 +89,7 @@ test('the chart passes helm lint, its selectors match its pods, and bad values a
   assert.throws(() => render({ ...REQUIRED, data: { replicas: 2 } }), /bootstrapReplicas/)
 })
 
-test('the memory limit follows the request, and only the rollout Job replaces data pods', () => {
+test('the memory limit defaults to the memory request, and only the rollout Job replaces data pods', () => {
   const specOf = (values: object): Manifest =>
     render({ ...REQUIRED, ...values }).find(({ kind }) => kind === 'StatefulSet').spec
   const limitOf = (values: object): unknown =>
@@ -188,7 +188,8 @@ test('the pods of the chart bootstrap, pass their probes and survive a rolling u
     ),
   )
 
-  // Kubernetes restarts every exit, so a removed pod stays alive, also after a restart.
+  // Kubernetes restarts any container that exits, so a node removed from the cluster idles instead of exiting, even after a
+  // restart.
   await first.exec(['holdfast', 'cluster', 'remove-node', 'db-holdfast-gateway-0', '--wait'])
   for (const count of [1, 2]) {
     await gateway.until(async () => gateway.output().split('idling until it is stopped').length > count)

@@ -15,7 +15,7 @@ async function drill(t: TestContext, ...words: string[]): Promise<readonly Stand
   return (JSON.parse(out) as { results: StandbyResult[] }).results
 }
 
-test('the drill compares the standbys, and only the restored ones lose writes', async (t) => {
+test('the drill compares the standby modes; hot and warm standbys lose no writes, but a cold one does', async (t) => {
   const results = await drill(t)
   const [hot, warm, cold, follow] = results.map(({ rounds }) => rounds[0])
   assert(hot?.electedMs !== undefined && warm?.startedMs !== undefined && cold?.restoredMs !== undefined)

@@ -68,21 +68,25 @@ test('a rolling restart behind HAProxy causes no error for retrying clients', TE
 })
 
 // Plain ioredis may resend a write whose reply was lost, so its writes are idempotent here.
-test('unmodified clients with the documented settings ride through kill -9 of each node', TEST, async (t) => {
-  const clients = await startClients(t, 'killed', (redis) => [
-    async (count) => {
-      await redis.set('latest', count)
-      assert.equal(await redis.get('latest'), String(count))
-    },
-  ])
-  for (const node of cluster.nodes) {
-    await clients.advance(10)
-    await node.kill()
-    await clients.advance(10)
-    await restart(node)
-  }
-  await clients.finish()
-})
+test(
+  'unmodified clients with the documented settings keep working through kill -9 of each node',
+  TEST,
+  async (t) => {
+    const clients = await startClients(t, 'killed', (redis) => [
+      async (count) => {
+        await redis.set('latest', count)
+        assert.equal(await redis.get('latest'), String(count))
+      },
+    ])
+    for (const node of cluster.nodes) {
+      await clients.advance(10)
+      await node.kill()
+      await clients.advance(10)
+      await restart(node)
+    }
+    await clients.finish()
+  },
+)
 
 test(
   'the health check ignores pauses of up to a second, and removes and readmits a frozen node',
@@ -107,15 +111,16 @@ test(
   },
 )
 
-test('the idle timeouts outlast a subscriber that is silent for weeks', async () => {
+test('the HAProxy idle timeouts let a subscriber stay idle for weeks', async () => {
   const config = await readFile(join(cluster.directory, 'haproxy.cfg'), 'utf8')
   const timeouts = config.match(/^ *timeout (client|server|tunnel) .*$/gm)?.map((line) => line.trim())
   assert.deepEqual(timeouts, ['timeout client 24d', 'timeout server 24d'])
   assert.match(config, /^ *option tcpka$/m)
 })
 
-// Last, because it leaves the cluster without a quorum: only then does a request stay open for the whole drain.
-test('a draining node gets no new connections and keeps its own', TEST, async (t) => {
+// This test runs last, because it leaves the cluster without a quorum, which it needs to keep a request pending for the whole
+// drain.
+test('a draining node gets no new connections and keeps its existing ones', TEST, async (t) => {
   const [node, ...others] = cluster.nodes as [NodeProcess, ...NodeProcess[]]
   const direct = await connectResp(node.redis)
   t.after(() => direct.close())
@@ -136,7 +141,7 @@ async function startClients(t: TestContext, name: string, plainSteps: (redis: Re
     reconnectOnError: (error) => (/^(TRYAGAIN|CLUSTERDOWN|LOADING)/.test(error.message) ? 2 : false),
   })
   let reconnects = 0
-  // A failed command rejects. These events only report the lost connections that the test causes.
+  // Ignore error events: they only report the connection losses that the test causes, and a failed command still rejects.
   plainRedis.on('error', () => undefined).on('reconnecting', () => reconnects++)
   const address = `127.0.0.1:${milvusPort}`
   const channelOptions = { 'grpc.initial_reconnect_backoff_ms': 50, 'grpc.max_reconnect_backoff_ms': 500 }

@@ -12,7 +12,7 @@ import { API_TOKEN, serveKubernetesApi } from './kubernetes-api.ts'
 
 const PODS = 3
 
-test('the Job asks an outdated pod on its own port, and names the remedy if can-stop has no verdict', async (t) => {
+test("the Job runs can-stop on an outdated pod's own port, and prints the remedy if the command fails", async (t) => {
   const directory = await temporaryDirectory(t)
   writeFileSync(join(directory, 'token'), API_TOKEN)
   writeFileSync(join(directory, 'holdfast'), '#!/bin/sh\necho "failed: $*" >&2\nexit 1\n', { mode: 0o755 })

@@ -24,7 +24,7 @@ async function leadership(cluster: RealCluster): Promise<string[]> {
 }
 
 test('runaway scripts fail without effects, elections or divergence', { timeout: 180_000 }, async (t) => {
-  // A leadership transfer by the balancer would also raise the term.
+  // Disable balancing, because a leadership transfer would also raise the term.
   const cluster = await startCluster({ nodes: 3, flags: ['--balancing=off'] })
   const clients: Redis[] = []
   t.after(async () => {
@@ -55,7 +55,7 @@ test('runaway scripts fail without effects, elections or divergence', { timeout:
     "redis.call('set', 'random', tostring({}) .. math.random()) return redis.call('get', 'random')",
     0,
   )
-  // The replicas compare state hashes at this interval.
+  // Wait long enough for the replicas to compare their state hashes.
   await sleep(1.5 * DEFAULT_GROUP_OPTIONS.checkIntervalMs)
   assert.deepEqual(await leadership(cluster), before)
   assert.doesNotMatch(cluster.logs(), /diverge|states differ/)

@@ -1,4 +1,7 @@
-/** Fill until refused, read, delete and write again, on real nodes. Every step asserts. */
+/**
+ * Full-disk cycles on real nodes: write until writes are refused, read, delete, and write again. Every step checks its
+ * result.
+ */
 import assert from 'node:assert/strict'
 import { MIB, type SmallNode, until } from './small-node.ts'
 import type { Deletion, Workload } from './workload.ts'
@@ -26,7 +29,8 @@ export class FullDiskRun {
       await Promise.all(this.#nodes.map((node) => node.stop(restart)))
       await Promise.all(this.#nodes.map((node) => node.start()))
       await this.#workload.connect(this.#nodes.at(-1) as SmallNode)
-      // A restart forgets the resume margin, so a little more may fit.
+      // Fill the disk again: after a restart the node no longer requires the extra free space for resuming writes, so a few more
+      // may fit.
       await this.fill()
     }
     await this.verify()
@@ -69,7 +73,7 @@ export class FullDiskRun {
       return true
     } catch (error) {
       if (!/diskFull|error 2002/.test(String(error))) throw error
-      // In a cluster, an attempt before an election may have been applied.
+      // In a cluster, an attempt made before an election may have been applied, so remove the item.
       if (this.#nodes.length > 1) await this.#workload.remove(item)
       return false
     }

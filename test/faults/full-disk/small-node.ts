@@ -23,7 +23,7 @@ import { type EndpointsJson, hasEndpoints, readEndpointsJson } from '../../integ
 
 export const MIB: number = 1024 * 1024
 const MAIN = fileURLToPath(new URL('../../../src/cli/main.js', import.meta.url))
-/** The promise under test: writes resume within a minute. Also the limit of every other wait. */
+/** The guarantee under test: writes resume within a minute. Also the timeout of every other wait. */
 const TIMEOUT_MS = 60_000
 
 export type Filesystem = 'tmpfs' | 'ext4'

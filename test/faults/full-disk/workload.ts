@@ -24,7 +24,7 @@ export interface Workload {
 const ELECTION_ERRORS = /noLeader|outcomeUnknown|groupUnavailable|notLeader/
 const ATTEMPTS_MAX = 20
 
-/** Repeats an idempotent request that met an election. Any other error, such as `overloaded`, is thrown. */
+/** Retries an idempotent request that failed because of a leader election. Any other error, such as `overloaded`, is thrown. */
 export async function acrossElections<Result>(request: () => Promise<Result>): Promise<Result> {
   for (let attempt = 1; ; attempt++) {
     try {

@@ -152,7 +152,7 @@ class ValueEncoder {
     return encoders[name]()
   }
 
-  /** Distinct for each `at`. */
+  /** Returns a random member that is distinct for each value of `at`. */
   #member(at: number): Item {
     const random = this.#random
     if (random.chance(0.3)) return BigInt(at) * random.pick([1n, -1_000n, 2n ** 40n])

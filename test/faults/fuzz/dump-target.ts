@@ -1,5 +1,5 @@
 /**
- * Fuzzes RESTORE on a key machine, and the FUNCTION RESTORE decoder. The checksum is computed after the mutation.
+ * Fuzzes RESTORE on the key-value state machine, and the FUNCTION RESTORE decoder. The checksum is computed after the mutation.
  * A restored key must survive DUMP and RESTORE, and the reads and writes of its type.
  */
 

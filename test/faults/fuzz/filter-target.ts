@@ -96,7 +96,10 @@ const TIMES = [
   '"9999-12-31T23:59:59+02:00"',
 ]
 const INTERVALS = ["'P1D'", "'P1Y2M3DT4H5M6S'", "'PT1S'"]
-/** A token is usually replaced from its own class, which keeps the syntax valid and reaches the compiler. */
+/**
+ * Token classes. A mutation usually replaces a token with one of the same class, so the expression still parses and reaches
+ * the compiler.
+ */
 const CLASSES: readonly (readonly string[])[] = [
   [
     ...[...NUMBERS, ...TEXTS, ...STRINGS, ...SCHEMA.fields.map(({ name }) => name)],

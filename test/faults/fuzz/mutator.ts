@@ -10,7 +10,7 @@ export type Mutator = {
   json(input: unknown): unknown
 }
 
-/** Leaves the corpus valid. */
+/** A mutator that changes nothing, so the inputs stay valid. */
 export const NO_MUTATION: Mutator = {
   bytes: (input) => input,
   items: (input) => [...input],

@@ -82,7 +82,8 @@ function requestBodies(
     snapshotEnd: (writer) => writeEnd(writer, { id, chunks: 1, digest: 'digest' }),
     sendState: varints(GROUP),
     forward: (writer) => {
-      // The flag stays set: a write that a peer declares to be a read fails an assertion, which the replica logs.
+      // Keep the header's write flag set instead of mutating it: a write that a peer declares to be a read fails an assertion,
+      // which the replica logs.
       writer.varint(mutate.items<number>([GROUP], GROUP_IDS)[0] ?? GROUP)
       varints(1, 0, 1)(writer)
       writer.raw(bytesToBuffer(mutate.bytes(written((inner) => encodeCommand(command, inner)))))
@@ -158,7 +159,7 @@ async function startNode(): Promise<Peer> {
   return { scenario, network: network.attach('sender', createSimClock(scheduler)), cases: 0 }
 }
 
-/** Stands for the node's own cluster id. */
+/** A placeholder that `send` replaces with the node's real cluster id. */
 const CLUSTER_ID = 'cluster'
 
 /** True if the connection is still open afterwards. */

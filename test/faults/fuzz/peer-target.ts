@@ -130,7 +130,7 @@ const FROZEN_STATE: Format = {
   },
 }
 
-/** Every value of an accepted reply can be read. */
+/** Decodes a shard reply, and checks that every value in it can be read. */
 function readShardReply(reader: ByteReader): ReturnType<typeof readReply> {
   const reply = readReply(reader)
   if (!('rows' in reply)) return reply

@@ -33,7 +33,7 @@ function parse(chunks: readonly ByteString[], isRestricted: boolean, random: Sim
   for (const [at, chunk] of chunks.entries()) {
     parser.append(Buffer.from(chunk, 'latin1'))
     receivedBytes += chunk.length
-    // A paused connection appends chunks without taking requests.
+    // Sometimes append the next chunk without parsing requests first, as a paused connection does.
     if (at < chunks.length - 1 && random?.chance(0.2)) continue
     for (let request = parser.next(); request !== null; request = parser.next()) requests.push(request)
     const limit = isRestricted ? MAX_REQUEST_BYTES_RESTRICTED + MAX_LINE_BYTES + 1 : receivedBytes

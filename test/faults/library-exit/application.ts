@@ -86,7 +86,8 @@ async function work(db: Opened, number: number): Promise<void> {
   }
   await insert(0)
   await search(collection, 0)
-  // For a build, exits.ts has removed the directory of the indexes. A build writes the empty index first and its own file last.
+  // Detect the build phase from the index directory, which exits.ts has removed beforehand. A build first writes an empty index,
+  // and writes the final `.index` file last.
   const indexes = join(plan.dataDirs[number] as string, 'indexes')
   if (plan.activity === 'build') return until(() => readdirSync(indexes).length > 0)
   if (plan.activity === 'check')

@@ -19,7 +19,7 @@ import { open } from '../../../src/index.ts'
 import { DIMENSION, EXIT_CODE, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
 
 const APPLICATION = fileURLToPath(new URL('application.ts', import.meta.url))
-/** The lengths of these lists have no common divisor, so the combinations vary. */
+/** The lengths of these lists are coprime, so successive runs get different combinations. */
 const ACTIVITIES = ['check', 'search', 'load', 'build', 'check', 'search', 'load', 'open', 'close'] as const
 const ENDINGS = ['exit', 'fatal', 'exception', 'rejection'] as const
 const THREADS = ['main', 'main', 'worker', 'main', 'mainAboveWorker'] as const
@@ -40,7 +40,7 @@ assert(Number.isInteger(first) && first >= 0, '--first is the number of a run')
 
 const root = mkdtempSync(join(tmpdir(), 'holdfast-exits-'))
 const template = join(root, 'template')
-// Most of a run's CPU time would otherwise go into compiling the same modules.
+// Enable the compile cache; otherwise most of a run's CPU time goes into compiling the same modules.
 process.env['NODE_COMPILE_CACHE'] = join(root, 'compile-cache')
 const exitTimesMs: number[] = []
 try {
@@ -105,7 +105,7 @@ function planOf(number: number): Plan {
   }
 }
 
-/** Resolves with the time from the ending to the end of the process. */
+/** Runs one plan, and resolves with the time from the planned exit or error until the process has ended. */
 async function run(plan: Plan): Promise<number> {
   for (const dataDir of plan.dataDirs) {
     cpSync(template, dataDir, { recursive: true })

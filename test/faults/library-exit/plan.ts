@@ -1,20 +1,26 @@
 /** Definitions shared by exits.ts and the application that it runs. */
 export const EXIT_CODE = 7
 export const DIMENSION = 384
-/** Enough for a vector index. */
+/** Enough rows for the node to build a vector index. */
 export const LOADED_ROWS = 3_000
 /** A message on this BroadcastChannel makes faulty-node.ts throw. */
 export const FAULT_CHANNEL = 'planted fault'
 
 export type Plan = {
   readonly dataDirs: readonly string[]
-  /** `build`: the graph is being built. `check`: the finished graph is being saved and searched. */
+  /**
+   * What the database is doing when the application ends. `build`: building the index graph. `check`: saving and searching
+   * the finished graph.
+   */
   readonly activity: 'load' | 'search' | 'build' | 'check' | 'open' | 'close'
   /** `fatal`: the node's thread throws, and the application then closes the database and exits. */
   readonly ending: 'exit' | 'exception' | 'rejection' | 'fatal'
-  /** The thread that opens the databases and ends. `mainAboveWorker`: a worker opens them, and the main thread ends. */
+  /**
+   * The thread that opens the databases and triggers the exit. With `mainAboveWorker`, a worker opens them and the main
+   * thread triggers the exit.
+   */
   readonly thread: 'main' | 'worker' | 'mainAboveWorker'
-  /** From the start of the activity to the ending. */
+  /** The delay from the start of the activity until the exit is triggered. */
   readonly delayMs: number
 }
 

@@ -10,7 +10,7 @@ import { promisify } from 'node:util'
 
 const WARNINGS = ['-O2', '-Wall', '-Wextra', '-Werror', '-Wno-format-truncation']
 const KINDS = {
-  /** For LD_PRELOAD. */
+  /** Compiler flags for a shared library that is loaded with LD_PRELOAD. */
   library: { before: ['-shared', '-fPIC', ...WARNINGS], after: ['-ldl', '-lpthread'] },
   program: { before: WARNINGS, after: [] },
 } as const
@@ -34,7 +34,7 @@ export async function compileC(source: string, kind: keyof typeof KINDS): Promis
     .update(readFileSync(HEADER))
     .update([...before, ...after].join(' '))
     .digest('hex')
-  // One per user: a directory that root created is not writable by the next user who runs the tests.
+  // Use one directory per user, because a directory that root created is not writable by the next user who runs the tests.
   const directory = join(tmpdir(), `holdfast-shim-${process.getuid?.()}`)
   const target = join(directory, `${basename(source, '.c')}-${version.slice(0, 16)}`)
   if (existsSync(target)) return target

@@ -16,7 +16,10 @@ export type Frozen = {
 }
 
 const PROBE = 'probe'
-/** Reads queued while the node is frozen. Rounds of a write and a read follow after it resumes. */
+/**
+ * The number of reads queued while the node is frozen. After it resumes, `ROUNDS_AFTER` rounds of one write and one read
+ * follow.
+ */
 const WAITING_READS = 8
 const ROUNDS_AFTER = 40
 const PAUSE_MS = 5

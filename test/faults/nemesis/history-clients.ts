@@ -27,7 +27,7 @@ const WORKLOAD: KeyWorkload = {
   largeValueShare: 0.02,
   largeValueBytes: 100_000,
   expiryShare: 0.2,
-  // Timers fire late on a busy host.
+  // Tolerate late expiry, because timers fire late on a busy host.
   expiryToleranceMs: 300,
   requestTimeoutMs: 3_000,
 }

@@ -59,7 +59,7 @@ const PAUSE_MS_SPREAD = 300
 const SETTLE_MS = 300
 const RECOVERY_MS_MAX = 30_000
 const CALL_MS_MAX = 20_000
-/** A client can detect a frozen node only by a timeout. */
+/** The call timeout in runs that freeze the leader. A client can detect a frozen node only by a timeout. */
 const CALL_MS_MAX_FREEZE = 500
 const FROZEN_MS = 3_000
 const POLL_MS = 2

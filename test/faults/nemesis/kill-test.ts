@@ -38,7 +38,7 @@ const nodes = numberOption('--nodes', values.nodes)
 const seed = numberOption('--seed', values.seed)
 const syncDelayMs = numberOption('--sync-delay', values['sync-delay'])
 
-/** The first findings are enough to diagnose a failure. */
+/** The maximum number of findings printed; the first few are enough to diagnose a failure. */
 const FINDINGS_SHOWN = 20
 
 function signalOf(name: string): 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' {

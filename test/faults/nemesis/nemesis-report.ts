@@ -96,7 +96,7 @@ export class NemesisReport {
     await writeFile(join(directory, 'logs.txt'), world.cluster.logs())
   }
 
-  /** Keeps the evidence only if there is any. */
+  /** Removes the evidence directory unless the run failed. */
   async finish(): Promise<void> {
     if (!this.hasFailed) await rm(this.#evidence, { recursive: true, force: true })
   }

@@ -174,7 +174,8 @@ export class NemesisWorld {
   #watch(node: NodeProcess): void {
     void node.exited.then((exit) => {
       if (this.#expectedExits.has(node)) return
-      // The node reported the disk fault that prevents its startup. It is restarted once the fault is removed.
+      // Not an unexpected exit: the node reported a disk fault that prevents its startup, and is restarted once the fault is
+      // removed.
       if (exit.code === 1 && DISK_STARTUP_ERROR.test(node.log)) {
         this.#expectedExits.add(node)
         return

@@ -120,11 +120,11 @@ async function main(): Promise<number> {
   if (faults.length === 0) throw new Error('this host supports none of the selected faults')
   const evidence = await mkdtemp(join(tmpdir(), 'holdfast-nemesis-evidence-'))
   process.once('exit', () => {
-    // An interrupted run has no evidence to keep.
+    // Remove the evidence directory if it is empty, as it is after an interrupted run.
     if (existsSync(evidence) && readdirSync(evidence).length === 0) rmdirSync(evidence)
   })
   const report = new NemesisReport({ seed, faults, evidence })
-  // A child process that is still running must not keep a failed run from exiting.
+  // If the setup fails, exit explicitly, so that a child process that is still running does not keep this process alive.
   const world = await createWorld({
     nodes,
     seed,

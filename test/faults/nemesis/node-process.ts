@@ -33,7 +33,7 @@ type EndpointsJson = {
 }
 
 const MAIN = fileURLToPath(new URL('../../../src/cli/main.js', import.meta.url))
-/** Far longer than a startup on a busy host: it only ends a run that hangs. */
+/** The startup timeout. It is far longer than a startup on a busy host, so only a hung node reaches it. */
 const START_MS_MAX = 60_000
 const LOG_LINES_KEPT = 400
 

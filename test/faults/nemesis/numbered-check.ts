@@ -5,7 +5,7 @@ import type { NumberedClient } from './numbered-client.ts'
 import type { Connect, ReplyValue, TestConnection } from './resp-connection.ts'
 
 const KEYS_PER_READ = 500
-/** Further findings would add no information. */
+/** The maximum number of findings reported; more would add no information. */
 const FINDINGS_MAX = 50
 
 export type Findings = {

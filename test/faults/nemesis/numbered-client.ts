@@ -31,7 +31,7 @@ const READ_EVERY = 16
 const PAUSE_AFTER_ERROR_MS = 2
 /** Errors that guarantee that the write was not applied. The client relies on that guarantee. */
 const REFUSED = /^(LOADING |CLUSTERDOWN .*nothing was changed)/
-/** Further violations would add no information. */
+/** The maximum number of violations recorded; more would add no information. */
 const VIOLATIONS_MAX = 5
 const PADDING = 'x'.repeat(64)
 

@@ -55,10 +55,13 @@ const POLL_MS = 20
 const STATUS_MS_MAX = 2_000
 /** A replica that lags by at most this many committed entries counts as caught up under write load. */
 const LAG_MAX = 200
-/** A restarted node replays its WAL, and should not become the next leader before it has finished. */
+/**
+ * The maximum apply lag of a settled replica. A restarted node replays its WAL, and should not become the next leader before
+ * it has finished.
+ */
 const APPLY_LAG_MAX = 50
 
-/** Also removed when the run is interrupted, after the nodes are killed (node-process.ts). */
+/** The cluster directories to remove at exit, even if the run is interrupted. The nodes are killed first (node-process.ts). */
 const directories = new Set<string>()
 process.on('exit', () => {
   for (const directory of directories) rmSync(directory, { recursive: true, force: true })
@@ -150,7 +153,7 @@ export class RealCluster {
     throw new Error(`no leader in ${SETTLED_MS_MAX} ms\n${this.logs()}`)
   }
 
-  /** Waits until every node is running, healthy, following the same leader and nearly caught up. */
+  /** Waits until the cluster is settled: every node is running, healthy, following the same leader and nearly caught up. */
   async untilSettled(): Promise<void> {
     const endMs = performance.now() + SETTLED_MS_MAX
     let unsettledReason = 'no status was requested yet'

@@ -1,6 +1,7 @@
 /**
- * `node test/faults/nemesis/row-races.ts [--races N] [--kills K]`: races deletes by filter and partial upserts through different nodes of a
- * real cluster, then kills nodes under autoID inserts. Exit code 1 if a row or an update is lost, or a row is doubled.
+ * `node test/faults/nemesis/row-races.ts [--races N] [--kills K]`: races deletes by filter and partial upserts through
+ * different nodes of a real cluster, then kills nodes under autoID inserts. Exit code 1 if a row or an update is lost, or a
+ * row is duplicated.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -22,7 +23,7 @@ export type RaceReport = {
   readonly deletesFirst: number
 }
 
-/** Runs `races` races of each kind. Parallel races are each other's unrelated writes. */
+/** Runs `races` races of each kind. Races run in parallel, so each one also sees concurrent writes to unrelated rows. */
 export async function raceRows(cluster: RealCluster, races: number): Promise<RaceReport> {
   const clients = await Promise.all(
     cluster.nodes.map(async ({ directory }) => connect(await milvusAddress(directory))),

@@ -46,7 +46,10 @@ const ROUND_MS = 4_000
 const DOWN_MS_MAX = 1_500
 /** The latency limit for one request, however many processes are killed during it. */
 const WAIT_MS_MAX = 10_000
-/** Half of the slots move to the new groups, and then the other half leaves the old groups. */
+/**
+ * The minimum number of slot moves per cycle: half of the slots move to the new groups, and then the other half leaves the
+ * old groups.
+ */
 const MOVES_NEEDED = SLOT_COUNT
 const FINDINGS_SHOWN = 20
 
@@ -196,5 +199,5 @@ async function main(): Promise<number> {
 }
 
 process.exitCode = await main()
-// A disconnected client may still hold a timer.
+// Exit explicitly, because a disconnected client may still hold a timer.
 process.exit()

@@ -1,4 +1,7 @@
-/** Starts the system's Chromium (`CHROMIUM`, or else found on the path) and records what a page must never do. */
+/**
+ * Starts the system's Chromium (`CHROMIUM`, or else found on the path) and records violations, such as uncaught errors and
+ * requests to other origins.
+ */
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'

@@ -24,9 +24,9 @@ test('the dashboard', { timeout: 480_000 }, async (t) => {
   await t.test('shows names and descriptions as text', () => showsText(t, page, cluster))
   await t.test('shows replica moves', () => showsReplicaMoves(page))
   await t.test('works by keyboard, in both themes and on a narrow screen', () => worksByKeyboard(page))
-  await t.test('follows a kill -9 of a leader while it is open', () => followsFailover(t, page, cluster))
+  await t.test('updates after kill -9 of a leader', () => followsFailover(t, page, cluster))
   await t.test('reports a kill -9 of its own node, and reconnects', () => reconnects(t, page, cluster))
-  await t.test('needs the password that is in force', async () => {
+  await t.test('requires the current password', async () => {
     for (const path of ['/dashboard/', '/dashboard/state', '/dashboard/main.js'])
       assert.equal((await fetch(cluster.origin + path)).status, 401, path)
     await cluster.redis.connect()
@@ -59,7 +59,7 @@ async function showsCluster(page: Page): Promise<void> {
   }
   await shows(page.locator('#lag .legend div'), /^Replication\d/)
   assert.equal(await page.locator('canvas').count(), 3)
-  // The picture in the README has full plots.
+  // Wait for the plots to fill before taking the screenshot for the README.
   if (SCREENSHOTS !== undefined) await sleep(32_000)
   await screenshot(page, 'dashboard', '#snapshots')
 }
@@ -85,7 +85,10 @@ async function showsText(t: TestContext, page: Page, { milvus, nodes, store }: L
   assert.equal(await page.locator('main img, main b').count(), 0)
 }
 
-/** A real move of so little data ends between two polls. balance-scenarios.test.ts checks the state of a real, stalled one. */
+/**
+ * Uses a mocked state, because a real move of so little data finishes between two polls. balance-scenarios.test.ts checks
+ * the state of a real, stalled move.
+ */
 async function showsReplicaMoves(page: Page): Promise<void> {
   const state: DashboardState = await (await page.waitForResponse('**/state')).json()
   const json: DashboardState = {

@@ -39,10 +39,10 @@ test('the data browser', { timeout: 900_000 }, async (t) => {
   await page.getByRole('link', { name: 'Browse data' }).click()
   await t.test(`pages through ${KEYS} keys, and finds a rare one`, (inner) => pagesKeys(inner, page))
   await t.test('shows and pages values of every type', () => showsValues(page))
-  await t.test(`pages and filters ${ROWS} rows, with errors in place`, (inner) => pagesRows(inner, page))
+  await t.test(`pages and filters ${ROWS} rows, and shows errors inline`, (inner) => pagesRows(inner, page))
   await t.test('searches by text and for similar rows', () => searches(page))
   await t.test('shows markup in keys, values and rows as text', () => showsText(page))
-  await t.test('fits a phone', () => fitsPhone(page))
+  await t.test('fits a phone screen', () => fitsPhone(page))
   await t.test('shows a restricted user only their own keys and rows', (inner) =>
     restricts(inner, node, origin, redis.port),
   )
@@ -120,7 +120,7 @@ async function turn(area: Locator, button: 'Next' | 'Previous', to: number): Pro
   return firstColumn(area)
 }
 
-/** Pages forward and one page back. Reports the requests' latency, which a busy host makes unfit for an assertion. */
+/** Pages forward, then one page back. The request latency is reported but not asserted, because it varies on a busy host. */
 async function readPages(t: TestContext, page: Page, area: Locator): Promise<string[]> {
   const pages = [await firstColumn(area)]
   await page.evaluate('performance.clearResourceTimings()')

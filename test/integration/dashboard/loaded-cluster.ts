@@ -29,7 +29,7 @@ export async function startLoadedCluster(t: TestContext): Promise<LoadedCluster>
     '--snapshot-store',
     store,
     '--alert-thresholds',
-    // A full or busy test host must not make the cluster degraded.
+    // Disable these alerts, so that a full disk or a busy test host does not mark the cluster as degraded.
     'NodeUnreachable=0,DiskLow=off,EventLoopDelay=off',
   ]
   const first = await startOne(t, 'n1', null, 3, [...flags, '--zone=zone-a'])

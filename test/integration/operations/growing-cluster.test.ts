@@ -36,7 +36,7 @@ test('clients see no errors while all nodes, one of them dead, are replaced and 
   third.process.kill('SIGKILL')
   await third.process.exited
   assert.match(await holdfast('remove-node', 'n3', '--wait'), /node n3 removed/)
-  // Remove two healthy nodes that lead groups. Each exits on its own.
+  // Remove two healthy nodes that lead groups. Each exits automatically after its removal.
   for (const [name, node] of [
     ['n1', first],
     ['n2', second],

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { startThree } from '../counting-clients.ts'
 import { runHoldfast, startHoldfast, startNodeProcess } from '../holdfast-process.ts'
 
-test('can-stop names the node that is down, and --wait ends when it has caught up', async (t) => {
+test('can-stop reports the node that is down, and --wait returns once that node has caught up', async (t) => {
   const [first, , third] = await startThree(t, 1)
   const words = ['cluster', 'can-stop', '--data-dir', first.data]
   const canStop = (...more: readonly string[]) => runHoldfast(t, [...words, ...more])

@@ -29,7 +29,7 @@ const VALUE_BYTES = 10_000
 const BATCH_KEYS = 100
 const WRITERS = 4
 const POLL_MS = 20
-/** Only ends a run that hangs. */
+/** A generous timeout that only a hung run reaches. */
 const READY_TIMEOUT_MS = 900_000
 
 /** Incompressible, and different for each key. */

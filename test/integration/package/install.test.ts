@@ -165,7 +165,7 @@ describe('the installed package', { concurrency: 2 }, () => {
     await assert.rejects(program, { stderr: /HoldfastError: Holdfast needs Node.js 22/ })
   })
 
-  it(`refuses Node.js ${UNSUPPORTED} in one sentence`, async () => {
+  it(`the CLI rejects Node.js ${UNSUPPORTED} with a one-sentence error`, async () => {
     await assert.rejects(holdfast(shellIn('tarball', UNSUPPORTED), 'start'), {
       code: 1,
       stdout: '',

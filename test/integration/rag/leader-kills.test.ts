@@ -19,7 +19,7 @@ import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 
 const KILLS = 5
 const DOCUMENTS = ['a', 'b', 'c', 'd']
-/** Each has a connection, two writers and a worker. */
+/** The number of application instances. Each has a connection, two writers and a worker. */
 const APPLICATIONS = 2
 const VERSIONS_PER_KILL = 20
 const JOB_WAIT_MS = 100
@@ -36,7 +36,7 @@ function textOf(serial: number): string {
   return Array.from({ length: 1 + (serial % 5) }, (_, at) => `## Part ${at}\n\nText ${serial}`).join('\n')
 }
 
-test('five leader kills leave the key, the rows and the jobs of every document in agreement', async (t) => {
+test('the key, rows and jobs of every document stay consistent through five leader kills', async (t) => {
   const cluster = await startCluster({ nodes: 3 })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
@@ -47,7 +47,7 @@ test('five leader kills leave the key, the rows and the jobs of every document i
   let [serial, isWriting, hasWritten] = [0, true, false]
   const write = async (base: KnowledgeBase): Promise<void> => {
     while (isWriting) {
-      // Writers often pick the same document, so some checks fail.
+      // Writers often pick the same document, so some commits conflict.
       const [document, text] = [DOCUMENTS[(++serial >> 1) % DOCUMENTS.length] as string, textOf(serial)]
       const name = `${document} ${await base.ingest(document, text)}`
       assert(!texts.has(name) && !name.endsWith('null'), `${name} was committed twice`)

@@ -9,7 +9,10 @@ import { readEndpointsJson, startNodeProcess, temporaryDirectory } from '../hold
 const EXAMPLE = fileURLToPath(new URL('../../../examples/rag/main.ts', import.meta.url))
 
 const DEAD_SERVER = /Replace a failed node|Dead nodes/
-/** The models do not connect "take this node down" with can-stop. */
+/**
+ * The number of questions that may miss their section. One is allowed, because the models do not associate "take this node
+ * down" with can-stop.
+ */
 const MISSES_MAX = 1
 
 /** Each question, with the headings of the sections that answer it. */

@@ -5,7 +5,7 @@ import { type Clock, sleep } from '../../../src/env/clock.ts'
 
 export type ClockUnderTest = {
   readonly clock: Clock
-  /** Runs `body`, and lets time pass until it has settled. */
+  /** Runs `body`, and advances time until its promise settles. */
   readonly run: <T>(body: () => Promise<T>) => Promise<T>
 }
 
@@ -21,7 +21,7 @@ export function describeClock(name: string, make: () => ClockUnderTest): void {
   }
   describe(`${name}: time`, () => describeTime(check))
   describe(`${name}: timers`, () => describeTimers(check))
-  describe(`${name}: the end of a turn`, () => describeTurns(check))
+  describe(`${name}: end of an event loop turn`, () => describeTurns(check))
 }
 
 type Check = (title: string, body: (clock: Clock) => Promise<void>) => void

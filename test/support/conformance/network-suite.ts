@@ -21,7 +21,7 @@ export type NetworkUnderTest = {
   /** The address on which `server` listens and to which `client` connects. */
   readonly host: string
   readonly clock: Clock
-  /** Runs `body`, and lets time pass until it has settled. */
+  /** Runs `body`, and advances time until its promise settles. */
   readonly run: <T>(body: () => Promise<T>) => Promise<T>
 }
 
@@ -41,7 +41,7 @@ export function describeNetwork(name: string, make: () => NetworkUnderTest): voi
   }
   describe(`${name}: listening and connecting`, () => describeConnecting(check))
   describe(`${name}: bytes`, () => describeBytes(check))
-  describe(`${name}: turns`, () => describeTurns(check))
+  describe(`${name}: event loop turns`, () => describeTurns(check))
   describe(`${name}: back-pressure`, () => describeBackPressure(check))
   describe(`${name}: closing`, () => describeClosing(check))
   describe(`${name}: half-close`, () => describeInputEnd(check))
@@ -342,7 +342,7 @@ function describeBackPressure(check: Check): void {
       server.connection.pause()
       const chunk = Buffer.alloc(256 * 1024, 1)
       let written = 0
-      // Operating systems take a few megabytes before they push back.
+      // Keep writing, because the operating system buffers a few megabytes before it applies backpressure.
       while (client.connection.bufferedBytes < HIGH_WATER_BYTES) {
         while (client.connection.bufferedBytes < HIGH_WATER_BYTES * 2) {
           client.call((connection) => connection.write(chunk))

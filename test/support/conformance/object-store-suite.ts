@@ -51,7 +51,7 @@ export const named = (name: ErrorName) => (error: unknown) => {
   return true
 }
 
-/** A service may report a time in seconds in one response and in milliseconds in another. */
+/** The tolerance for object timestamps: a service may report a time in seconds in one response and in milliseconds in another. */
 const TICK_MS = 2_000
 
 function assertSame(actual: ObjectInfo | null | undefined, expected: ObjectInfo | null): void {
@@ -110,7 +110,7 @@ function describeObjects(check: Check): void {
     await store.delete(['e'])
     assert.deepEqual(await names(store, ''), ['a/d'])
     await assert.rejects(store.get('e'), named('objectMissing'))
-    // The folder of the deleted object may be an object now.
+    // After the deletion, the name of the object's former folder can be used for an object.
     await store.put('a/b', Buffer.from('again'))
     assert.equal((await store.get('a/b')).toString(), 'again')
   })

@@ -1,4 +1,4 @@
-/** Random rows of any schema, and their values one by one, for properties of whatever stores or moves rows. */
+/** Generates random rows of any schema and extracts their values, for property tests of code that stores or transfers rows. */
 import { Buffer } from 'node:buffer'
 import fc from 'fast-check'
 import { setBits } from '../../../src/vector/bitmap.ts'

@@ -11,7 +11,7 @@ import { succeeded } from '../../integration/milvus-client.ts'
 const DIMENSIONS = 128
 const INSERT_ROWS = 1_000
 const INSERTS_IN_FLIGHT = 4
-/** A reply stays below gRPC's default limit of 4 MiB. */
+/** The number of rows per query, which keeps a reply below gRPC's default limit of 4 MiB. */
 const QUERY_ROWS = 7_000
 
 export async function createBulkCollection(

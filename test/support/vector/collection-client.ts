@@ -1,4 +1,4 @@
-/** Calls of Milvus' service inside the process, as a client would make them: a collection with a key, a number and a vector. */
+/** An in-process client of the Milvus service, for a test collection with a key, a number and a vector field. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Scenario } from '../../../sim/cluster/scenario.ts'
@@ -40,7 +40,7 @@ export class CollectionClient {
     return answer
   }
 
-  /** Loaded. */
+  /** Creates the collection and loads it. */
   async create(node: RunningNode, properties: Readonly<Record<string, string>> = {}): Promise<void> {
     const fields = [
       { ...FIELD, fieldID: 100, name: 'id', data_type: DataType.int64, is_primary_key: true },
@@ -120,7 +120,7 @@ export class CollectionClient {
     await this.call(node, 'Delete', { ...OF_COLLECTION, partition_name: '', expr, expr_template_values: {} })
   }
 
-  /** The numbers of all rows by their ids. */
+  /** Maps each row's id to the value of its `number` field. */
   async read(node: RunningNode): Promise<ReadonlyMap<number, number>> {
     const answer = await this.call(node, 'Query', {
       ...OF_COLLECTION,

@@ -1,4 +1,4 @@
-/** The records of one shard as its group keeps them, without the group. */
+/** An in-memory store for the records of one shard, which runs shard commands without a Raft group. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../src/base/bytes.ts'
 import type { KeyValue, Write } from '../../../src/base/machine.ts'

@@ -1,7 +1,10 @@
 /** A vector file in memory, with injected faults. */
 import type { VectorFile } from '../../../src/vector/distance/vector-storage.ts'
 
-/** `error`: the call throws, a write after storing half of its bytes. `flip`: a read returns a flipped bit. */
+/**
+ * The fault to inject. `error`: the call throws; a write first stores half of its bytes. `flip`: a read returns data with a
+ * flipped bit.
+ */
 export type VectorFileFault = (operation: 'read' | 'write') => 'error' | 'flip' | null
 
 export class MemoryVectorFile implements VectorFile {

@@ -1,4 +1,7 @@
-/** Compares protobuf descriptors, ours or a client's, with the table of request field treatments. */
+/**
+ * Compares protobuf descriptors, ours or a client's, with `FIELD_TREATMENTS`, which declares each request field as
+ * supported, ignored or rejected.
+ */
 import { fileURLToPath } from 'node:url'
 import { loadSync } from '@grpc/proto-loader'
 import { FIELD_TREATMENTS } from '../../../src/milvus/request-fields.ts'
@@ -29,7 +32,10 @@ export function ourMessages(): Messages {
   )
 }
 
-/** The problems in the messages that served requests can contain. Empty if there are none. */
+/**
+ * Checks every message that a supported request can contain, and returns one line per field that is not declared exactly
+ * once or has the wrong field number.
+ */
 export function unhandledFields(messages: Messages): readonly string[] {
   const ours = ourMessages()
   const service = definition['milvus.proto.milvus.MilvusService'] as Record<

@@ -1,4 +1,7 @@
-/** Tables of awkward values, written in each format by other code than the exporter's, import to equal values or name the column. */
+/**
+ * Tables of edge-case values are written in each format without using the exporter. Each import must preserve the values or
+ * report the affected column.
+ */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -186,7 +189,7 @@ function isEqual(stored: unknown, written: Value, isCell: boolean): boolean {
 }
 
 for (const [format, write] of Object.entries(WRITERS))
-  test(`awkward values in ${format} are kept, reported or refused by column (seed ${SEED})`, async () => {
+  test(`edge-case values in ${format} are preserved, or their column is reported (seed ${SEED})`, async () => {
     let imports = 0
     const property = fc.asyncProperty(tables, async (columns) => {
       const vector: Column = {
@@ -199,7 +202,7 @@ for (const [format, write] of Object.entries(WRITERS))
       await writeFile(path, write([...columns, vector]))
       const isCsv = format === 'csv'
       const imported = await importFile(path).catch((error: unknown) => {
-        // Only a CSV file can be ambiguous.
+        // Only a CSV import may fail, because only CSV can be ambiguous. The error must identify the column.
         assert(
           isCsv &&
             error instanceof StorageError &&

@@ -8,7 +8,7 @@ import { parseNumber, scanFloats } from '../readers/numbers.ts'
 import type { DecimalMark } from '../readers/reader.ts'
 import { pythonToJson, withoutNumpyTypes } from './python-literals.ts'
 
-/** These mean null in any column that does not hold text. */
+/** Cell texts that mean null in any column that does not hold text. */
 const NULL_TEXT = /^(|null|none|nan|na|n\/a|#n\/a|\\N|-)$/i
 const GROUPED = {
   '.': /^[+-]?[1-9]\d{0,2}([,' \u00a0\u202f]\d{3})+(\.\d+)?$/,
@@ -23,12 +23,18 @@ export function isNullText(text: string): boolean {
   return NULL_TEXT.test(text.trim())
 }
 
-/** Digits that a number would not give back: +49123, 007, or 12E3, which no program prints for 12000. */
+/**
+ * Whether the text looks numeric but is an identifier whose spelling a number would lose: +49123, 007, or 12E3, which no
+ * program prints for 12000.
+ */
 export function isCode(text: string): boolean {
   return /^(\+\.?\d|-?0\d|-?\d+e\d+$)/i.test(text) && NUMBER_TEXT.test(text)
 }
 
-/** 1.10 and 1.00, but not 1.0, which is how programs print a whole float. */
+/**
+ * Whether a fraction has trailing zeros, as in 1.10 and 1.00. 1.0 does not count, because that is how programs print a whole
+ * float.
+ */
 export function paddedFraction(text: string): boolean {
   return /^-?\d*[.,]\d+0$/.test(text) && !/^-?[1-9]\d{0,2},\d{3}$/.test(text)
 }
@@ -54,7 +60,7 @@ export function parseCell(field: Field, cell: string, mark: DecimalMark | null):
   const number = plainNumber(text, mark ?? '.', mark !== null)
   if (number === null && isLocalNumber(text)) throw ambiguousNumber(text)
   if (number === null || type > DataType.int64) return number ?? text
-  // Data frames write the integers of a column with gaps as 7.0, and R writes 1e+05.
+  // Accept integers written as floats: data frames write 7.0 in an integer column with missing values, and R writes 1e+05.
   const exact = parseNumber(number)
   return Number.isSafeInteger(exact) ? exact : number.replace(/\.0*$/, '')
 }
@@ -76,7 +82,7 @@ export function parseEmbedded({ type }: Field, text: string): unknown {
   throw expected(type === DataType.json ? 'JSON' : 'an array such as [1, 2]', text)
 }
 
-/** The value of a cell in a column of unknown type. Codes stay text. */
+/** The value of a cell in a column of unknown type. Numeric-looking identifiers such as 007 (see `isCode`) remain text. */
 export function guessCell(cell: string, mark: DecimalMark | null): unknown {
   const text = cell.trim()
   if (text === '') return null
@@ -86,7 +92,7 @@ export function guessCell(cell: string, mark: DecimalMark | null): unknown {
   return number === null || isCode(number) ? cell : parseNumber(number)
 }
 
-/** A number under one of the two decimal marks, with or without grouping. */
+/** Whether the text is a number with either a point or a comma as its decimal mark, with or without digit grouping. */
 export function isLocalNumber(text: string): boolean {
   return plainNumber(text, '.', true) !== null || plainNumber(text, ',', true) !== null
 }

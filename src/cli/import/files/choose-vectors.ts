@@ -1,11 +1,17 @@
-/** Decides which columns are vectors. Rounding to 32 bits is the only change that this allows, and never that of an integer. */
+/**
+ * Decides which columns are vectors. Storing a column as a vector may round its fractions to 32-bit floats, but must never
+ * change an integer.
+ */
 import { DataType, DIMENSION_MAX } from '../../../vector/schema.ts'
 import type { ColumnType } from '../readers/reader.ts'
 import type { Column } from './profile-files.ts'
 
-/** A whole word of the name: `member_ids` contains "emb". */
+/** Column names that suggest a vector. Short terms must match a whole word, or "emb" would match `member_ids`. */
 const VECTOR_WORD = /(^|[^a-z])(vecs?|embs?|embeds?|dense|sparse)($|[^a-z])|vector|embedding/
-/** Shorter lists of fractions are more often coordinates or measurements. */
+/**
+ * The minimum length at which a list of fractions is assumed to be an embedding. Shorter lists are more often coordinates or
+ * measurements.
+ */
 const EMBEDDING_DIMENSION_MIN = 32
 
 /** `isNeeded`: no other column is a vector, and a collection needs one. */
@@ -19,7 +25,10 @@ export function isNamedVector(name: string): boolean {
   return VECTOR_WORD.test(name.replace(/([a-z])([A-Z])/g, '$1_$2').toLowerCase())
 }
 
-/** Where most lists have one length, the others are bad rows and not a reason for another type. */
+/**
+ * A column can be a vector if at least half of its values are lists of one length. The other values are then treated as bad
+ * rows.
+ */
 function canBeVector({ profile }: Column): boolean {
   const { dimension, share, roundsIntegers, hasFractions, roundsFractions } = profile.vectorShape
   if (roundsIntegers && !(hasFractions && roundsFractions)) return false

@@ -8,7 +8,10 @@ export type NamingOptions = {
 
 const KEYWORD = /^(like|exists|and|or|not|in|is|null|true|false)$/i
 
-/** A name matches one that differs only in case, spaces and punctuation, unless another matches exactly. */
+/**
+ * Normalizes a name by removing case, spaces and punctuation. Names with the same normalized form match, unless there is an
+ * exact match.
+ */
 export function foldName(name: string): string {
   return name === DYNAMIC_FIELD_NAME ? name : name.toLowerCase().replace(/[^\p{L}\p{N}]/gu, '') || name
 }
@@ -22,7 +25,10 @@ export function findNamed<Item extends { readonly name: string }>(
   )
 }
 
-/** The column's name after `--rename`; null if `--ignore` names it. An option that spells one of `columns` exactly means only that one. */
+/**
+ * The column's name after `--rename`; null if `--ignore` matches it. An option value that equals one of `columns` exactly
+ * matches only that column.
+ */
 export function renameColumn(
   column: string,
   columns: readonly string[],
@@ -38,7 +44,10 @@ export function sameFieldProblem(first: string, second: string): string {
   return `columns '${first}' and '${second}' name the same field; use --rename or --ignore`
 }
 
-/** A valid field name that folds to the same name; null if there is none, as for a name with non-ASCII letters. */
+/**
+ * A valid field name that equals the column name under `foldName`; null if there is none, as for a name with non-ASCII
+ * letters.
+ */
 export function fieldNameFor(column: string): string | null {
   const name = /^\w+$/.test(column) ? column : column.replace(/\W+/g, '_').replace(/^_|_$/g, '')
   if (name === '' || foldName(name) !== foldName(column)) return null

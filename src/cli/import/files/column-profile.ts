@@ -1,4 +1,4 @@
-/** Summarises the values of one column, and derives the narrowest type that every value survives. */
+/** Summarises the values of one column, and derives the narrowest type that stores every value without loss. */
 import { Buffer } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
 import { showValue } from '../../../milvus/json/bad-value.ts'
@@ -11,16 +11,22 @@ import { guessCell, isCode, isLocalNumber, isNullText, isTruncatedArray, paddedF
 
 export const VARCHAR_BYTES_MAX = 65_535
 export const ARRAY_ITEMS_MAX = 4_096
-/** Numbers with more decimals than this are measurements, not versions. */
+/** The maximum number of decimal places in a version number such as 1.10. Numbers with more are treated as measurements. */
 const VERSION_DIGITS_MAX = 3
 const WORD_CHARS_MAX = 8
 
-/** `long`: an Int64 that no Double holds. `huge`: a Double that no Int64 holds, written as an integer. `wide`: neither holds it. */
+/**
+ * `long`: an integer that fits Int64 but not Double. `huge`: an integer that fits Double but not Int64. `wide`: a number
+ * that fits neither.
+ */
 type Kind = 'boolean' | 'integer' | 'long' | 'huge' | 'float' | 'wide' | 'string' | 'list' | 'object'
 type Family = 'booleans' | 'numbers' | 'strings' | 'arrays or objects'
 export type Sample = { readonly value: unknown; readonly place: string }
 
-/** The values that do not belong to the family of most values in their column. */
+/**
+ * The values whose type family (booleans, numbers, strings, or arrays and objects) differs from that of most values in their
+ * column.
+ */
 export type Outliers = { readonly majority: Family; readonly count: number; readonly first: Sample }
 
 export type VectorShape = {
@@ -34,7 +40,7 @@ export type VectorShape = {
 }
 
 export class ColumnProfile {
-  /** The type in the file's own schema. Files that disagree leave it undefined. */
+  /** The type in the file's own schema. Undefined if the files declare different types. */
   declared: ColumnType | undefined
   /** The first cell that is a number only under another decimal mark or with grouping. */
   localNumber: { readonly text: string; readonly place: string } | null = null
@@ -47,7 +53,10 @@ export class ColumnProfile {
   /** How many lists of numbers have each length. */
   readonly #lengths = new Map<number, number>()
   readonly #fractionWidths = new Set<number>()
-  /** The first cell such as 1.10, the first such as +49 or 007, and the first number that some numeric type would round. */
+  /**
+   * The first examples of a fraction with trailing zeros (1.10), a numeric-looking identifier (+49, 007), and a number that
+   * some numeric type would round.
+   */
   #padded: Sample | null = null
   #code: Sample | null = null
   #long: Sample | null = null
@@ -67,12 +76,12 @@ export class ColumnProfile {
     return this.#count
   }
 
-  /** The total length of the strings that contain a letter. A string without a space, such as a UUID or URL, counts as one word. */
+  /** The total length of the strings that contain a letter. One without a space, such as a URL, adds at most `WORD_CHARS_MAX`. */
   get textChars(): number {
     return this.#textChars
   }
 
-  /** Undefined: a file without a schema. */
+  /** Records the type that a file declares for the column. `type` is undefined for a file without a schema. */
   declare(type: ColumnType | undefined): void {
     const isSame = this.#declarations++ === 0 || JSON.stringify(type) === JSON.stringify(this.declared)
     const isKept = [this.declared?.type, type?.type].every(
@@ -110,7 +119,10 @@ export class ColumnProfile {
     this.#isSparse &&= own === 'object' && isJsonObject(value) && this.#observeSparse(value)
   }
 
-  /** Null if the column is uniform, is mostly text, or has no majority. A code such as 01234, or an object, is right as it is. */
+  /**
+   * Null if the column is uniform, is mostly text, or has no majority type. Also null if it contains an identifier such as
+   * 01234 or an object, which are not treated as errors.
+   */
   get outliers(): Outliers | null {
     if (this.declared !== undefined || this.#code !== null || this.#hasObject) return null
     const families = [...this.#families]
@@ -120,7 +132,7 @@ export class ColumnProfile {
     return { majority: most[0], count: this.#count - most[1].count, first: other[1].first }
   }
 
-  /** The type that holds outliers too. */
+  /** The name of the type that can store both the majority values and the outliers. */
   get mixedTypeName(): string {
     return this.#hasPlainCell ? 'VarChar' : 'JSON'
   }
@@ -190,7 +202,10 @@ export class ColumnProfile {
     return this.#families.size === 1 && this.#families.has('numbers')
   }
 
-  /** 1.10 beside 1.9 may be another value than 1.1. Among 1.10 and 1.25, the zero is only a format. */
+  /**
+   * Whether the values look like version numbers. Next to 1.9, the value 1.10 may differ from 1.1; next to 1.25, its
+   * trailing zero is only formatting.
+   */
   get #isVersions(): boolean {
     const widths = this.#fractionWidths
     return this.#padded !== null && widths.size > 1 && Math.max(...widths) <= VERSION_DIGITS_MAX
@@ -204,7 +219,7 @@ export class ColumnProfile {
     )
   }
 
-  /** Returns whether the cell is a number in another format. */
+  /** Records a CSV cell. Returns whether it is a number that uses another decimal mark or digit grouping. */
   #observeCell(text: string, kind: Kind, sample: () => Sample): boolean {
     if (kind === 'list' || kind === 'object') return false
     this.#hasPlainCell = true
@@ -280,13 +295,16 @@ function familyOf(kind: Kind): Family {
   return kind === 'list' || kind === 'object' ? 'arrays or objects' : 'numbers'
 }
 
-/** Unsigned and decimal columns can exceed the type that stands for them. */
+/**
+ * Whether `type` can store all the values. Unsigned and decimal columns can exceed the Int64 or Double type that they are
+ * mapped to.
+ */
 function survives(kinds: ReadonlySet<Kind | null>, type: DataType | undefined): boolean {
   if (type === DataType.int64) return !kinds.has('huge') && !kinds.has('wide')
   return type !== DataType.double || !kinds.has('wide')
 }
 
-/** Null: no scalar type holds all the kinds. */
+/** The scalar type that can store all the kinds of value, or null if there is none. */
 function commonType(kinds: ReadonlySet<Kind | null>): DataType | null {
   const isWithin = (...allowed: Kind[]): boolean => [...kinds].every((kind) => allowed.includes(kind as Kind))
   if (isWithin('string')) return DataType.varChar

@@ -1,4 +1,4 @@
-/** Inference keeps every value, or says what it changed; and the files that common tools write are accepted. */
+/** Schema inference preserves every value or reports the change, and accepts the files that common tools write. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -33,7 +33,7 @@ const list = (name: string, item: object): object[] => [
   { name: 'element', repetition_type: 'OPTIONAL', ...item },
 ]
 
-/** The columns `x` and `vector`. */
+/** Builds a Parquet file with the columns `x` and `vector`. */
 function parquet(elements: object | object[], data: unknown[], more: object = {}): Uint8Array {
   const x = Array.isArray(elements)
     ? (elements as object[])
@@ -46,7 +46,7 @@ function parquet(elements: object | object[], data: unknown[], more: object = {}
   return new Uint8Array(parquetWriteBuffer({ columnData, schema: schema as never, ...more }))
 }
 
-test('a list beside the vector is an array, whatever its name or length', async () => {
+test('a second list column next to the vector is inferred as an array, whatever its name or length', async () => {
   const rows = [
     {
       id: 1,
@@ -69,7 +69,7 @@ test('a list beside the vector is an array, whatever its name or length', async 
   ])
 })
 
-test('cells that a number would change stay text, and the notice names one', async () => {
+test('cells that numeric conversion would change remain text, and the notice quotes an example', async () => {
   const columns = [
     ['1.10', '1.1', '2.0'],
     ['+4912345', '331'],
@@ -90,7 +90,7 @@ test('cells that a number would change stay text, and the notice names one', asy
   )
 })
 
-test('every change is reported once', async () => {
+test('each kind of change to the imported values is reported once', async () => {
   const warningsOf = async (...given: Parameters<typeof read>): Promise<string[]> =>
     (await read(...given)).warnings
   assert.deepEqual(await warningsOf('a.csv', csv('19.90', '5.00', 'N/A')), [
@@ -149,7 +149,7 @@ test('decimals keep their digits in Parquet and Arrow', async () => {
   }
 })
 
-test('a value far into a Parquet file decides the type too', async () => {
+test('type inference also considers values late in a Parquet file', async () => {
   const late = <Item>(usual: Item, last: Item): Item[] => [
     ...Array.from({ length: 4_500 }, () => usual),
     last,
@@ -163,7 +163,7 @@ test('a value far into a Parquet file decides the type too', async () => {
   assert.deepEqual(valuesOf(ragged).at(-1), [5])
 })
 
-test('Parquet byte strings are text if they are UTF-8, and an unusable column is named and can be ignored', async () => {
+test('Parquet byte strings are text if they are UTF-8; an unusable column is reported and can be ignored', async () => {
   const struct = [
     { name: 'x', repetition_type: 'OPTIONAL', num_children: 1 },
     { name: 's', repetition_type: 'OPTIONAL', type: 'BYTE_ARRAY' },
@@ -229,7 +229,7 @@ test('a named pandas index is read, and an unnamed one is skipped with a notice'
   assert.deepEqual(valuesOf(await read('i.csv', ',text\na,one\nb,two\n'), 'column_1'), ['a', 'b'])
 })
 
-test('names that differ in case or punctuation stay apart', async () => {
+test('columns whose names differ only in case or punctuation remain separate fields', async () => {
   const { rows } = await read('k.jsonl', lines({ userId: 7, v: [1, 2] }, { user_id: 8, v: [1, 2] }))
   assert.deepEqual(rows, [
     { userId: 7, v: [1, 2], user_id: null },
@@ -288,7 +288,7 @@ test('NumPy arrays are read from .npy files and from cells, unless NumPy truncat
   )
 })
 
-test('text without vectors gets BM25, and a missing vector is null', async () => {
+test('a file with text but no vectors gets a BM25 field, and a missing vector is imported as null', async () => {
   const text = await read('t.csv', 'id,tag,text\n1,a,hello world\n')
   assert.equal(text.schema[3], 'text_bm25: SparseFloatVector, BM25 of text')
   await assert.rejects(read('t.csv', 'name,text\na,b\nc,d,e\nf,g\n'), /line 3: the row has 3 cells/)

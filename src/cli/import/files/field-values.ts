@@ -1,4 +1,7 @@
-/** Prepares the value of a file for a field. A value that the field would change is reported through `notify`, or refused with `BadValue`. */
+/**
+ * Converts a value from a file for a collection field. A lossy conversion is reported through `notify`, or rejected with
+ * `BadValue`.
+ */
 import { isTypedArray } from 'node:util/types'
 import { typeName } from '../../../milvus/data-types.ts'
 import { BadValue } from '../../../milvus/json/bad-value.ts'
@@ -13,7 +16,7 @@ export type Conversion = {
   readonly reader: FileReader
   /** `holdfast export` wrote the file, so `null` in a JSON column is a JSON value. */
   readonly isExport: boolean
-  /** Text cells that start with an apostrophe got it from `holdfast export --spreadsheet`. */
+  /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
   readonly escapesFormulas: boolean
   /** Reports a change once for each subject and message. */
   readonly notify: (subject: string, message: string) => void
@@ -45,7 +48,7 @@ export function toFieldValue(field: Field, given: unknown, conversion: Conversio
 export function toDynamicValue(column: string, given: unknown, { reader, notify }: Conversion): unknown {
   if (given === EMPTY_TEXT) return ''
   const value = reader.values === 'cells' ? guessCell(given as string, reader.decimalMark) : given
-  // JSON keeps the spelling of 1.10.
+  // Keep the original digits of a number with trailing zeros, such as 1.10, because a JSON field can store them.
   if (
     typeof given === 'string' &&
     typeof value === 'number' &&
@@ -113,7 +116,7 @@ function isRounded(type: DataType, value: unknown): boolean {
   if (!Number.isFinite(number)) return false
   if (text !== null && !survivesDouble(text, number)) return true
   if (type === DataType.double || Math.fround(number) === number) return false
-  // 0.1 survives: it is how the nearest Float prints.
+  // A value such as 0.1 does not count as rounded, because the nearest 32-bit float prints with the same digits.
   const digits = number.toExponential().replace(/e.*|\D/g, '').length
   return Number.isSafeInteger(number) || Number(Math.fround(number).toPrecision(digits)) !== number
 }

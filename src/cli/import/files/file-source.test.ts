@@ -1,4 +1,4 @@
-/** Files → batches, without a node: what each format and each way of saving a file yields. */
+/** Tests the conversion of files to batches, without a node, for each format and its variants. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -58,7 +58,7 @@ test('a CSV file gives the same rows however it was saved', async () => {
   }
 })
 
-test('cells as pandas writes them become arrays, JSON and sparse vectors', async () => {
+test('CSV cells written by pandas are parsed as arrays, JSON and sparse vectors', async () => {
   const row = String.raw`1,"['a', ""it's"", 'x\ty']",['b' 'c'],"{'ok': True, 'n': None}","{7: 0.5}","[1.0, 2.0]"`
   const { types, rows, warnings } = await read('frame.csv', `id,tags,numpy,doc,sparse,vector\n${row}\n`)
   assert.deepEqual(
@@ -80,7 +80,7 @@ test('cells as pandas writes them become arrays, JSON and sparse vectors', async
   )
 })
 
-test('a list of one length is the vector, and a ragged list beside it stays an array', async () => {
+test('a fixed-length list column becomes the vector, and a variable-length one remains an array', async () => {
   const { types } = await read('lists.jsonl', '{"id":1,"a":[1,2],"b":[1,2]}\n{"id":2,"a":[1],"b":[3,4]}')
   assert.equal(types, 'id:Int64 a:Array b:FloatVector')
 })
@@ -149,7 +149,7 @@ test('a bad row is reported with file, line and field, or skipped on request', a
   await assert.rejects(read('bad.jsonl', '{"v":[1,2]}\n\n{"v":[1,\n'), /bad\.jsonl, line 3: invalid JSON/)
 })
 
-test('an odd value is reported instead of changing the type of its column', async () => {
+test('an outlier value is reported instead of changing the type of its column', async () => {
   const csv = (...cells: string[]): string => `x,v\n${cells.map((cell) => `${cell},"[1,2]"\n`).join('')}`
   const typeOf = async (...given: Parameters<typeof read>): Promise<string | undefined> =>
     /x:(\w+)/.exec((await read(...given)).types)?.[1]
@@ -172,7 +172,7 @@ test('an odd value is reported instead of changing the type of its column', asyn
   assert.equal(await typeOf('gaps.csv', csv('1', 'N/A', '3')), 'Int64')
 })
 
-test('an ambiguous file stops with the option that settles it', async () => {
+test('an ambiguous file fails with an error that suggests the option that resolves the ambiguity', async () => {
   const grouped = 'id,price,vector\n1,"1,234","[1,2]"\n'
   await assert.rejects(read('n.csv', grouped), /line 2, field 'price': "1,234" .* --decimal-mark/)
   assert.equal((await read('n.csv', grouped, { decimalMark: '.' })).rows[0]?.['price'], 1_234)

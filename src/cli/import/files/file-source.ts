@@ -174,7 +174,7 @@ async function* readOneFile(
   yield take(1)
 }
 
-/** An autoID collection that accepts keys takes those of a file whose first row has one. */
+/** If an autoID collection also accepts explicit keys, the file's keys are used when its first row has a primary key. */
 async function mappingRules(
   { schema, acceptsKeys }: Target,
   options: FileOptions,

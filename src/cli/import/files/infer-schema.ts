@@ -1,4 +1,7 @@
-/** Derives a collection from files. A column gets a type only if every value survives it; the notices name the exceptions. */
+/**
+ * Infers a collection schema from files. A column gets a type only if that type stores every value without loss; notices
+ * report the exceptions.
+ */
 import { typeName, typeNamed } from '../../../milvus/data-types.ts'
 import { showValue } from '../../../milvus/json/bad-value.ts'
 import { encodeSchema, makeDynamicField } from '../../../milvus/schema-codec.ts'
@@ -180,7 +183,10 @@ function withBm25(
   ]
 }
 
-/** A few odd values are either mistakes or a sign that the column is text, and only the user knows which. */
+/**
+ * Throws if a column has more outliers than `--max-bad-rows`. They are either mistakes or a sign that the column is text,
+ * and only the user knows which.
+ */
 function checkOutliers({ name, profile }: Column, { maxBadRows }: SchemaOptions): void {
   const { outliers } = profile
   if (outliers === null || outliers.count <= maxBadRows) return
@@ -192,7 +198,7 @@ function checkOutliers({ name, profile }: Column, { maxBadRows }: SchemaOptions)
   )
 }
 
-/** `Double`, `Array<Int32>` or `FloatVector(768)`. */
+/** Parses a type name such as `Double`, `Array<Int32>` or `FloatVector(768)`. */
 function parseType(text: string, profile: ColumnProfile): ColumnType {
   const [, name = '', element = '', size] = /^(\w+)(?:<(\w+)>|\((\d+)\))?$/.exec(text) ?? []
   const [type, elementType] = [typeNamed(name), typeNamed(element)]

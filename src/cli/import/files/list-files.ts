@@ -58,7 +58,8 @@ export async function listFiles(paths: readonly string[]): Promise<Inputs> {
       const file = entry.name === '' ? path : join(path, entry.name)
       const { size, mtimeMs } = await statOf(file)
       const checksum = 'sha256' in entry ? { sha256: String(entry.sha256) } : {}
-      // A spreadsheet may have saved the file again, in its own dialect.
+      // Treat the file as an export only if its checksum matches, because a spreadsheet may have saved it again in another CSV
+      // dialect.
       const isUnchanged = !isDirectory && found?.files[0]?.sha256 === (found && (await checksumOf(file)))
       const origin = {
         ...(isUnchanged ? { isExport: true as const } : {}),
@@ -85,7 +86,7 @@ export async function verifyChecksum({ path, sha256 }: InputFile): Promise<void>
 function dataFiles(directory: string, names: readonly string[]): { readonly name: string }[] {
   const visible = names.filter((name) => !/^[._]|manifest\.json$/.test(name))
   const tables = visible.filter((name) => DATA_FILE_NAME.test(name))
-  // Beside other data files, a JSON document is more likely their metadata.
+  // Import .json files only if there are no other data files; otherwise they are probably metadata.
   const found = tables.length > 0 ? tables : visible.filter((name) => /\.json(\.gz|\.zst)?$/i.test(name))
   const partition = names.find((name) => /^\w+=[^.]*$/.test(name))
   if (partition !== undefined)
@@ -103,7 +104,7 @@ function dataFiles(directory: string, names: readonly string[]): { readonly name
   return found.toSorted(new Intl.Collator('en', { numeric: true }).compare).map((name) => ({ name }))
 }
 
-/** Null: the manifest belongs to another program. */
+/** Returns null if the manifest was written by another program. */
 async function readManifest(path: string): Promise<ExportManifest | null> {
   let manifest: ExportManifest | null
   try {
@@ -117,7 +118,8 @@ async function readManifest(path: string): Promise<ExportManifest | null> {
       `${path} has the unknown format ${JSON.stringify(manifest.format)}`,
       'Import it with the release that wrote it.',
     )
-  // The name of a single file is the user's, and is never used as a path.
+  // The manifest of a single file needs only its checksum. The user chose the file name, and the recorded name is never used as a
+  // path.
   const files = path.endsWith(MANIFEST_SUFFIX)
     ? listOf(objectWith({ sha256: isString }))
     : MANIFEST_MEMBERS.files

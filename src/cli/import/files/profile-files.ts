@@ -15,7 +15,10 @@ import {
 } from './column-names.ts'
 import { ColumnProfile } from './column-profile.ts'
 
-/** The primary key and the dynamic field may be added. Further columns go to the dynamic field. */
+/**
+ * The maximum number of columns that get a field; further columns go to the dynamic field. Two fields are reserved for the
+ * primary key and the dynamic field.
+ */
 const COLUMNS_MAX = FIELDS_MAX - 2
 
 export type Column = {
@@ -24,7 +27,7 @@ export type Column = {
   /** The column's name after `--rename`. */
   readonly column: string
   readonly profile: ColumnProfile
-  /** The place of the first value that is neither text nor a number, but bytes. */
+  /** The location of the first value that is binary data rather than text or a number. */
   binaryPlace?: string
 }
 
@@ -113,7 +116,7 @@ function createAssigner(
     if (!assigned.has(given)) {
       if (seen.size < 2 * FIELDS_MAX) for (const name of names) seen.add(name)
       const column = assign(given, names)
-      // Rows may have any number of distinct names.
+      // Do not cache columns that get no field, because rows may contain an unbounded number of distinct names.
       if (column === null) return null
       assigned.set(given, column)
     }

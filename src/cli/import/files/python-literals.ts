@@ -7,7 +7,10 @@ const ESCAPE = /\\(x[0-9a-f]{2}|u[0-9a-f]{4}|U00(?:0[0-9a-f]|10)[0-9a-f]{4}|[nrt
 const WORDS: Readonly<Record<string, string>> = { True: 'true', False: 'false', None: 'null', nan: 'NaN' }
 const CONTROLS: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t' }
 
-/** NumPy 2 prints the items of a list as np.float32(0.1). Text inside strings stays. */
+/**
+ * Removes the wrappers that NumPy 2 prints around list items, as in np.float32(0.1). Text inside string literals is
+ * unchanged.
+ */
 export function withoutNumpyTypes(text: string): string {
   return text.replace(NUMPY_SCALAR, (match, value?: string, word?: string) => value ?? word ?? match)
 }

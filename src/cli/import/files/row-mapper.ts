@@ -16,7 +16,10 @@ import {
 } from './column-names.ts'
 import { type Conversion, toDynamicValue, toFieldValue } from './field-values.ts'
 
-/** Rows may have any number of distinct names. */
+/**
+ * The number of remembered column names above which the set is cleared, because rows may contain an unbounded number of
+ * distinct names.
+ */
 const NAMES_MAX = 1_000
 
 /** A position among the fields, a key of the dynamic field, or null for an ignored column. */
@@ -77,7 +80,10 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
   }
 }
 
-/** An exact name wins over one that differs in case or punctuation. Two columns of a file never share a field. */
+/**
+ * Maps columns to fields. An exact name match takes precedence over one that differs in case or punctuation. Two columns of
+ * a file never share a field.
+ */
 function createSlotAssigner(
   rules: MappingRules,
   { index }: FileReader,

@@ -40,7 +40,7 @@ compressionRegistry.set(CompressionType.LZ4_FRAME, { decode: (data) => lz4.decom
 compressionRegistry.set(CompressionType.ZSTD, { decode: (data) => new Uint8Array(zstdDecompressSync(data)) })
 
 const EXTENSION = 'ARROW:extension:name'
-/** By Arrow's time unit: seconds to nanoseconds. */
+/** Nanoseconds per unit, indexed by Arrow's time unit (seconds, milliseconds, microseconds, nanoseconds). */
 const NANOSECONDS = [1_000_000_000n, 1_000_000n, 1_000n, 1n]
 
 export async function openArrow(path: string): Promise<FileReader> {
@@ -145,7 +145,7 @@ function valuesBetween(valueAt: ValueAt, start: number, end: number): unknown[] 
   return values
 }
 
-/** Arrow's own getters return proxies for nested values and round timestamps. */
+/** Reads values without Arrow's own getters, which return proxies for nested values and round timestamps. */
 function valueReader(data: Data): ValueAt {
   const valueAt = presentValueReader(data)
   return data.nullCount === 0 ? valueAt : (row) => (data.getValid(row) ? valueAt(row) : null)
@@ -174,7 +174,7 @@ function presentValueReader(data: Data): ValueAt {
   if (ArrowType.isDate(type)) return (row) => timestampText(BigInt(Number(vector.get(row))) * 1_000_000n)
   if (ArrowType.isDecimal(type)) return (row) => scaledDecimal(BigInt(String(vector.get(row))), type.scale)
   if (ArrowType.isUtf8(type) || ArrowType.isLargeUtf8(type)) {
-    // Arrow's getter drops a leading U+FEFF and replaces invalid UTF-8.
+    // Decode the bytes here, because Arrow's getter drops a leading U+FEFF and replaces invalid UTF-8.
     const [bytes, ends] = [data.values as Uint8Array, data.valueOffsets as ArrayLike<number | bigint>]
     return (row) => textOrBytes(bytes.subarray(Number(ends[row]), Number(ends[row + 1])))
   }

@@ -36,7 +36,7 @@ export async function openCsv(path: string, options: TextOptions): Promise<FileR
   // pandas and R write their row numbers under an empty name.
   const hasRowNumbers =
     header[0] === '' && records.length > 0 && records.every(([cell = '']) => /^\s*\d+\s*$/.test(cell))
-  // A writer that quotes the header quotes everything, so its "" is not a deliberate empty string.
+  // A writer that quotes the header quotes every cell, so in such a file "" means a missing value rather than an empty string.
   const hasEmptyText = !sample.startsWith('"') && !sample.includes(`"${header.at(-1)}"`)
   return {
     values: 'cells',
@@ -55,7 +55,7 @@ function exportLayout(sample: string): Layout {
 
 function readSample(sample: string, parsing: Dialect): string[][] {
   const records = parseSample(sample, parsing, SAMPLE_RECORDS)
-  // The sample of a longer file ends inside a record.
+  // Drop the last record of a truncated sample, because it may be incomplete.
   return sample.length > SAMPLE_CHARS && records.length > 2 ? records.slice(0, -1) : records
 }
 
@@ -69,7 +69,7 @@ function findLayout(path: string, sample: string, given: string | undefined): La
   const [best, second] = layouts
     .filter(({ header }) => header.length > 1)
     .toSorted((left, right) => fitOf(right) - fitOf(left) || right.header.length - left.header.length)
-  // A single column of text may contain every other delimiter.
+  // Prefer a single-column layout if no delimiter fits well, because one column of text may contain any of the other delimiters.
   const single = layouts.find((one) => one.header.length === 1 && fitOf(one) === 1)
   if (single !== undefined && (best === undefined || (best.headerAt > 0 && fitOf(best) <= 0.5))) return single
   if (best && second && fitOf(best) === fitOf(second) && best.header.length === second.header.length) {
@@ -81,7 +81,10 @@ function findLayout(path: string, sample: string, given: string | undefined): La
   throw invalidInput(`${path} has no header row`, 'The first row of the table must name the columns.')
 }
 
-/** The header is the first of the fullest rows above the first array or number. */
+/**
+ * Detects the layout for one delimiter. The header is the first row with the most non-empty cells, among the rows above the
+ * first array or number.
+ */
 function tryLayout(sample: string, delimiter: string): Layout | null {
   const filled = (cells: readonly string[]): string[] => cells.filter((cell) => cell.trim() !== '')
   const plain = { delimiter }
@@ -89,7 +92,7 @@ function tryLayout(sample: string, delimiter: string): Layout | null {
   const isName = (cell: string): boolean => !/^\s*"?([[{]|[+-]?[\d.,]+[\]}"]*\s*$)/.test(cell)
   const firstData = all.findIndex((cells) => filled(cells).length > 1 && !filled(cells).every(isName))
   const above = firstData < 0 ? all : all.slice(0, firstData)
-  // The index of a data frame has no name.
+  // Count an empty first cell too, because the index column of a data frame has no name.
   const widthOf = (cells: readonly string[]): number =>
     filled(cells).length +
     Number(cells[0] === '' && cells.length > 1 && filled(cells).length === cells.length - 1)
@@ -113,7 +116,10 @@ function usualLength(records: readonly string[][]): number {
   return groups.toSorted(([, left], [, right]) => right.length - left.length)[0]?.[0] ?? 0
 }
 
-/** Only a file that is not comma-separated, and has a number such as 1,5 but none such as 1.5, uses the comma. */
+/**
+ * The decimal mark is a comma only if the file is not comma-separated, and contains a number such as 1,5 but none such as
+ * 1.5.
+ */
 function detectDecimalMark({ parsing, records }: Layout): DecimalMark | null {
   if (parsing.delimiter === ',') return null
   const cells = records.flat().map((cell) => cell.trim())

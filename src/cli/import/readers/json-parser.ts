@@ -125,7 +125,7 @@ class Parser {
     const end = findStringEnd(this.#text, start)
     if (end < 0) throw new SyntaxError(`the string at character ${start + 1} is not closed`)
     this.#at = end + 1
-    // A slice would keep the whole chunk of the file in memory.
+    // Parse to get a new string, because a slice would keep the whole chunk of the file in memory.
     return JSON.parse(this.#text.slice(start, end + 1)) as string
   }
 

@@ -30,7 +30,8 @@ export async function openJson(path: string, { encoding, isExport }: TextOptions
   for await (const { text } of readText(path, encoding)) {
     head += text
     if (head.length > ROW_CHARS_MAX) break
-    // Only an indented object must be read on, to see whether it is the whole file.
+    // Stop reading after the second line starts, unless the file begins with an indented object: that object may be the whole
+    // file.
     if (/\S\s*?[\r\n]\s*\S/.test(head) && (!/^\s*\{\s*?[\r\n]/.test(head) || ROWS_START.test(head))) break
   }
   const start = ROWS_START.exec(head)?.[0]
@@ -43,7 +44,7 @@ export async function openJson(path: string, { encoding, isExport }: TextOptions
   return table === null ? streamed('') : readerOf(table)
 }
 
-/** An object with a vector beside its `rows` or `data`. */
+/** Whether the text is a single row: an object that has a vector member in addition to its `rows` or `data` member. */
 function isSingleRow(head: string): boolean {
   const value = tryParse(head)
   return (
@@ -51,7 +52,7 @@ function isSingleRow(head: string): boolean {
   )
 }
 
-/** The streaming reader reports invalid JSON, with its line. */
+/** Returns undefined for invalid JSON. The streaming reader reports that error later, with its line number. */
 function tryParse(text: string): unknown {
   try {
     return parseJson(text)
@@ -65,7 +66,10 @@ function isRecord(value: unknown): value is Record<string, unknown> {
   return isJsonObject(value) && !(value instanceof Decimal)
 }
 
-/** The orients `table`, `split`, `columns` and `index`. Null: the document is one row. */
+/**
+ * Converts the `table`, `split`, `columns` and `index` orientations of pandas' `to_json` to rows. Returns null if the
+ * document is a single row.
+ */
 function tableOf(document: unknown): Table | null {
   if (!isRecord(document)) return null
   const { schema, columns, index, data } = document
@@ -81,7 +85,7 @@ function tableOf(document: unknown): Table | null {
   const isNumbered = (keys: readonly string[]): boolean =>
     keys.every((key) => /^(0|[1-9]\d{0,14})$/.test(key))
   const labels = (keys: readonly string[]): readonly unknown[] => (isNumbered(keys) ? keys.map(Number) : keys)
-  // A column has values of one kind, and a row with a vector does not.
+  // Distinguishes rows from columns: a row with a vector mixes arrays and scalars, whereas a column has values of one kind.
   const isMixed = (part: object): boolean =>
     new Set(Object.values(part).flatMap((value) => (value === null ? [] : Array.isArray(value)))).size > 1
   if (!isNumbered(inner) && (isNumbered(outer) || parts.every(isMixed)))

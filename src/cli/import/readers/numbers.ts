@@ -1,18 +1,18 @@
-/** Numbers as files spell them. A number is read as a double only if the double gives its digits back. */
+/** Parses numbers from text. A number is read as a double only if printing the double reproduces its digits. */
 import { Buffer } from 'node:buffer'
 import { DIMENSION_MAX } from '../../../vector/schema.ts'
 
 const { rawJSON } = JSON as unknown as { rawJSON: (text: string) => unknown }
-/** A double holds every decimal number of this many digits. */
+/** A double preserves any decimal number with at most this many significant digits. */
 const DOUBLE_DIGITS = 15
-/** Converting millions of digits to a bigint would take minutes. */
+/** The maximum number of digits converted to a bigint. Converting millions of digits would take minutes. */
 const BIGINT_DIGITS_MAX = 100
 const POWERS_OF_TEN = Float64Array.from({ length: 23 }, (_, power) => Number(`1e${power}`))
 const FLOAT_DIGITS_MAX = 40
 const scratch = new Float64Array(DIMENSION_MAX)
 const bytes = Buffer.alloc(24 * DIMENSION_MAX)
 
-/** A number that keeps its digits, because no double has them. */
+/** A number that is kept as text, because a double would lose some of its digits. */
 export class Decimal {
   readonly #text: string
 
@@ -45,13 +45,13 @@ export function parseNumber(text: string): ExactNumber {
   return survivesDouble(text, number) ? number : new Decimal(text)
 }
 
-/** Programs print a double either in its shortest form or to a fixed number of digits. */
+/** Whether printing the double reproduces the digits of `text`, either in its shortest form or at the same precision. */
 export function survivesDouble(text: string, number = Number(text)): boolean {
   if (!Number.isFinite(number)) return false
   if (String(number) === text) return true
   const digits = significantDigits(text)
   if (digits === '' || digits === significantDigits(String(number))) return true
-  // Beyond 2^53 such digits are more likely an identifier than a printed double.
+  // Beyond 2^53, a number without an exponent is more likely an identifier than a printed double.
   if (digits.length > BIGINT_DIGITS_MAX || (Math.abs(number) > 2 ** 53 && !/e/i.test(text))) return false
   return digits === significantDigits(number.toExponential(digits.length - 1))
 }
@@ -133,7 +133,7 @@ function isDigit(code: number): boolean {
   return code >= 0x30 && code <= 0x39
 }
 
-/** Small buffers come from a pool, which costs a fraction of a typed array's own allocation. */
+/** Copies `scratch` into a pooled buffer, which is much cheaper to allocate than a new typed array. */
 function floatsOfScratch(count: number): Float32Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(count * 4)
   const floats = new Float32Array(buffer, byteOffset, count)

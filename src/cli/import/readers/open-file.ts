@@ -9,7 +9,7 @@ export type ReadOptions = TextOptions & { readonly format?: Format }
 
 export const DATA_FILE_NAME = /\.(parquet|arrows?|feather|ipc|(jsonl|ndjson|csv|tsv)(\.gz|\.zst)?)$/i
 
-/** Whatever a reader throws is reported as invalid input, with the name of the file. */
+/** Opens a reader for the file. Any error from the reader is reported as invalid input, with the name of the file. */
 export async function openFile(path: string, options: ReadOptions): Promise<FileReader> {
   const fail = (error: unknown): never => {
     if (error instanceof StorageError || (error as NodeJS.ErrnoException).syscall !== undefined) throw error

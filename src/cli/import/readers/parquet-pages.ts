@@ -28,7 +28,7 @@ type Page = {
   readonly length: number
 }
 
-/** Page headers hold statistics, whose size the format does not limit. */
+/** The read sizes to try for a page header, in order. Headers hold statistics, whose size the format does not limit. */
 const HEADER_BYTES = [4 * 1024, 16 * 1024 * 1024]
 const NO_LEVELS = new Uint8Array(0)
 
@@ -44,7 +44,7 @@ export class LeafCursor {
     this.#definitionMax = getMaxDefinitionLevel(decoder.schemaPath)
   }
 
-  /** A row may continue on the next page, so it ends only where the next one starts. */
+  /** Reads the next `count` rows. A row may continue on the next page, so it is complete only when the next row starts. */
   async take(count: number): Promise<LeafRows> {
     const data: DecodedArray[] = []
     const definitions: Uint8Array[] = []
@@ -69,7 +69,7 @@ export class LeafCursor {
     return { skipped: 0, data, definitionLevels: join(definitions), repetitionLevels: join(repetitions) }
   }
 
-  /** Moves to the start of the row after `count` more, or to the end of the page. Returns the rows started. */
+  /** Advances past `count` rows, or to the end of the page. Returns the number of rows that start in the skipped range. */
   #advance({ definitions, repetitions, length, data }: Page, count: number): number {
     const start = this.#level
     let level = start

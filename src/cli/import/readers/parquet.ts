@@ -33,7 +33,10 @@ import {
   withPandasIndex,
 } from './typed-values.ts'
 
-/** Node's decoders allocate at an offset in a pool, and hyparquet needs aligned buffers of their own. */
+/**
+ * Copies the output of Node's decompressors, which may lie at an offset in a pooled buffer. hyparquet needs separate,
+ * aligned buffers.
+ */
 const COMPRESSORS: Compressors = {
   ...compressors,
   GZIP: (input) => new Uint8Array(gunzipSync(input)),
@@ -41,7 +44,7 @@ const COMPRESSORS: Compressors = {
   ZSTD: (input) => new Uint8Array(zstdDecompressSync(input)),
 }
 
-/** The default parsers round timestamps to milliseconds and large JSON integers to doubles. */
+/** Replaces the default parsers, which round timestamps to milliseconds and large JSON integers to doubles. */
 const PARSERS: ParquetParsers = {
   ...DEFAULT_PARSERS,
   timestampFromMilliseconds: (value) => timestampText(value * 1_000_000n),

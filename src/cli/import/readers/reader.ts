@@ -12,15 +12,15 @@ export type FileRow = {
   readonly values: readonly unknown[]
   /** Why the row could not be parsed. */
   readonly problem?: string
-  /** A name that a JSON object has twice. */
+  /** A key that occurs twice in the row's JSON object. */
   readonly repeated?: string
 }
 
-/** `progress`: of the file, from 0 to 1. */
+/** `progress` is the fraction of the file that has been read, from 0 to 1. */
 export type RowBlock = {
   readonly rows: readonly FileRow[]
   readonly progress: number
-  /** Lines that the reader omitted. */
+  /** Messages about lines that the reader skipped. */
   readonly notices?: readonly string[]
 }
 

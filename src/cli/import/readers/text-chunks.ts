@@ -39,7 +39,7 @@ export async function* readText(path: string, encoding: string | undefined): Asy
     try {
       return decoder?.decode(chunk, { stream: chunk !== undefined }) ?? ''
     } catch {
-      // The first three characters may continue one from the previous chunk.
+      // Search from index 3, because the chunk may start with the last bytes of a character from the previous chunk.
       const lenient = new TextDecoder(decoder?.encoding).decode(chunk)
       const line = lines + countLineFeeds(lenient.slice(0, Math.max(0, lenient.indexOf('\ufffd', 3))))
       throw invalidInput(

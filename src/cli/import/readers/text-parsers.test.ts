@@ -24,7 +24,7 @@ test('the parser agrees with JSON.parse, except that it keeps large integers', (
     assert.throws(() => parseJson(text), SyntaxError, text)
 })
 
-test('the fast scan of a vector gives the floats that Number gives', () => {
+test('the fast vector scanner returns the same floats as Number', () => {
   const digits = fc.integer({ min: 1, max: 21 })
   const item = fc
     .tuple(fc.float({ noNaN: true, noDefaultInfinity: true }), digits)
@@ -37,7 +37,7 @@ test('the fast scan of a vector gives the floats that Number gives', () => {
   )
 })
 
-test('CSV records are the same wherever a chunk of the file ends', async () => {
+test('CSV parsing gives the same records regardless of chunk boundaries', async () => {
   const text = 'é,"b ""c""\r\nd",\r\n"",5" nail,"x"y\r\r\n1\r,""'
   const expected = [
     { cells: ['é', 'b "c"\r\nd', ''], quotedEmpty: [], line: 1 },

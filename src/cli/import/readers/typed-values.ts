@@ -6,7 +6,10 @@ import { DataType } from '../../../vector/schema.ts'
 import { invalidInput } from '../source.ts'
 import type { FileReader, FileRow } from './reader.ts'
 
-/** With all nine digits of the second if it has them. A timestamp out of range becomes a text that a Timestamptz field refuses. */
+/**
+ * Formats a timestamp, with nine fractional digits if it has nanosecond precision. An out-of-range timestamp becomes text
+ * that a Timestamptz field rejects.
+ */
 export function timestampText(nanoseconds: bigint): string {
   const rest = ((nanoseconds % 1_000n) + 1_000n) % 1_000n
   const microseconds = (nanoseconds - rest) / 1_000n
@@ -16,7 +19,7 @@ export function timestampText(nanoseconds: bigint): string {
   return `${text.slice(0, 19)}.${text.slice(20, -1).padEnd(6, '0')}${String(rest).padStart(3, '0')}Z`
 }
 
-/** Bytes that are not UTF-8 stay bytes, so that the importer can name their column. */
+/** Decodes UTF-8 as text. Other bytes are returned unchanged, so that the importer can report their column. */
 export function textOrBytes(bytes: Uint8Array): string | Uint8Array {
   return isUtf8(bytes) ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString() : bytes
 }
@@ -58,8 +61,9 @@ type RangeIndex = {
 }
 
 /**
- * pandas stores an index of evenly spaced integers only in its metadata, and an unnamed index as `__index_level_0__`.
- * `rowCount` exposes metadata that another program copied to a file with other rows.
+ * Adds the pandas index to a reader. pandas stores an index of evenly spaced integers only in its metadata, and an unnamed
+ * index as `__index_level_0__`. `rowCount` detects stale metadata that another program copied from a file with different
+ * rows.
  */
 export function withPandasIndex(
   reader: FileReader,

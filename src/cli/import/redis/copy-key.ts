@@ -11,7 +11,7 @@ import { type RespValue, type ServerConnection } from './server-connection.ts'
 const ATTEMPTS = 3
 const SMALL_BYTES = 256 * 1024
 const PAGE_ITEMS = 500
-/** Pages of large items have fewer of them, going by the source's estimate of the key's size. */
+/** The target size of a page. Pages of large items have fewer items, based on the source's estimate of the key's size. */
 const PAGE_BYTES = 2 * 1024 * 1024
 /** Without PEXPIRETIME, an expiry is known only to within the time that the requests took. */
 const EXPIRY_TOLERANCE_MS = 2_000
@@ -38,14 +38,20 @@ type Found = {
   readonly isSmall: boolean
   readonly pageItems: number
   readonly losses: Set<string>
-  /** Set after a mismatch, because it costs memory for each element. */
+  /**
+   * Whether the digest ignores duplicate elements. For a large key it is set only after a mismatch, because it costs memory
+   * for each element.
+   */
   dropsRepeats: boolean
 }
 
-/** An order-independent digest of facts. SCAN may return an element twice, for example while Redis shrinks its table. */
+/**
+ * An order-independent digest of a key's elements. It can ignore duplicates, because SCAN may return an element twice, for
+ * example while Redis shrinks its table.
+ */
 class Digest {
   value = 0n
-  /** Hash prefixes by their first byte, because a Set holds at most 2^24 values. */
+  /** The hash prefixes seen so far, grouped by their first byte because a Set holds at most 2^24 values. */
   readonly #seen: Map<number, Set<number>> | null
 
   constructor({ dropsRepeats }: Found) {
@@ -68,7 +74,7 @@ class Digest {
   }
 }
 
-/** Returns whether that can change the key's digest. */
+/** Makes later digests of the key ignore duplicate elements. Returns whether this can change the digest. */
 function startDroppingRepeats(found: Found): boolean {
   if (found.dropsRepeats || !['set', 'hash', 'zset'].includes(found.name)) return false
   found.dropsRepeats = true
@@ -111,7 +117,7 @@ export class KeyCopier {
       source.tryCall(type.sizeCommand, key),
       name === 'string' ? null : source.tryCall('MEMORY', 'USAGE', key),
     ])
-    // Hosted servers may disable MEMORY; then only the number of items counts.
+    // Hosted servers may disable the MEMORY command; the key's size is then judged by its number of items alone.
     const [items, bytes] = (name === 'string' ? [1, size] : [size, estimate]).map(Number) as [number, number]
     const isSmall = size !== null && items < PAGE_ITEMS && bytes < SMALL_BYTES
     const pageItems = Math.max(
@@ -139,7 +145,7 @@ export class KeyCopier {
       const expiresMs = await this.#expiry(key)
       if (expiresMs === -2 && attempt === 0) return { kind: 'vanished' }
       const written = await this.#write(found, expiresMs)
-      // Pages of a large key are from different moments, so it must also equal a second reading.
+      // The pages of a large key are read at different times, so read the source again and check that the digest is unchanged.
       const isStable = found.isSmall || written === (await this.#digest(source, found))
       if (isStable && (await this.#matches(found, written, expiresMs))) return done('copied')
       startDroppingRepeats(found)
@@ -215,7 +221,7 @@ export class KeyCopier {
 
   async #transact(commands: readonly (readonly ByteString[])[]): Promise<void> {
     const { target } = this.#settings
-    // Without this check, EXEC would run the other commands.
+    // Check the sizes before MULTI. Otherwise only the oversized command would be rejected, and EXEC would run the others.
     const oversize = target.refusalOf(commands.flat())
     if (oversize !== null) throw oversize
     const replies = await Promise.all(

@@ -78,7 +78,10 @@ export async function importRedis(flags: RedisImportFlags, context: CommandConte
   }
 }
 
-/** The default target port is also Redis' own, and copying a server onto itself would delete keys. */
+/**
+ * Rejects a target that is the source itself. The default target port is also Redis' default, and copying a server onto
+ * itself would delete keys.
+ */
 function checkTarget(sourceInfo: string, targetInfo: string): void {
   const cluster = infoField(targetInfo, 'cluster_id')
   if (cluster !== undefined && cluster !== infoField(sourceInfo, 'cluster_id')) return
@@ -141,7 +144,7 @@ class RedisImport {
     return this.#problems === 0 ? EXIT_OK : EXIT_FAILED
   }
 
-  /** SCAN misses keys that arrive behind its cursor or leave ahead of it, so a migration must not go unnoticed. */
+  /** Copies a cluster node, and reports any slot migration during the copy, because SCAN can miss keys that migrate in or out. */
   async #copySlots(): Promise<void> {
     const { source } = this.#parts
     const before = await readSlots(source)
@@ -160,7 +163,7 @@ class RedisImport {
 
   async #copyDatabase(database: number): Promise<void> {
     const { source, target, facts, flags } = this.#parts
-    // Database 0 comes first, and cluster nodes refuse SELECT.
+    // Skip SELECT for database 0: it is copied first, so it is already selected, and cluster nodes reject SELECT.
     if (database !== 0)
       await Promise.all([source, target].map((server) => server.call('SELECT', String(database))))
     const onProgress = (): void => this.#showProgress()
@@ -198,7 +201,7 @@ class RedisImport {
     }
   }
 
-  /** Returns how many it loaded. */
+  /** Copies the function libraries, and returns how many were loaded. */
   async #copyLibraries(): Promise<number> {
     const { source, target, flags } = this.#parts
     const libraries = await this.#listLibraries(source)
@@ -245,7 +248,7 @@ async function readSlots(source: ServerConnection): Promise<string | null> {
   return primary?.slice(8).join(' ') ?? null
 }
 
-/** As redis-cli quotes, except that valid UTF-8 is shown as text. */
+/** Quotes a name as redis-cli does, except that valid UTF-8 is shown as text. */
 function quote(name: ByteString): string {
   const bytes = Buffer.from(name, 'latin1')
   const [text, special] = isUtf8(bytes) ? [bytes.toString(), /[\p{Cc}"\\]/gu] : [name, /[^ -~]|["\\]/g]

@@ -5,13 +5,16 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { pairsOf, type RespValue, type ServerConnection } from './server-connection.ts'
 
-/** `commands` recreate the page. `facts` identify its content on any server, in any order. */
+/**
+ * `commands` recreate the page on the target. `facts` are its elements in a server-independent form, for the
+ * order-independent digest.
+ */
 export type Page = {
   readonly commands: readonly (readonly ByteString[])[]
   readonly facts: readonly unknown[]
 }
 
-/** `loses` names a part of the value that cannot be copied. */
+/** `loses` is called to report a part of the value that cannot be copied. */
 export type Reading = {
   readonly server: ServerConnection
   readonly key: ByteString
@@ -20,7 +23,7 @@ export type Reading = {
 }
 
 export type ValueType = {
-  /** Returns the number of items, or of bytes for a string. */
+  /** The Redis command that returns the number of items, or the number of bytes for a string. */
   readonly sizeCommand: string
   readonly read: (reading: Reading) => AsyncIterable<Page>
 }
@@ -48,7 +51,7 @@ async function* scan({ server, key, pageItems }: Reading, command: string): Asyn
       'COUNT',
       String(pageItems),
     )
-    // A compact encoding is returned whole, whatever its length.
+    // Split the reply, because Redis returns a compactly encoded value in one reply regardless of COUNT.
     for (let at = 0; at < items.length; at += 4 * pageItems) yield items.slice(at, at + 4 * pageItems)
     cursor = next
   } while (cursor !== '0')
@@ -94,7 +97,7 @@ async function* readSortedSet(reading: Reading): AsyncIterable<Page> {
     const pairs = pairsOf(items)
     yield {
       commands: [['ZADD', reading.key, ...pairs.flatMap(([member, score]) => [score, member])]],
-      // Servers print one double with different numbers of digits.
+      // Normalize the scores, because servers print the same double with different numbers of digits.
       facts: pairs.map(([member, score]) => [member, String(Number(score.replace('inf', 'Infinity')))]),
     }
   }
@@ -111,7 +114,7 @@ function option(name: string, value: RespValue | undefined): ByteString[] {
 
 async function* readStream(reading: Reading): AsyncIterable<Page> {
   const { server, key, pageItems } = reading
-  // A stream can exist without entries or groups.
+  // Create the stream through a temporary group, because a stream can exist without entries or groups.
   yield {
     commands: [
       ['XGROUP', 'CREATE', key, 'import', '0', 'MKSTREAM'],
@@ -177,7 +180,7 @@ async function* readGroup(reading: Reading, info: Fields): AsyncIterable<Page> {
   }
 }
 
-/** By the reply of TYPE. */
+/** The supported value types, keyed by the reply of TYPE. */
 export const VALUE_TYPES: ReadonlyMap<string, ValueType> = new Map([
   ['string', { sizeCommand: 'STRLEN', read: readString }],
   ['list', { sizeCommand: 'LLEN', read: readList }],

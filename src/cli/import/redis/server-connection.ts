@@ -24,7 +24,10 @@ export class ServerConnection {
     this.#connection = new RespConnection(openSocket({ host, port }, tls)).setTimeout(SILENCE_MS_MAX)
   }
 
-  /** The server closes a connection that sends a longer argument, so such commands are refused here. */
+  /**
+   * Reads the server's argument size limit. The server closes a connection that exceeds it, so such commands are rejected
+   * before they are sent.
+   */
   async learnArgumentLimit(): Promise<void> {
     const [, bytes] = await this.call<ByteString[]>('CONFIG', 'GET', 'proto-max-bulk-len')
     this.#argumentBytesMax = Number(bytes)
@@ -40,7 +43,7 @@ export class ServerConnection {
     )
   }
 
-  /** Rejects with a `ReplyError` for an error reply. Calls of one event loop iteration share a write. */
+  /** Rejects with a `ReplyError` for an error reply. Calls made in one event loop iteration are sent in one socket write. */
   async call<Value extends RespValue = ByteString>(...words: readonly ByteString[]): Promise<Value> {
     const refusal = this.refusalOf(words)
     if (refusal !== null) throw refusal

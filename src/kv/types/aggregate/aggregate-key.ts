@@ -41,7 +41,7 @@ export class AggregateKey {
   #version: number
   #prefix: ByteString | null = null
 
-  /** 'replace' starts an empty aggregate without expiry in place of a value of any type. */
+  /** With `mode` 'replace', starts an empty aggregate without expiry that replaces the key's value of any type. */
   constructor(transaction: KvTransaction, entry: KeyEntry, type: AggregateType, mode?: 'replace') {
     this.transaction = transaction
     this.entry = entry

@@ -1,4 +1,4 @@
-/** Properties of every aggregate type: cost, copying, replay, limits and the version gate. */
+/** Tests the properties of every aggregate type: cost, copying, replay, limits and the required cluster version. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import {
@@ -93,7 +93,7 @@ for (const [type, kind] of Object.entries(KINDS)) {
       assert.equal(showReply(client.call('type', 'k')), type)
     })
 
-    test('reading one member loads little, and DEL writes a few records', () => {
+    test('reading one member loads few bytes, and DEL writes only a few records', () => {
       const client = filled(kind, LARGE, type === 'stream' ? 32_000 : 8_000)
       for (const [name, ...rest] of kind.readOne)
         assert.doesNotMatch(showReply(client.log([name as string, 'k', ...rest])), /error|nil/, String(name))
@@ -133,7 +133,7 @@ for (const [type, kind] of Object.entries(KINDS)) {
   })
 }
 
-test('trimming a long list reads only its ends, and a copy inherits the pending garbage', () => {
+test('trimming a long list reads only its ends, and a copy inherits its uncollected garbage pages', () => {
   const client = filled(KINDS.list as Kind, 50_000)
   assert(logged(client, ['ltrim', 'k', '25000', '25999']).writes.length < 100)
   client.call('copy', 'k', 'copy')
@@ -144,7 +144,7 @@ test('trimming a long list reads only its ends, and a copy inherits the pending 
   assert.deepEqual(client.call('lrange', 'copy', '0', '-1'), names(26_000).slice(25_000))
 })
 
-test('a command that would load too much is refused, but a standalone read is not', () => {
+test('a logged command over the element limit is refused, but a standalone read succeeds', () => {
   const client = filled(KINDS.list as Kind, 0)
   client.log(['rpush', 'k', ...Array.from({ length: ELEMENTS_MAX + 1 }, () => '')])
   assert.match(showReply(client.transact([['lrange', 'k', '0', '-1']])), /more than 250000 elements/)
@@ -159,14 +159,14 @@ test('SPOP empties a large set and returns each member once', () => {
   assert.equal(dataRecords(client), 0)
 })
 
-test('approximate trimming removes whole blocks and never too much', () => {
+test('approximate trimming removes whole blocks and never more entries than requested', () => {
   const client = filled(KINDS.stream as Kind, 450)
   assert.equal(client.call('xtrim', 'k', 'maxlen', '~', '351'), 0)
   assert.equal(client.call('xtrim', 'k', 'maxlen', '~', '10', 'limit', '150'), 100)
   assert.equal(client.call('xtrim', 'k', 'minid', '~', '1-399'), 200)
 })
 
-test('below cluster version 3, hashes keep their released format and RESTORE its types', () => {
+test('below cluster version 3, hashes keep the old stored format and RESTORE rejects the new types', () => {
   const client = createKvClient()
   const version = '\0\0\0\0\0\0\0\x01'
   const { writes } = logged(client, ['hset', 'h', 'z', '1', 'a', '2'], 2)
@@ -181,7 +181,7 @@ test('below cluster version 3, hashes keep their released format and RESTORE its
   assert.equal(showReply(logged(client, ['restore', 'l', '0', list], 2).reply), '(error) ERR Bad data format')
 })
 
-test('every new command needs cluster version 3, and no removal is refused on a full disk', () => {
+test('list, set, sorted set and stream commands need cluster version 3, and removals work on a full disk', () => {
   const rows = [...kvCommands.values()].filter(({ info }) =>
     /^(list|set|sorted-set|stream)$/.test(info.docs.group),
   )

@@ -17,7 +17,7 @@ const BAD_COUNT = error('ERR count should be greater than 0')
 const LONG_MAX = 9_223_372_036_854_775_807n
 const NOT_NEGATABLE = error(`ERR value is out of range, value must between -${LONG_MAX} and ${LONG_MAX}`)
 
-/** A 64-bit integer, rounded beyond 2^53: no rank or count is that large. */
+/** Parses a 64-bit integer. Values beyond 2^53 are rounded, which is harmless because no rank or count is that large. */
 export function integer(text: ByteString, problem: ErrorReply = NOT_AN_INTEGER): number {
   return Number(parseInteger(text) ?? fail(problem))
 }
@@ -33,7 +33,7 @@ export function negatableInteger(text: ByteString): number {
   return value < -LONG_MAX ? fail(NOT_NEGATABLE) : Number(value)
 }
 
-/** The inclusive indexes of LRANGE, negative from the end, as ranks within `count`. */
+/** Converts LRANGE-style inclusive indexes (negative ones count from the end) to a rank range within `count` elements. */
 export function rankRange(start: number, stop: number, count: number): RankRange {
   const from = Math.max(0, start < 0 ? count + start : start)
   const to = Math.min(count, (stop < 0 ? count + stop : stop) + 1)

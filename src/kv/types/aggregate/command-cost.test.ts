@@ -6,7 +6,7 @@ import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 
 type Words = readonly string[]
 
-/** Fills a page. */
+/** A value large enough to fill a page. */
 const LARGE = 'x'.repeat(2_100)
 const FETCHES_MAX = 12
 
@@ -66,7 +66,7 @@ test('commands on many cold keys fetch them together', () => {
   checkKeyRecords(client.host.records())
 })
 
-test('repetitions cannot multiply the work or the reply without limit', () => {
+test('repeated keys or elements cannot make the work or the reply exceed their limits', () => {
   const client = createKvClient()
   const value = 'x'.repeat(500_000)
   client.call('sadd', 'many', ...numbered('m', 1_001))
@@ -93,7 +93,7 @@ test('repetitions cannot multiply the work or the reply without limit', () => {
   assert.deepEqual(client.host.records(), before)
 })
 
-test('SORT without sorting reads only its range', () => {
+test('SORT with a constant BY pattern reads only the LIMIT range', () => {
   const client = createKvClient({ readBytesMax: 20_000 })
   const elements = numbered(LARGE, 100)
   client.call('rpush', 'k', ...elements)

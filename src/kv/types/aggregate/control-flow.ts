@@ -23,7 +23,7 @@ export function fail(reply: ErrorReply): never {
   throw new CommandError(reply)
 }
 
-/** The result of a read. If it is not in memory, the command ends and runs again after the fetch. */
+/** Returns the result of a read. After a cache miss, it ends the command, which runs again after the fetch. */
 export function loaded<Value>(value: Value | undefined): Value {
   if (value === undefined) throw NOT_IN_MEMORY
   return value

@@ -28,7 +28,7 @@ const TOO_MANY_MEMBERS = error(
   `ERR a set or sorted set of more than ${ELEMENTS_MAX} members cannot be copied; nothing was changed. ` +
     'RENAME does not copy if both keys have the same {hash tag}',
 )
-/** The first read of a tree, whose number of pages is not known. */
+/** The record count assumed for the first read of a tree, whose number of pages is unknown. */
 const PAGES_EXPECTED = 65_535
 
 export const copyMembers = guarded((transaction, source: KeyEntry, target: KeyEntry): true => {
@@ -42,7 +42,7 @@ export const copyMembers = guarded((transaction, source: KeyEntry, target: KeyEn
   const hasPages = type !== ValueType.hash && type !== ValueType.set
   const expected = hasPages ? PAGES_EXPECTED : collection.count
   const members = loaded(readAll(transaction, memberRange(slot, collection.version, 1), expected))
-  // Detached pages are copied too, so their garbage records must follow.
+  // Detached pages are copied too, so copy their garbage records as well.
   const garbage = hasPages
     ? loaded(readAll(transaction, garbagePageRange(slot, collection.version, 1), expected))
     : []

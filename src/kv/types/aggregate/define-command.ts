@@ -6,10 +6,10 @@ import { parseInteger } from '../../integers.ts'
 import { AGGREGATES_VERSION } from './aggregate-key.ts'
 import { guarded } from './control-flow.ts'
 
-/** The words of a command. The arity check has made sure that the mandatory ones exist. */
+/** The arguments of a command. The arity check has ensured that the mandatory ones exist. */
 export type Args = readonly [ByteString, ByteString, ByteString, ByteString, ByteString, ...ByteString[]]
 type Run = (transaction: Parameters<KvExecutor>[0], args: Args) => ReturnType<KvExecutor>
-/** `categories` replaces the category of the group. */
+/** If set, `categories` replaces the ACL category of the command group. */
 type Keys = Pick<CommandInfo, 'keys' | 'findKeys'> & Partial<Pick<CommandInfo, 'categories'>>
 type Docs = readonly [since: string, complexity: string, summary: string]
 type Define = (
@@ -33,7 +33,10 @@ export function keysAt(first: number, last: number): Keys {
   return { keys: { first, last, step: 1 } }
 }
 
-/** Keys that follow their count at `countAt`, after an optional destination. */
+/**
+ * The key specification of a command with a key count at index `countAt`, followed by the keys. `destination` is an optional
+ * key before the count.
+ */
 export function countedKeys(countAt: number, destination: KeyPositions | null = null): Keys {
   return {
     keys: destination,

@@ -25,13 +25,19 @@ import { drawRanks, makeDraw } from './random.ts'
 
 const INLINE_FIELDS_MAX = 128
 const INLINE_BYTES_MAX = 4_096
-/** With fields and values up to this length, the byte limit does not apply: Redis keeps their order too. */
+/**
+ * If all fields and values are at most this long, `INLINE_BYTES_MAX` does not apply. Redis also keeps such hashes in
+ * insertion order.
+ */
 const SHORT_BYTES_MAX = 64
 /** A command with more lookups and edits than this unpacks the inline fields, so that its cost stays linear. */
 const PACKED_SEARCHES_MAX = 16
-/** Up to this many member records are returned sorted by field. */
+/** A dictionary with at most this many member records is returned sorted by field. */
 const SORTED_FIELDS_MAX = 512
-/** A sample is drawn from a window that is this much larger, which evens out the gaps between hashes. */
+/**
+ * A random sample is drawn from a window of consecutive records that has this many more members than the sample. This
+ * reduces the bias from uneven gaps between field hashes.
+ */
 const WINDOW_SURPLUS = 64
 
 /** A member record before the command and now. */
@@ -96,7 +102,7 @@ export class Dictionary {
     return this.key.transaction.isPast(expireMs) ? NO_EXPIRY : expireMs
   }
 
-  /** The members of `fields` that exist. */
+  /** Returns those of `fields` that exist or, if `isPresent` is false, those that do not. */
   filter(fields: readonly ByteString[], isPresent: boolean = true): ByteString[] {
     this.prefetch(fields)
     return fields.filter((field) => (this.get(field) !== null) === isPresent)
@@ -148,7 +154,7 @@ export class Dictionary {
     return order === 'sorted' && members.length <= SORTED_FIELDS_MAX ? members.sort(byField) : members
   }
 
-  /** Visits all fields with their expiries, in stored order. As in `answer`, a long read takes several turns. */
+  /** Visits all fields with their expiries, in stored order. As in `answer`, a long read takes several event loop turns. */
   answerWithExpiries(
     visit: (member: Member, expireMs: number) => void,
     finish: () => Reply | undefined,
@@ -166,7 +172,7 @@ export class Dictionary {
     return answerRange(transaction, memberRange(index.slot, this.key.version(), 1), this.#count, take, finish)
   }
 
-  /** Replies with all fields. A long reply of a standalone query is built in several turns. */
+  /** Replies with all fields. A long reply of a standalone query is built over several event loop turns. */
   answer<Item extends Reply>(
     convert: (member: Member) => Item,
     finish: (items: Item[]) => Reply | undefined,
@@ -207,10 +213,10 @@ export class Dictionary {
       const all = this.entries()
       return ranks.map((rank) => all[rank] as Member)
     }
-    // Member records have no ranks, so each distinct rank stands for another member of a random window.
+    // Member records cannot be read by rank, so map each distinct rank to a different member of a window at a random position.
     const position = draw(MEMBER_POSITION_END)
     let window: Member[] = []
-    // Expired fields take up places in the window.
+    // Expired fields are skipped, so read more records until the window has enough live members.
     for (let records = size; window.length < size; records *= 2)
       window = readWindow(transaction, this.index, position, Math.min(records, this.#count))
     const places = drawRanks(draw, size, distinct.length)
@@ -273,7 +279,7 @@ export class Dictionary {
   }
 
   #putInline(field: ByteString, value: ByteString | null): boolean {
-    // A large value leaves the record, and searching past it would copy it.
+    // Unpack the fields for a large value: it will not stay inline, and searching the packed form past it would copy it.
     if (field.length + (value?.length ?? 0) > INLINE_BYTES_MAX || !this.#staysPacked()) {
       const fields = this.#inline()
       const existed = fields.has(field)

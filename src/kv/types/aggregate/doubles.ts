@@ -27,7 +27,10 @@ export function parseUnbounded(text: ByteString): number | null {
   return Number.isNaN(value) ? null : value
 }
 
-/** With the leniency of a bare `strtod`, which Redis uses for bounds and weights: leading spaces, an empty text, a NUL as the end. */
+/**
+ * Parses as leniently as a bare `strtod`, which Redis uses for bounds and weights: leading spaces and empty text are
+ * accepted, and a NUL ends the text.
+ */
 export function parseLenient(text: ByteString, parse: typeof parseDouble = parseUnbounded): number | null {
   const [beforeNul = ''] = text.split('\0', 1)
   return beforeNul === '' ? 0 : parse(beforeNul.replace(/^[ \t-\r]+/, ''))

@@ -50,12 +50,12 @@ export class FieldExpiries {
     return this.#storedExpired - this.#removedExpired
   }
 
-  /** The fields that expired first, as they were before the command. */
+  /** Returns up to `limit` expired fields, earliest first, ignoring the changes of this command. */
   expiredFields(limit: number): ByteString[] {
     return this.#tree.slice(0, Math.min(limit, this.expiredCount)).map((item) => item.slice(TIME_BYTES))
   }
 
-  /** The expiry of a field of an inline hash. A member record holds its own. */
+  /** The expiry of a field of an inline hash. In other hashes, each member record stores its own expiry. */
   ofInlineField(field: ByteString): number {
     this.#inline ??= new Map(
       this.#tree.slice(0, this.#tree.count).map((item) => [item.slice(TIME_BYTES), readU64(item, 0)]),
@@ -81,8 +81,8 @@ export class FieldExpiries {
       if (after !== NO_EXPIRY) added.push(u64Bytes(after) + field)
     }
     tree.prefetch([...added, ...removed])
-    // An inline tree removes first, so that it does not outgrow the record in passing. A paged one adds first, because a
-    // removal can drop a leaf and direct later additions to pages that are not loaded.
+    // An inline tree applies removals first, so that it does not temporarily outgrow the key record. A paged tree applies
+    // additions first, because a removal can drop a leaf and direct later additions to pages that are not loaded.
     if (tree.isInline) for (const item of removed.splice(0)) tree.removeKey(item)
     for (const item of added) tree.add(item)
     for (const item of removed) tree.removeKey(item)

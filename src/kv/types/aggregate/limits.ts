@@ -7,11 +7,11 @@ import { replyBytes } from '../../reply-size.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from './control-flow.ts'
 
-/** Elements that a command may load, copy or remove one by one. */
+/** The maximum number of elements that a command may load, copy or remove individually. */
 export const ELEMENTS_MAX = 250_000
-/** Elements that a search may pass over. */
+/** The maximum number of elements that a search may examine. */
 const SEARCHED_MAX = 4_000_000
-/** Member lookups of an intersection or a difference. */
+/** The maximum number of member lookups in an intersection or a difference. */
 const LOOKUPS_MAX = 1_000_000
 
 const TOO_MANY_ELEMENTS = error(
@@ -33,7 +33,7 @@ export function checkLookupCount(count: number): void {
   if (count > LOOKUPS_MAX) fail(TOO_MANY_LOOKUPS)
 }
 
-/** For replies that can repeat an element. The read limit bounds all others. */
+/** Enforces the size limit on a reply that can repeat an element. The read limit bounds all other replies. */
 export function withinReplyLimit<Result extends Reply>(reply: Result): Result {
   return replyBytes(reply) > COMMAND_READ_BYTES_MAX ? fail(REPLY_TOO_LARGE) : reply
 }

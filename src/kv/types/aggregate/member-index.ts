@@ -12,7 +12,7 @@ import { fail, loaded } from './control-flow.ts'
 
 export type Member = readonly [field: ByteString, value: ByteString]
 
-/** The records `prefix hash:u32 field` below `end`. */
+/** The range of member records whose keys are `prefix hash:u32 field` and sort before `end`. */
 export type MemberIndex = { readonly prefix: ByteString; readonly end: ByteString; readonly slot: number }
 
 type Scannable = {

@@ -2,8 +2,8 @@
  * A tree node, read and edited in its stored form: a height byte, then packed items (packing.ts). A command touches few
  * items of a page, so decoding and encoding all of them would be most of its cost.
  *
- * A leaf (height 0) holds elements. A branch holds one reference per child: page:u64 count:u32 separator. The count
- * is that of the elements in the subtree, and the separator is a lower bound of them in an ordered tree.
+ * A leaf (height 0) holds elements. A branch holds one reference per child: page:u64 count:u32 separator. `count` is the
+ * number of elements in the subtree. In an ordered tree, `separator` is a lower bound on those elements.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
@@ -56,7 +56,7 @@ export class TreeNode {
     return this.height === 0 ? this.length : this.countBefore(this.length)
   }
 
-  /** An item from its byte `skip` on. */
+  /** Returns an item without its first `skip` bytes. */
   item(index: number, skip: number = 0): ByteString {
     return this.#bytes.slice(this.#start(index) + skip, this.#offsets[index + 1])
   }
@@ -75,14 +75,14 @@ export class TreeNode {
     return this.#counts[index] as number
   }
 
-  /** The elements under the first `end` children. */
+  /** The number of elements under the first `end` children. */
   countBefore(end: number): number {
     let count = 0
     for (let index = 0; index < end; index++) count += this.#counts[index] as number
     return count
   }
 
-  /** Compares an item, from its byte `skip` on, with `key`. Negative if the item is less. */
+  /** Compares an item, without its first `skip` bytes, with `key`. The result is negative if the item is less. */
   compare(index: number, skip: number, key: ByteString): number {
     const bytes = this.#bytes
     const start = this.#start(index) + skip
@@ -133,7 +133,7 @@ export class TreeNode {
     return new TreeNode(this.#bytes.charAt(0) + this.#bytes.slice(this.#offsets[from], this.#offsets[to]))
   }
 
-  /** The offset of an item's first byte. The item's extent shows which prefix it has. */
+  /** The offset of an item's first byte. The item's stored size determines whether its length prefix is short or long. */
   #start(index: number): number {
     const offset = this.#offsets[index] as number
     return offset + ((this.#offsets[index + 1] as number) - offset > LONG ? LONG_PREFIX_BYTES : 1)

@@ -16,7 +16,7 @@ type Page = {
   state: 'clean' | 'dirty' | 'freed'
 }
 
-/** An aggregate's key, or the field expiry tree of a hash. */
+/** The owner of the pages: an aggregate's key, or the field expiry tree of a hash. */
 export type PageOwner = Pick<AggregateKey, 'transaction' | 'entry' | 'prefix' | 'version'> & {
   readonly stored: { readonly body: ByteString } | null
 }
@@ -42,7 +42,7 @@ export class Pages<Owner extends PageOwner = AggregateKey> {
     return pageKey(this.key.prefix(), id)
   }
 
-  /** Undefined if the page is not in memory; the transaction then needs it. */
+  /** Returns undefined if the page is not in memory; the transaction records the miss. */
   peek(id: number): TreeNode | undefined {
     const page = this.#pages.get(id)
     if (page !== undefined) return page.node

@@ -29,7 +29,7 @@ export function drawRanks(draw: Draw, size: number, count: number): number[] {
   checkElementCount(length)
   if (count < 0) return Array.from({ length }, () => draw(size))
   if (count >= size) return Array.from({ length }, (_, rank) => rank)
-  // A partial Fisher-Yates shuffle that stores only the displaced ranks.
+  // A partial Fisher-Yates shuffle that stores only the positions that were swapped.
   const displaced = new Map<number, number>()
   return Array.from({ length }, (_, at) => {
     const other = at + draw(size - at)

@@ -9,7 +9,7 @@ import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts
 import { createKvClient } from '../../../../test/support/kv-client.ts'
 
 const STEPS = 500
-/** Around the limits of short fields, length prefixes, pages and inline roots. */
+/** Value lengths around the limits of short fields, length prefixes, pages and inline roots. */
 const LENGTHS = [0, 0, 0, 0, 0, 0, 0, 0, 30, 30, 60, 62, 245, 252, 700, 4_200]
 
 type Workload = (random: SimRandom, step: number) => string[]

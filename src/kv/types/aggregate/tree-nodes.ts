@@ -1,4 +1,7 @@
-/** Size limits, searching and splitting of single tree nodes. The limits decide stored bytes, so they are part of the format. */
+/**
+ * Size limits, searching and splitting of single tree nodes. The limits affect the stored bytes, so they are part of the
+ * format.
+ */
 import type { ByteString } from '../../../base/bytes.ts'
 import { nodeOf, SEPARATOR_AT, type TreeNode } from './packed-node.ts'
 import { packedLength } from './packing.ts'
@@ -23,7 +26,7 @@ export function fitsRoot(node: Extent): boolean {
   return node.height > 0 ? fitsPage(node) : node.length <= ROOT_ITEMS_MAX && node.size <= ROOT_BYTES_MAX
 }
 
-/** The extent that a node with these items would have. */
+/** The height, item count and size that a node with these items would have. */
 export function extentOf(height: number, items: readonly ByteString[]): Extent {
   return { height, length: items.length, size: packedLength(items) }
 }
@@ -68,7 +71,10 @@ export function childForRank(branch: TreeNode, rank: number): readonly [number, 
   return [index, rest]
 }
 
-/** Splits a node into parts that fit a page. After a change at either end, the other part stays full. */
+/**
+ * Splits a node into parts that each fit a page. If the first or last item changed, only that item is split off, so that the
+ * remaining page stays full.
+ */
 export function splitNode(node: TreeNode, changedAt: number): readonly TreeNode[] {
   if (fitsPage(node)) return [node]
   const last = node.length - 1
@@ -93,7 +99,7 @@ export function packNodes(height: number, items: readonly ByteString[]): readonl
   return nodes
 }
 
-/** The shortest key that is above all of `left` and not above any of `right`. */
+/** The shortest key that is greater than every element of `left` and not greater than any element of `right`. */
 export function separatorBetween(left: TreeNode, right: TreeNode): ByteString {
   if (right.height > 0) return right.item(0, SEPARATOR_AT)
   const [last, first] = [left.item(left.length - 1), right.item(0)]

@@ -1,4 +1,4 @@
-/** The tree against a plain array, through the commands that use it, with every record fetched on demand. */
+/** Compares the tree with a plain array, through the commands that use it, with every record fetched on demand. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../../sim/world/random.ts'

@@ -105,7 +105,7 @@ export class Tree {
     return item?.startsWith(key) === true ? item : null
   }
 
-  /** The element of an inline tree whose bytes from `skip` on equal `suffix`. */
+  /** Finds the element of an inline tree that equals `suffix` after its first `skip` bytes. */
   findInline(skip: number, suffix: ByteString): ByteString | null {
     const root = this.#root
     for (let index = 0; index < root.length; index++)
@@ -153,7 +153,10 @@ export class Tree {
     }
   }
 
-  /** Replies with a range, converted in ascending order. A long range of a standalone query is read in several turns. */
+  /**
+   * Replies with a range, converted in ascending order. A long range of a standalone query is read over several event loop
+   * turns.
+   */
   answer<Item>(
     { from, to }: RankRange,
     convert: (item: ByteString) => Item,
@@ -178,14 +181,14 @@ export class Tree {
     return walkKeys(transaction, keys.values(), take, () => finish(items))
   }
 
-  /** Builds an empty tree bottom-up, from items in their final order. */
+  /** Fills an empty tree bottom-up from items in their final order. */
   fill(items: readonly ByteString[]): void {
     let [height, level] = [0, items]
     for (; !fitsRoot(extentOf(height, level)); height++) level = this.#store(packNodes(height, level))
     this.#root = nodeOf(height, level)
   }
 
-  /** Adds items that follow all elements, in new full leaves. */
+  /** Appends items after all existing elements, packed into new full leaves. */
   append(items: readonly ByteString[]): void {
     if (this.isInline) return this.fill([...this.#root.items(), ...items])
     let left = nodeOf(0, [this.at(this.count - 1)])
@@ -287,7 +290,7 @@ export class Tree {
     return this.#refit(node, last, child, this.#putLast(child, reference, count), count)
   }
 
-  /** Updates the reference to a child that gained `added` elements, and splits the child if it must. */
+  /** Updates the reference to a child that gained `added` elements, and splits the child if it no longer fits a page. */
   #refit(node: TreeNode, index: number, child: TreeNode, changedAt: number, added: number): number {
     if (fitsPage(child)) {
       if (added > 0) node.addCount(index, added)
@@ -295,7 +298,7 @@ export class Tree {
     }
     const id = node.pageOf(index)
     const parts = splitNode(child, changedAt)
-    // The part with the old elements keeps the page, so that a large neighbor is not rewritten.
+    // The part with the old elements keeps the existing page, so that a large element next to the new one is not rewritten.
     const kept = parts.at(changedAt === 0 ? -1 : 0) as TreeNode
     this.#pages.replace(id, kept)
     const ids = parts.map((part) => (part === kept ? id : this.#pages.create(part)))
@@ -347,7 +350,7 @@ export class Tree {
       }
     }
     if (dropped > 0) node.splice(dropFrom, dropFrom + dropped, null)
-    // A queue empties its outermost pages anyway.
+    // Do not merge the first or last child: a list that is used as a queue empties those pages anyway.
     if (shrunk > 0 && shrunk < node.length - 1) this.#mergeIntoLeft(node, shrunk)
   }
 
@@ -355,7 +358,8 @@ export class Tree {
     const [leftId, id] = [parent.pageOf(index - 1), parent.pageOf(index)]
     const node = this.#pages.load(id)
     if (!isSparse(node)) return
-    // On a miss the command continues, so that one fetch serves all its merges. It then runs again.
+    // After a cache miss, skip the merge and continue, so that one fetch loads the pages for all merges. The command then runs
+    // again.
     const left = this.#pages.peek(leftId)
     if (left === undefined) return
     const items = [...left.items(), ...node.items()]

@@ -1,4 +1,4 @@
-/** SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and the rows of BITFIELD. A bitmap is a string, stored in one record. */
+/** SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and the command table rows of BITFIELD. A bitmap is a string, stored in one record. */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
@@ -88,7 +88,7 @@ function bitPosition(transaction: KvTransaction, args: Args): Reply | undefined 
   const [first, last] = bitsOf({ start: Number(start), end: Number(end), unit }, value)
   if (first > last) return -1
   const found = findBit(value, bit, first, last)
-  // Without an explicit end, the string counts as followed by zeros.
+  // Without an explicit end, the string is treated as if it were padded with zeros.
   return found === -1 && bit === 0 && args.length < 5 ? last + 1 : found
 }
 

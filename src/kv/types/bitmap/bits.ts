@@ -4,7 +4,10 @@ import { parseInteger } from '../../integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import { paddedBytes } from '../string/string-view.ts'
 
-/** Redis' limit: a string of 512 MiB. The value size limit is checked when a command writes. */
+/**
+ * The exclusive limit of a bit offset, from Redis' maximum string size of 512 MiB. The value size limit is checked when a
+ * command writes.
+ */
 const OFFSET_END = 2 ** 32
 const BAD_OFFSET = error('ERR bit offset is not an integer or out of range')
 
@@ -16,7 +19,7 @@ export function parseBitOffset(text: ByteString, width = 0): number | ErrorReply
   return offset >= 0 && offset < OFFSET_END ? offset : BAD_OFFSET
 }
 
-/** 0 beyond the end. */
+/** The bit at `offset`, or 0 beyond the end of the string. */
 export function bitAt(value: ByteString, offset: number): number {
   return (value.charCodeAt(offset >>> 3) >>> (7 - (offset & 7))) & 1
 }

@@ -1,4 +1,4 @@
-/** The command table rows of keys of any type. */
+/** The command table rows of the commands that work on keys of any type. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SLOT_COUNT } from '../../../base/ids.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'

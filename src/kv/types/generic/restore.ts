@@ -36,7 +36,7 @@ const TOO_MANY_SIMILAR = error(
     `with the same length and the same first ${SIMILAR_NAMES.prefixBytes} bytes; nothing was changed`,
 )
 const FREQUENCY_MAX = 255
-/** Compression lets a payload of this size hold over 100,000 elements. */
+/** RESTORE runs in parts for payloads of at least this size, which can hold over 100,000 elements when compressed. */
 const SPLIT_PAYLOAD_BYTES_MIN = 2_048
 
 export const restore = guarded((transaction, args: readonly ByteString[]) => {

@@ -70,7 +70,10 @@ function parseOptions(args: readonly ByteString[], mayStore: boolean): Options {
   return options
 }
 
-/** A call whose BY pattern disables sorting, rewritten to sort the elements alphabetically. Null for any other call. */
+/**
+ * Rewrites a SORT command whose BY pattern disables sorting so that it sorts the elements alphabetically. Returns null for
+ * any other command.
+ */
 export function alphabeticSort(args: readonly ByteString[]): readonly ByteString[] | null {
   const rewritten = [...args.slice(0, 2), 'alpha']
   let isUnsorted = false
@@ -84,7 +87,7 @@ export function alphabeticSort(args: readonly ByteString[]): readonly ByteString
   return isUnsorted ? rewritten : null
 }
 
-/** Routing knows only the sorted key. */
+/** Fails unless this group serves the keys that BY and GET refer to. Routing does not take those keys into account. */
 function checkServed(transaction: KvTransaction, keys: readonly ByteString[]): void {
   if (transaction.machineVersion < AGGREGATES_VERSION) return
   if (!keys.every((key) => transaction.isHere(slotOf(key)))) fail(OTHER_GROUP)
@@ -114,7 +117,7 @@ function orderedMembers(
 ): readonly ByteString[] {
   const members = setReply(setOf(transaction, source).entries().map(nameOf)).members as ByteString[]
   if (!options.isUnsorted) return sort(transaction, members, options)
-  // A stored result must not depend on the order within the set.
+  // With STORE, sort alphabetically, because the stored result must not depend on the set's internal order.
   return options.destination === null
     ? members
     : sort(transaction, members, { ...options, by: null, isAlphabetic: true })
@@ -144,7 +147,10 @@ function compare(one: string | number | null, other: string | number | null): nu
   return one < other ? -1 : Number(one > other)
 }
 
-/** `#` is the element. Otherwise the element replaces the first `*` to name a string, or with `->field` a hash. */
+/**
+ * Resolves a BY or GET pattern. `#` yields the element itself. Otherwise the element replaces the first `*` to form the name
+ * of a string key or, with `->field`, of a hash.
+ */
 function lookUp(
   transaction: KvTransaction,
   pattern: ByteString,

@@ -2,12 +2,15 @@
 import { cellOf, GRID_CELLS, interleave, LATITUDE_MAX, LONGITUDE_MAX, type Position } from './geohash.ts'
 import { arcsine, cosine, sine } from './trigonometry.ts'
 
-/** The value of Redis. */
+/** The same radius that Redis uses. */
 const EARTH_RADIUS = 6_372_797.560856
 const RADIANS = Math.PI / 180
 /** Widens the bounds of an area, so that rounding cannot exclude a position on its edge. */
 const MARGIN_DEGREES = 1e-5
-/** A cover is at most this many blocks wide and high. More blocks fit the area better, but each costs a tree search. */
+/**
+ * The maximum width and height, in grid blocks, of the region searched for an area. More blocks fit the area better, but
+ * each costs a tree search.
+ */
 const BLOCKS_MAX = 4
 
 export type Shape = { readonly radius: number } | { readonly width: number; readonly height: number }
@@ -36,7 +39,7 @@ export class Area {
   readonly center: Position
   readonly shape: Shape
   readonly #cosine: number
-  /** No position of the area differs from the center by more than these degrees. */
+  /** The maximum latitude and longitude differences, in degrees, between the center and any position in the area. */
   readonly #latitudeReach: number
   readonly #longitudeReach: number
 
@@ -89,7 +92,8 @@ export class Area {
     if (angle >= Math.PI / 2) return Math.PI
     const latitude = Math.abs(center.latitude) + (isCircle ? 0 : this.#latitudeReach)
     const ratio = sine(angle) / cosine(Math.min(latitude, LATITUDE_MAX) * RADIANS)
-    // Near 1 the area reaches a pole or circles the globe, and the arcsine magnifies rounding errors.
+    // For a ratio near 1, the area reaches a pole or circles the globe and the arcsine magnifies rounding errors, so cover all
+    // longitudes.
     return ratio > 0.999 ? Math.PI : (isCircle ? 1 : 2) * arcsine(ratio)
   }
 }
@@ -101,7 +105,7 @@ function cellSpan(from: number, to: number, max: number): Span {
   return [Math.max(0, cellOf(from, max)), Math.min(GRID_CELLS, cellOf(to, max))]
 }
 
-/** The smallest aligned square blocks of which a few cover the rectangle. */
+/** Covers the rectangle with the smallest aligned square blocks of which at most `BLOCKS_MAX` are needed per side. */
 function blocksOf([west, east]: Span, [south, north]: Span): ScoreRange[] {
   let bits = 0
   while (Math.max((east >> bits) - (west >> bits), (north >> bits) - (south >> bits)) >= BLOCKS_MAX) bits++

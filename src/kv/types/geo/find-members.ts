@@ -32,7 +32,10 @@ export function findAny(set: SortedSet, area: Area, count: number): Match[] {
   return matches
 }
 
-/** Matches that include the `count` nearest ones. Widens a small circle until it has enough, so a large area costs little. */
+/**
+ * Returns matches that include the `count` nearest ones. Widens a small circle until it has enough matches, so searching a
+ * large area stays cheap.
+ */
 export function findNearest(set: SortedSet, area: Area, count: number): Match[] {
   const { center, shape } = area
   const circles: (readonly [radius: number, candidates: readonly RankRange[]])[] = []

@@ -7,7 +7,7 @@ import { Area, distanceBetween } from './areas.ts'
 import { LATITUDE_MAX, type Position, positionOfScore, scoreOfPosition } from './geohash.ts'
 import { arcsine, cosine, sine } from './trigonometry.ts'
 
-test('our trigonometry agrees with that of the platform to two units in the last place', () => {
+test('the deterministic trigonometry matches Math to within two units in the last place', () => {
   const random = createSimRandom(1)
   for (let step = 0; step < 5_000; step++) {
     const x = random.next() * random.pick([1, 1, 1e-3, 1e-9])
@@ -22,7 +22,7 @@ test('our trigonometry agrees with that of the platform to two units in the last
   }
 })
 
-test('the cover of an area holds every position in it, also across the antimeridian and a pole', () => {
+test('the score ranges of an area include every position in it, also across the antimeridian and a pole', () => {
   const random = createSimRandom(2)
   const coordinate = (max: number): number =>
     max * random.pick([1, -1]) * (1 - random.next() ** random.pick([1, 8]))

@@ -8,7 +8,7 @@ export type Position = { readonly longitude: number; readonly latitude: number }
 export const LONGITUDE_MAX = 180
 /** The limit of the Web Mercator projection. */
 export const LATITUDE_MAX = 85.05112878
-/** A coordinate at its maximum has this number, one beyond the grid. */
+/** The number of cells per axis. A coordinate at its maximum gets this cell number, which is one beyond the grid. */
 export const GRID_CELLS = 2 ** 26
 const HALF_BITS = 13
 const HALF_MASK = 0x1fff

@@ -1,4 +1,4 @@
-/** The geospatial commands that name members, and the arguments and replies that searches share with them. */
+/** The geospatial commands that take member names, and the argument and reply helpers that they share with searches. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { NOT_A_FLOAT, SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'

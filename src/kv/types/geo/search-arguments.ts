@@ -1,4 +1,7 @@
-/** The arguments of GEOSEARCH, GEOSEARCHSTORE and the GEORADIUS family. Errors come in the order of Redis. */
+/**
+ * Parses the arguments of GEOSEARCH, GEOSEARCHSTORE and the GEORADIUS family. Errors are checked in the same order as in
+ * Redis.
+ */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error } from '../../reply.ts'
@@ -22,7 +25,7 @@ export type Search = {
   /** Null only if the set is empty. */
   center: Position | null
   shape: Shape | null
-  /** In meters. */
+  /** The length of the distance unit, in meters. */
   unit: number
   order: 'asc' | 'desc' | null
   count: number | null

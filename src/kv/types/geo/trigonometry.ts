@@ -1,6 +1,6 @@
 /**
- * Sine, cosine and arcsine with the same bits on every replica. ECMAScript leaves the results of `Math.sin` and its
- * relatives to the implementation, but fixes those of arithmetic and of the square root.
+ * Sine, cosine and arcsine with bit-identical results on every replica. ECMAScript leaves the results of `Math.sin` and its
+ * relatives to the implementation, but specifies arithmetic and the square root exactly.
  *
  * GEOSEARCHSTORE stores what these functions compute, so any change needs a cluster version. The error is about one unit
  * in the last place.
@@ -20,7 +20,7 @@ export function cosine(x: number): number {
   return shiftedSine(Math.abs(x), 1)
 }
 
-/** For x from 0 to 1. A larger x, from rounding, counts as 1. */
+/** For x from 0 to 1. A larger x, caused by rounding, is treated as 1. */
 export function arcsine(x: number): number {
   if (x >= 1) return HALF_PI
   if (x > 0.5) return HALF_PI - (2 * arcsine(Math.sqrt((1 - x) / 2)) - HALF_PI_REST)

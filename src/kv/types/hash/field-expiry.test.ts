@@ -168,7 +168,7 @@ test('field expiry sends the keyspace notifications of Redis', () => {
   assert.deepEqual(reclaimed, ['hexpired', 'hexpired del'])
 })
 
-test('a hash whose expiries were removed has the stored form of one that never had any', () => {
+test('a hash whose field expiries were removed is stored like one that never had any', () => {
   const [plain, persisted] = [createKvClient(), createKvClient()]
   const names = namesOf(300)
   fill(plain, names)
@@ -190,7 +190,7 @@ test('a field that expires after WATCH aborts the transaction, and one that expi
   assert.deepEqual(client.transact([['hlen', 'h']], watch('holdfast.watch')), [1])
 })
 
-test('a read waits for logical time if only the clock of the reader has passed a field expiry', () => {
+test("a read waits for logical time if a field has expired only by the reader's clock", () => {
   for (const size of [2, 300]) {
     const client = createKvClient()
     fill(client, namesOf(size))
@@ -214,7 +214,7 @@ test('a read waits for logical time if only the clock of the reader has passed a
   }
 })
 
-test('RESTORE takes field expiries from cluster version 4, and skips the fields that have expired', () => {
+test('RESTORE accepts field expiries from cluster version 4 on, and skips fields that have expired', () => {
   const client = createKvClient()
   fill(client, ['brief'], 'PX', '10')
   const payload = client.call('dump', 'h') as string
@@ -225,7 +225,7 @@ test('RESTORE takes field expiries from cluster version 4, and skips the fields 
   assert.deepEqual([client.call('restore', 'copy', '0', payload), client.call('dbsize')], [OK, 1])
 })
 
-test('inline and paged hashes with field expiries have the records of the stored fixture', () => {
+test('inline and paged hashes with field expiries produce the same records as the fixture', () => {
   const client = createKvClient()
   for (const size of [3, 140]) {
     fill(client, namesOf(size), 'EX', '60')
@@ -235,7 +235,7 @@ test('inline and paged hashes with field expiries have the records of the stored
   assert.deepEqual(client.host.records(), JSON.parse(gunzipSync(readFileSync(FIXTURE)).toString()))
 })
 
-test('a command with many fields runs in parts, and replies like the whole command', () => {
+test('a command with many fields runs in parts, and returns the same reply as the unsplit command', () => {
   const client = createKvClient()
   const fields = namesOf(2_001)
   const each = (reply: number | string | null) => fields.map(() => reply)

@@ -1,4 +1,4 @@
-/** The command table rows of hashes. */
+/** The command table rows of the hash commands. */
 import type { ByteString } from '../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -38,7 +38,7 @@ function oneField(transaction: KvTransaction, key: ByteString): Reply | undefine
   const { count, index } = hash
   if (transaction.machineVersion >= AGGREGATES_VERSION || index === null)
     return hash.sample(1)[0]?.[0] ?? null
-  // Entries of earlier versions must replay with the same choice.
+  // Keep the old selection algorithm, so that entries of earlier cluster versions pick the same field on replay.
   const draw = makeDraw(transaction.seed)
   if (count < LONG_READ_RECORDS)
     return hash.answer(wholeMember, (members) => (members[draw(count)] as Member)[0])
@@ -50,8 +50,8 @@ function wholeMember(member: Member): Member {
 }
 
 /**
- * A negative count allows repeats; a positive one picks distinct members. Each call of the result picks a
- * batch, and returns undefined until all are picked. Takes ownership of `members`.
+ * A negative count allows repeats; a positive one picks distinct members. Each call of the returned function picks a batch,
+ * and returns undefined until all are picked. Takes ownership of `members`.
  */
 function makePick(
   members: Member[],

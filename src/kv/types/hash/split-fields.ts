@@ -13,13 +13,16 @@ import { openHash } from './hashes.ts'
 
 type Words = readonly ByteString[]
 type Run = (transaction: KvTransaction, args: Args) => Reply
-/** `head` ends before FIELDS, and `tail` follows the `words` of the clause. */
+/** `head` holds the arguments before FIELDS, `words` the fields and any values, and `tail` the arguments after them. */
 type Clause = { readonly head: Words; readonly words: Words; readonly tail: Words; readonly width: number }
 
-/** Every part repeats the words outside the clause. A command with more repeats an option, or is invalid. */
+/**
+ * The maximum number of arguments outside the FIELDS clause, which every part repeats. A command with more has duplicate
+ * options or is invalid, and is not split.
+ */
 const OTHER_WORDS_MAX = 16
 
-/** Null if the clause is small or malformed. `width`: the words of one field. */
+/** Returns null if the FIELDS clause is small or malformed. `width` is the number of arguments per field. */
 function findLargeClause(args: Words, width: number): Clause | null {
   if (args.length <= PART_ELEMENTS) return null
   const at = args

@@ -44,7 +44,7 @@ function store(transaction: KvTransaction, entry: KeyEntry, value: ByteString, r
   return reply
 }
 
-/** The registers that the elements raise, with their new ranks. */
+/** Returns the registers that adding the elements would increase, each with its new rank. */
 function raisedBy(elements: readonly ByteString[], rankAt: (index: number) => number): Map<number, number> {
   const raised = new Map<number, number>()
   for (const element of elements) {

@@ -35,7 +35,7 @@ export function isHyperLogLog(value: ByteString): boolean {
   return isDense(value) || (value.startsWith('HYLL\x01') && value.length >= HEADER_BYTES)
 }
 
-/** The register that an element falls into, and the rank that it offers. */
+/** Hashes an element to the index of its register and a candidate rank for that register. */
 export function placeOf(element: ByteString): readonly [index: number, rank: number] {
   const { high, low } = murmurHash(element)
   const rest = (low >>> INDEX_BITS) | (high << (32 - INDEX_BITS))
@@ -68,7 +68,7 @@ export function withDenseRegisters(
   return bytes.toString('latin1')
 }
 
-/** Raises `registers` to those of `value`. False if the value is corrupt. */
+/** Sets each of `registers` to the maximum of itself and the same register of `value`. Returns false if `value` is corrupt. */
 export function mergeInto(registers: Uint8Array, value: ByteString): boolean {
   const raise = (index: number, rank: number): void => {
     if (rank > (registers[index] as number)) registers[index] = rank
@@ -87,7 +87,7 @@ export function mergeInto(registers: Uint8Array, value: ByteString): boolean {
   return index === REGISTER_COUNT
 }
 
-/** Sparse if that is allowed and fits. */
+/** Uses the sparse encoding if `mayBeSparse` is set and the registers fit it, and the dense encoding otherwise. */
 export function encodeRegisters(registers: Uint8Array, mayBeSparse: boolean): ByteString {
   const sparse = mayBeSparse ? encodeSparse(registers) : null
   return sparse ?? withDenseRegisters('\0'.repeat(DENSE_BYTES), registers.entries())

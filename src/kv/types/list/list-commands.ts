@@ -1,4 +1,4 @@
-/** The command table rows of lists. */
+/** The command table entries for the list commands. */
 import type { KvCommandSpec } from '../../command-spec.ts'
 import {
   commandGroup,

@@ -1,4 +1,4 @@
-/** A list during one command: a positional tree of its elements. */
+/** A list that is open for the duration of one command. Its elements are stored in a tree that is indexed by position. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { ValueType } from '../../record.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

@@ -1,4 +1,7 @@
-/** Commands on the ends of lists. The blocking forms never wait here: the gateway repeats them. */
+/**
+ * Commands that push and pop at the ends of lists. The blocking forms never wait in the state machine: the gateway retries
+ * them.
+ */
 import type { ByteString } from '../../../base/bytes.ts'
 import { wrongArity } from '../../errors.ts'
 import { NIL_ARRAY, type Reply } from '../../reply.ts'
@@ -9,7 +12,7 @@ import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { List, openList } from './list.ts'
 
-/** LPUSH, RPUSH, LPUSHX and RPUSHX: the name says which. */
+/** LPUSH, RPUSH, LPUSHX and RPUSHX, distinguished by the command name in `args[0]`. */
 export function push(transaction: KvTransaction, args: Args): Reply {
   const isTail = args[0].startsWith('r')
   const list = openList(transaction, args[1])

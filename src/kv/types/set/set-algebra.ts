@@ -14,7 +14,7 @@ import { nameOf, setOf, setReply } from './sets.ts'
 export const NEGATIVE_LIMIT = error("ERR LIMIT can't be negative")
 const TOO_FEW_KEYS = error("ERR Number of keys can't be greater than number of args")
 
-/** SINTER, SUNION, SDIFF and their STORE forms: the name says which. */
+/** SINTER, SUNION, SDIFF and their STORE forms, distinguished by the command name in `args[0]`. */
 export function combineSets(transaction: KvTransaction, args: Args): Reply {
   const name = args[0]
   const isStored = name.endsWith('store')

@@ -1,4 +1,4 @@
-/** The command table rows of sets. */
+/** The command table entries for the set commands. */
 import type { KvCommandSpec } from '../../command-spec.ts'
 import {
   commandGroup,

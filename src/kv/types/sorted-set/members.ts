@@ -1,4 +1,4 @@
-/** Sorted set commands that name members. */
+/** Sorted set commands that take individual members as arguments. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { formatDouble } from '../../../base/format-double.ts'
 import { NOT_A_FLOAT, SYNTAX_ERROR, wrongArity } from '../../errors.ts'

@@ -115,7 +115,7 @@ export function zremrange(transaction: KvTransaction, args: Args): Reply {
   return removed
 }
 
-/** Runs `zremrange` if it removes or keeps few members. Otherwise it removes the range a part at a time. */
+/** Runs `zremrange` in one step if it removes or keeps few members. Otherwise removes the range in batches of `PART_ELEMENTS`. */
 export function* splitRangeRemoval(words: readonly ByteString[]): Parts {
   const args = words as Args
   // `left` is negative until the first part has resolved the range.
@@ -148,7 +148,7 @@ export function zpop(transaction: KvTransaction, args: Args): Reply {
   return count === null ? popped.flatMap(scoredPair) : elementsReply(popped, true)
 }
 
-/** BZPOPMIN and BZPOPMAX. They never wait here: the gateway repeats them. */
+/** BZPOPMIN and BZPOPMAX. They never wait in the state machine: the gateway retries them. */
 export function blockingZpop(transaction: KvTransaction, args: Args): Reply {
   checkTimeout(args.at(-1) as ByteString)
   const set = firstSet(transaction, args.slice(1, -1))

@@ -23,7 +23,7 @@ type Input = {
   readonly count: number
   weight: number
   readonly all: () => Scores
-  /** The scores of those of `members` that exist. */
+  /** Returns the score of each of `members` that exists in this input. */
   readonly probe: (members: readonly ByteString[]) => Scores
 }
 type Options = { aggregate: Aggregate; withScores: boolean; limit: number }
@@ -35,7 +35,7 @@ const AGGREGATES: ReadonlyMap<string, Aggregate> = new Map<string, Aggregate>([
   ['max', (total, score) => (score > total ? score : total)],
 ])
 
-/** ZINTER, ZUNION, ZDIFF, their STORE forms and ZINTERCARD: the name says which. */
+/** ZINTER, ZUNION, ZDIFF, their STORE forms and ZINTERCARD, distinguished by the command name in `args[0]`. */
 export function combineSortedSets(transaction: KvTransaction, args: Args): Reply {
   const name = args[0]
   const isStored = name.endsWith('store')
@@ -60,7 +60,7 @@ export function combineSortedSets(transaction: KvTransaction, args: Args): Reply
   return elements.length
 }
 
-/** Also assigns the weights. */
+/** Parses the options, and assigns the weights to `inputs`. */
 function parseOptions(args: Args, from: number, inputs: readonly Input[]): Options {
   const isCount = args[0] === 'zintercard'
   const isWeighted = !isCount && !args[0].startsWith('zdiff')
@@ -104,7 +104,7 @@ function inputOf(transaction: KvTransaction, entry: KeyEntry): Input {
   return { count: set.count, weight: 1, all, probe }
 }
 
-/** Smallest first, as in Redis: the order decides how a sum is rounded. */
+/** Sorts the inputs by ascending size, as Redis does, because the order affects the rounding of a sum of scores. */
 function bySize(inputs: readonly Input[]): readonly [Input, ...Input[]] {
   return inputs.toSorted((a, b) => a.count - b.count) as [Input, ...Input[]]
 }

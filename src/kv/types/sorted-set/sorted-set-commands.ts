@@ -1,4 +1,4 @@
-/** The command table rows of sorted sets. */
+/** The command table entries for the sorted set commands. */
 import type { KvCommandSpec } from '../../command-spec.ts'
 import {
   commandGroup,

@@ -1,6 +1,6 @@
 /**
- * A sorted set during one command: a tree ordered by score and member. When the tree first outgrows the key record, the
- * set also gets one index record per member, which holds the score.
+ * A sorted set that is open for the duration of one command: a tree ordered by score and member. When the tree first
+ * outgrows the key record, the set also gets one index record per member, which holds the score.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { makeMember, memberValue, ValueType } from '../../record.ts'
@@ -18,7 +18,7 @@ type Change = { readonly before: ByteString | null; after: ByteString | null }
 
 export class SortedSet {
   readonly key: AggregateKey
-  /** Changes of `put` reach the tree only in `save`. */
+  /** Changes made with `put` are applied to this tree only when `save` runs. */
   readonly elements: Tree
   /** Null while the set is inline. */
   readonly index: MemberIndex | null
@@ -58,7 +58,7 @@ export class SortedSet {
     loaded(this.#peek(member)).after = score === null ? null : scoreBytes(score)
   }
 
-  /** Removes a range at once and returns its elements. Only `save` may follow. */
+  /** Removes a range immediately and returns its elements. The caller may call only `save` afterwards. */
   take({ from, to }: RankRange): ByteString[] {
     const removed = this.elements.slice(from, to)
     this.elements.remove(from, to)
@@ -66,7 +66,7 @@ export class SortedSet {
     return removed
   }
 
-  /** Fills an empty set. Only `save` may follow. */
+  /** Fills an empty set. The caller may call only `save` afterwards. */
   fill(sortedElements: readonly ByteString[]): void {
     this.elements.fill(sortedElements)
   }

@@ -56,7 +56,7 @@ export class Consumer {
 
 export class ConsumerGroup {
   readonly name: ByteString
-  /** Elements for `parsePending`. */
+  /** The group's pending entries, encoded as tree elements. `parsePending` decodes them. */
   readonly pending: Tree
   readonly consumers: Directory<Consumer>
   lastId: StreamId

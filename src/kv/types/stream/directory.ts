@@ -25,7 +25,7 @@ export class Directory<Value extends Encodable> {
     this.#decode = decode
   }
 
-  /** Without the objects that this command created. */
+  /** The number of objects, excluding those that the current command created. */
   get count(): number {
     return this.#tree.count
   }
@@ -45,7 +45,7 @@ export class Directory<Value extends Encodable> {
     return value
   }
 
-  /** Read-only copies. */
+  /** Returns read-only copies of all objects. */
   all(): Value[] {
     return this.#tree.slice(0, this.count).map((element) => {
       const end = element.indexOf(TERMINATOR)

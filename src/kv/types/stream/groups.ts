@@ -113,7 +113,7 @@ export function deleteConsumer(transaction: KvTransaction, args: Args): Reply {
   return dropped
 }
 
-/** Drops the consumer's pending entries a part at a time, and then the consumer. */
+/** Drops the consumer's pending entries in batches, and then deletes the consumer. */
 export function* splitConsumerDeletion(words: readonly ByteString[]): Parts {
   const args = words as Args
   const releaseSome = guarded((transaction): Reply => {

@@ -26,7 +26,7 @@ const AUTOCLAIM_COUNT_DEFAULT = 100
 const AUTOCLAIM_COUNT_MAX = 2 ** 59
 /** XAUTOCLAIM examines up to this many pending entries for each one that it may claim. */
 const AUTOCLAIM_ATTEMPTS = 10
-/** Beyond this, a standalone XPENDING scans the group's pending entries in several turns. */
+/** Beyond this many pending entries, a standalone XPENDING switches to a scan that spans several event loop turns. */
 const SCANNED_AT_ONCE_MAX = 10_000
 
 function openGroup(transaction: KvTransaction, args: Args): readonly [Stream, ConsumerGroup] {
@@ -94,7 +94,7 @@ function pendingSummary({ pending, consumers }: ConsumerGroup): Reply {
 type ClaimOptions = {
   readonly idleMs: number
   deliveredMs: number
-  /** Negative: count this delivery. */
+  /** The delivery count to set. If negative, the claim increments the existing count instead (except with JUSTID). */
   deliveries: number
   isForced: boolean
   isIdOnly: boolean
@@ -179,7 +179,7 @@ export function xautoclaim(transaction: KvTransaction, args: Args): Reply {
   const consumer = touchConsumer(stream, group, args[3])
   const attempts = count * AUTOCLAIM_ATTEMPTS
   const from = group.pending.rankOf(start)
-  // One more than can be examined: the cursor.
+  // Read one ID more than the command may examine. The extra ID becomes the cursor.
   const ids = group.pending.slice(from, Math.min(group.pending.count, from + attempts + 1)).map(idOf)
   stream.entries.request(ids)
   group.prefetch(ids, consumer)

@@ -1,4 +1,4 @@
-/** XREAD and XREADGROUP. They never wait here: with BLOCK, the gateway repeats them. */
+/** XREAD and XREADGROUP. They never wait in the state machine: with BLOCK, the gateway retries them. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { PART_ELEMENTS, type Parts } from '../../parts.ts'
@@ -27,15 +27,21 @@ const LAST_WITH_GROUP = error(
     'specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.',
 )
 
-/** Reads of one stream depend on each other, so each repetition can cost another fetch. */
+/**
+ * The maximum number of repeated stream keys in one command. Reads of the same stream depend on each other, so each
+ * repetition can cost another fetch.
+ */
 const REPEATED_KEYS_MAX = 100
 const TOO_MANY_REPETITIONS = error(`ERR a command can repeat stream keys at most ${REPEATED_KEYS_MAX} times`)
 
 /** A large XREADGROUP stops delivering once its reply has this size. It is half of the smallest client memory budget. */
 const DELIVERED_BYTES_MAX = 64 * 1024 * 1024
-/** An XREAD that is cut short returns this many entries, which it builds without yielding. */
+/** The maximum number of entries in a truncated XREAD reply, which is built without yielding. */
 const TRUNCATED_READ_ENTRIES = 20_000
-/** The first part reads few entries, to learn their size. */
+/**
+ * The number of entries in the first batch of a split XREADGROUP. It is small because the size of the entries is not known
+ * yet.
+ */
 const FIRST_PART_ENTRIES = 16
 const PART_BYTES = 1024 * 1024
 
@@ -99,7 +105,7 @@ function checkBlockTime(text: ByteString): void {
   if (timeoutMs >= 2 ** 63) fail(TIMEOUT_OUT_OF_RANGE)
 }
 
-/** Calls `resolve` for each key and ID in turn. A repeated key has one stream. */
+/** Calls `resolve` for each key and ID in turn. Repetitions of a key share one `Stream` object. */
 function openStreams<Result>(
   transaction: KvTransaction,
   { keys, ids }: Request,
@@ -141,7 +147,10 @@ export function xread(transaction: KvTransaction, args: Args): Reply | undefined
   return withinReplyLimit(streamsReply(replies))
 }
 
-/** For a backlog that does not fit one reply: an equal share from each stream. The client reads on from the last ID. */
+/**
+ * Builds a truncated reply for a backlog that does not fit in one reply, with an equal share from each stream. The client
+ * continues from the last ID that it received.
+ */
 function readFirstEntries(
   transaction: KvTransaction,
   found: readonly (RankRange & { readonly key: ByteString; readonly entries: Tree })[],
@@ -193,7 +202,7 @@ function* readGroupInParts(args: Args): Parts {
     const entries: Reply[] = []
     let id = request.ids[at] as ByteString
     const isHistory = !isNewEntriesId(id)
-    // Every stream gets at least one entry, so that none starves and no history looks empty.
+    // Read at least one entry from every stream, so that no stream starves and no consumer's pending history appears empty.
     for (let most = bytes < DELIVERED_BYTES_MAX ? FIRST_PART_ENTRIES : 1; ; ) {
       const part = {
         ...request,
@@ -239,7 +248,7 @@ function readGroup(transaction: KvTransaction, request: Request): Reply {
   const opened = new Set<Stream>()
   let total = 0
   const replies = mapTogether(transaction, reads, ({ stream, group, after }) => {
-    // A cache miss may have left this stream half changed.
+    // Skip a repeated stream while a fetch is pending: the cache miss may have left the stream partially modified.
     if (transaction.isWaiting && opened.has(stream)) return []
     opened.add(stream)
     const consumer = touchConsumer(stream, group, request.consumer)

@@ -1,4 +1,4 @@
-/** The command table rows of streams. */
+/** The command table entries for the stream commands. */
 import type { KvCommandSpec } from '../../command-spec.ts'
 import {
   commandGroup,

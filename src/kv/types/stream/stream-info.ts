@@ -67,7 +67,7 @@ export function streamInfo(transaction: KvTransaction, args: Args): Reply {
   return map({ ...common, groups: groups.count, 'first-entry': first, 'last-entry': last })
 }
 
-/** Null without FULL; 0 means all. */
+/** Returns the COUNT of XINFO STREAM FULL, where 0 means all entries. Returns null if FULL is absent. */
 function parseFullCount(args: Args): number | null {
   if (args.length === 3) return null
   const hasCount = args.length === 6 && args[4].toLowerCase() === 'count'

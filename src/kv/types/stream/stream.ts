@@ -1,4 +1,4 @@
-/** A stream during one command: a tree of entries, a tree of consumer groups, and counters. */
+/** A stream that is open for the duration of one command: a tree of entries, a tree of consumer groups, and counters. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { ValueType } from '../../record.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
@@ -76,7 +76,8 @@ export class Stream {
   }
 
   save(...events: readonly string[]): void {
-    // Assigned at creation, because XREADGROUP can make several streams outgrow their records at once.
+    // Assign the key's version when the stream is created, because one XREADGROUP can make several streams outgrow their key
+    // records at once.
     this.key.version()
     const counters = this.lastId + this.maxDeletedId + u64Bytes(this.entriesAdded)
     this.#pages.save(this.count, counters + pack([this.entries.encode(), this.groups.encode()]), events)

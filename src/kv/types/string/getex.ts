@@ -50,7 +50,7 @@ function parseOptions(args: readonly ByteString[]): GetexOptions | ErrorReply {
       (unitName ?? option) === option &&
       index + 1 < args.length
     ) {
-      // Naming one unit twice is allowed: the last one counts.
+      // A repeated expiry option is allowed: the last value applies.
       unitName = option
       unit = optionUnit
       expireText = args[++index] as ByteString

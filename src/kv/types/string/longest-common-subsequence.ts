@@ -14,7 +14,7 @@ const NOT_STRINGS = error('ERR The specified keys must contain string values')
 const LENGTH_AND_INDEXES = error('ERR If you want both the length and indexes, please just use IDX.')
 const TOO_LARGE = error('ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
 const CELL_BYTES = 4
-/** A few milliseconds of CPU time. */
+/** The number of table cells to fill per call, which takes a few milliseconds of CPU time. */
 const CELLS_PER_CALL = 500_000
 const TRANSACTION_CELLS_MAX = 4_000_000
 const TOO_LARGE_IN_TRANSACTION = error(

@@ -1,4 +1,4 @@
-/** The command table rows of strings. */
+/** The command table entries for the string commands. */
 import type { KvCommandSpec } from '../../command-spec.ts'
 import {
   GROW,

@@ -8,7 +8,7 @@ type Row = {
   readonly name: string
   readonly arity: number
   readonly flags: readonly CommandFlag[]
-  /** Absent: the first argument. */
+  /** The positions of the keys. By default, the first argument is the only key. */
   readonly keys?: KeyPositions
 } & Omit<CommandDocs, 'group'>
 
@@ -32,7 +32,7 @@ export function paddedBytes(value: ByteString, length: number): Buffer {
   return bytes
 }
 
-/** Overwrites `value` from byte `at`, and pads it with zeros if it ends before. */
+/** Overwrites `value` with `part` from byte `at`. If `value` is shorter than `at`, it is first padded with zeros. */
 export function withBytes(value: ByteString, at: number, part: ByteString): ByteString {
   return value.slice(0, at).padEnd(at, '\0') + part + value.slice(at + part.length)
 }

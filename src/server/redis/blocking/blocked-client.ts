@@ -1,6 +1,7 @@
 /**
- * One blocking command at its gateway: attempt, take a ticket at the leader (wait-queues.ts), check the keys, sleep.
- * Checking after the ticket is registered closes the gap in which a push could go unnoticed.
+ * Runs one blocking command at its gateway. It attempts the command, registers a ticket (a place in the leader's wait queue,
+ * see wait-queues.ts), checks the keys, and sleeps until it is woken. Checking after the ticket is registered closes the gap
+ * in which a push could go unnoticed.
  *
  * Failure model: an attempt that is under way always finishes, because it may have removed an element. An error from the
  * cluster ends the command.
@@ -65,7 +66,7 @@ export class BlockedClient implements BlockedCommand {
     })
   }
 
-  /** `isServed`: the reply is that of an attempt. */
+  /** Runs the command until it ends. `isServed` is true if the reply comes from a successful attempt. */
   async run(): Promise<Outcome> {
     const outcome = await this.#attemptUntilServed()
     this.#hasEnded = true
@@ -82,7 +83,7 @@ export class BlockedClient implements BlockedCommand {
       if (readiness !== true) return { reply: readiness, isServed: false }
       const watchers = this.#watchers.length
       reply = await this.#host.execute(this.#command)
-      // A key of another type does not end the wait, except that of a consumer group.
+      // Keep waiting if the key has another type, unless the command reads from a consumer group.
       if (isWrongType(reply) && this.#request.consumerGroup === null && !(await this.#hasWantedType()))
         reply = null
       if (isEmptyReply(reply)) for (const resolve of this.#watchers.splice(0, watchers)) resolve(false)

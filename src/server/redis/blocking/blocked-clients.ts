@@ -1,4 +1,4 @@
-/** The blocked clients of one gateway: their timeouts, and their tickets at the leaders of their keys' groups. */
+/** The blocked clients of one gateway: their timeouts, and their tickets (places in the wait queues of the group leaders). */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import type { GroupId, ReplicaId } from '../../../base/ids.ts'
@@ -15,7 +15,7 @@ import { probeData } from './probe-data.ts'
 /** Tickets are renewed this often, or more slowly so that a gateway renews at most one per millisecond. */
 const RENEW_MS_MIN = 1_000
 const LEADER_POLL_MS = 50
-/** A pop waits this long for a blocked client, whose connection may be stalled. */
+/** The maximum time that a pop waits for an earlier blocked client, whose connection may be stalled. */
 const TURN_MS_MAX = 2_000
 const TIMER_MS_MAX = 2 ** 31 - 1
 
@@ -27,13 +27,13 @@ export type BlockedClientsOptions = {
   readonly leaderOf: (group: GroupId) => ReplicaId | null
 }
 
-/** The data that a pop takes. */
+/** The key that a pop takes data from. */
 type Source = Pick<BlockingRequest, 'type' | 'consumerGroup'> & {
   readonly database: number
   readonly key: ByteString
 }
 
-/** A source with blocked clients that come before a pop: those with an ID below `before`. */
+/** A key with blocked clients that must be served before a pop: the clients with an ID below `before`. */
 export type Contention = Source & { readonly before: number; readonly onlyWaiting: boolean }
 
 type Submit = (command: ParsedCommand, respond: (reply: Reply) => void, waiterId?: number) => void
@@ -54,7 +54,7 @@ type Waiter = {
 
 export class BlockedClients {
   readonly #options: BlockedClientsOptions
-  /** Those that have needed a ticket. */
+  /** The blocked clients that have registered a ticket, by ID. */
   readonly #waiters = new Map<number, Waiter>()
   /** All blocked clients that consume data, by source, the oldest first. */
   readonly #bySource = new Map<string, Set<Waiter>>()
@@ -76,8 +76,8 @@ export class BlockedClients {
   }
 
   /**
-   * Null if no client comes before the pop. A blocking pop (`waiterId`) does not yield to clients in their first attempt:
-   * the workers of a full queue would then pop one at a time.
+   * Returns null if no blocked client must be served before the pop. A blocking pop (`waiterId`) does not yield to clients
+   * that are in their first attempt, because the consumers of a non-empty list would then pop one at a time.
    */
   contentionFor(source: Source, waiterId?: number): Contention | null {
     const contention = {
@@ -92,7 +92,7 @@ export class BlockedClients {
     return this.#firstIn(contention) !== null
   }
 
-  /** Lets the clients of a contest try in turn, until one finds nothing or none is left. */
+  /** Lets the blocked clients that precede a pop retry in order, until one finds no data or none is left. */
   async serve(contention: Contention): Promise<void> {
     for (let first = this.#firstIn(contention); first !== null; first = this.#firstIn(contention)) {
       const { promise, resolve } = Promise.withResolvers<boolean>()
@@ -112,11 +112,11 @@ export class BlockedClients {
     respond: (reply: Reply) => void,
     isClientGone: () => boolean,
   ): BlockedCommand {
-    // The first attempt starts before `#start` returns.
+    // Compute the ID in advance, because the first attempt starts before `#start` returns.
     const id = this.#lastId + 1
     const once = (command: ParsedCommand): Promise<Reply> =>
       new Promise((resolve) => submit(command, resolve, id))
-    // A stream keeps its entries, so a lost reply loses nothing.
+    // Only list and sorted set pops need exactly-once execution. A stream keeps its entries, so a lost reply loses no data.
     const execute = (command: ParsedCommand): Promise<Reply> =>
       command === request.command && request.type !== 'stream'
         ? this.#pops.execute(command, once, isClientGone)
@@ -164,7 +164,8 @@ export class BlockedClients {
       waiter.renewal?.cancel()
       this.#waiters.delete(waiter.id)
       this.#forget(waiter)
-      // After a pop from its only key, the pop's own event wakes the next client.
+      // Pass the wakeup on to the next client, unless this client popped from its only key: that pop's own event wakes the next
+      // client.
       this.#leave(waiter, !isServed || request.keys.length > 1 || request.type === 'stream')
       respond(reply)
     })
@@ -239,7 +240,7 @@ function labelOf({ id, startMs, request: { type, consumerGroup } }: Waiter): str
   return consumerGroup === null ? `t${startMs}.${id}` : `t:${consumerGroup}`
 }
 
-/** None for XREAD, which consumes nothing. */
+/** The names of the keys that the request consumes data from. Empty for XREAD, which consumes nothing. */
 function sourcesOf({ command, type, keys, consumerGroup }: BlockingRequest): readonly string[] {
   if (type === 'stream' && consumerGroup === null) return []
   return keys.map((key) => nameOf({ database: command.database ?? 0, key, type, consumerGroup }))

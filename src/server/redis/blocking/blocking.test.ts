@@ -4,7 +4,7 @@ import { startScenario } from '../../../../sim/cluster/scenario.ts'
 import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 
-/** Well below the interval at which a gateway checks the keys by itself. */
+/** The time limit for a prompt wakeup. It is well below the interval at which a gateway polls the keys. */
 const PROMPT_MS = 100
 
 async function begin(nodes: number) {
@@ -40,7 +40,7 @@ test('clients are served in the order in which they blocked, on whichever node',
   )
 })
 
-test('a wait and its place survive a leader crash', async () => {
+test('a blocked client keeps its place in the queue after a leader crash', async () => {
   const { scenario, leader, others, block, soon } = await begin(3)
   const first = await block(others[1] as SimNode, 'BZPOPMIN z 0')
   const second = await block(others[0] as SimNode, 'BZPOPMIN z 0')
@@ -59,7 +59,7 @@ test('a sub-second timeout is honoured, and later commands wait for it', async (
   assert.deepEqual(replies, [null, 'OK'])
 })
 
-test('a client that disconnects or is unblocked takes nothing', async () => {
+test('a client that disconnects or is unblocked pops no element', async () => {
   const { leader, call, block, soon } = await begin(1)
   const gone = await block(leader, 'BLPOP q 0')
   const unblocked = await block(leader, 'CLIENT ID', 'BLPOP q 0')

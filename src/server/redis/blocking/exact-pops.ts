@@ -14,7 +14,7 @@ import { GatewaySession } from '../../routing/gateway-session.ts'
 
 type Execute = (command: ParsedCommand) => Promise<Reply>
 
-/** After that the client is told that the outcome is unknown. */
+/** How long a pop with an unknown outcome is retried. After that the client is told that the outcome is unknown. */
 const REPEAT_MS_MAX = 30_000
 const REPEAT_PAUSE_MS = 50
 const OUTCOME_UNKNOWN = redisErrorLine(storageError('outcomeUnknown', {}))
@@ -29,9 +29,9 @@ export class ExactPops {
     this.#session = new GatewaySession(clock, random)
   }
 
-  /** `isClientGone`: a repeat could then pop an element that no client receives. */
+  /** Retries stop once `isClientGone` returns true, because a retry could pop an element that no client receives. */
   async execute(command: ParsedCommand, execute: Execute, isClientGone: () => boolean): Promise<Reply> {
-    // Open pops keep their old session, and a group stores the replies of each session apart.
+    // Renewing a full session is safe: pops in flight keep their old session, and a group stores replies per session.
     if (!this.#session.hasCapacity) this.#session.renew()
     const tag = this.#session.open()
     const first = await execute({ ...command, tag })

@@ -6,7 +6,7 @@ import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../si
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 import { slotOf } from '../../../kv/slot.ts'
 
-/** In the first of two groups. */
+/** A key that belongs to the first of the two groups. */
 const QUEUE = 'b'
 const SLOT = slotOf(QUEUE)
 

@@ -1,7 +1,7 @@
 /**
  * Keeps a connection's pops from overtaking the blocked clients of this node.
  *
- * Redis serves blocked clients right after a push. Here the wake takes a round trip, and a pipelined pop would share the push's
+ * Redis serves blocked clients right after a push. Here the wakeup takes a round trip, and a pipelined pop would share the push's
  * log entry. So a pop of a key with blocked clients waits for the connection's earlier writes, and then for those clients.
  * Later commands of the connection wait behind it. Commands on keys without blocked clients pass at once.
  */
@@ -55,7 +55,7 @@ export class PopGate {
   async #drain(): Promise<void> {
     for (let next = 0; next < this.#held.length; ) {
       const { contentions } = this.#held[next] as Held
-      // Pops of the same keys that have arrived by now need no check of their own.
+      // Release consecutive pops of the same keys together, after a single check.
       let end = next + 1
       while (contentions.length > 0 && isSameContention(this.#held[next] as Held, this.#held[end])) end += 1
       for (const contention of contentions)
@@ -70,7 +70,10 @@ export class PopGate {
     this.#held = []
   }
 
-  /** The read waits for the connection's earlier writes. After an error the pop goes ahead and reports its own. */
+  /**
+   * Whether the key holds data of the wanted type. The check waits for the connection's earlier writes. If it fails, the pop
+   * proceeds and reports its own error.
+   */
   async #hasData({ database, key, type }: Contention): Promise<boolean> {
     const reply = await new Promise<Reply>((resolve) =>
       this.#submit(internalCommand(['type', key], database), resolve),
@@ -100,7 +103,10 @@ export class PopGate {
   }
 }
 
-/** Whether `next` is a single pop that contests exactly what the single pop `first` does. A pop never adds to its own keys. */
+/**
+ * Whether `first` and `next` are single pops that yield to exactly the same blocked clients. One check covers both, because
+ * a pop never adds data to its own keys.
+ */
 function isSameContention(first: Held, next: Held | undefined): boolean {
   if (first.request.kind !== 'command' || next?.request.kind !== 'command') return false
   const [left, right] = [first.request, next.request]

@@ -9,7 +9,10 @@ import { internalCommand, type ParsedCommand } from '../../../redis/data-request
 
 type Execute = (command: ParsedCommand) => Promise<Reply>
 
-/** `command`: that of the request, perhaps with XREAD's `$` resolved. Resolves with the arguments to attempt, or null. */
+/**
+ * Resolves with the arguments to attempt, or null if there is no data. `command` is the request's command, with XREAD's `$`
+ * resolved if it has one.
+ */
 export async function probeData(
   request: BlockingRequest,
   command: ParsedCommand,
@@ -29,7 +32,10 @@ export async function probeData(
   return (await Promise.all(keys.map(hasData))).includes(true) ? command.args : null
 }
 
-/** Also true after an error or if the group is gone, which the client's attempt then reports. */
+/**
+ * Whether the consumer group has undelivered entries. Also true after an error or if the group is gone, so that the client's
+ * own attempt reports the error.
+ */
 async function hasUndelivered(
   key: ByteString,
   group: ByteString,

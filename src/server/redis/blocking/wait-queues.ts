@@ -2,8 +2,9 @@
  * The queues of blocked clients, kept in memory by the leader of the keys' group. One queue for all gateways makes blocking
  * fair: a change to a key wakes the client that has waited longest, wherever it is connected.
  *
- * A wake is only a hint to try again; the pop itself is an ordinary write. Gateways renew their tickets and then check the keys,
- * so a lost ticket or wake delays a client but never loses data.
+ * A wakeup is only a hint to try again; the pop itself is an ordinary write. Each blocked client has a queue entry, its
+ * ticket. Gateways renew their tickets and then check the keys, so a lost ticket or wakeup delays a client but never loses
+ * data.
  */
 import { MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
@@ -12,9 +13,9 @@ import type { MachineEvent } from '../../../base/machine.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 
-/** Added to the renewal interval that the gateway announces. */
+/** A ticket expires this long after the renewal interval that its gateway announced. */
 const GRACE_MS = 1_000
-/** A gateway asks for about a millisecond per blocked client. */
+/** The largest renewal interval that is accepted. A gateway requests about one millisecond per blocked client. */
 const RENEW_MS_MAX = 24 * 3_600_000
 const KEY_REMOVED: ReadonlySet<string> = new Set(['del', 'expired', 'rename_from', 'move_from'])
 
@@ -85,7 +86,7 @@ export class WaitQueues {
     }
     for (const [name, event] of lastByKey) {
       for (const [label, queue] of this.#queues.get(name) ?? []) {
-        // A consumer group must also learn that its stream is gone.
+        // Wake stream clients on every event, because a consumer group must also learn that its stream was deleted.
         const hasData =
           !KEY_REMOVED.has(event.name) && (event.eventClass === 'g' || event.eventClass === label[0])
         if (hasData || label[0] === 't') this.#wakeFirst(queue)
@@ -111,7 +112,7 @@ export class WaitQueues {
     return ticket
   }
 
-  /** `mayPassOn`: a wake that this ticket received may still be useful to the next one. */
+  /** If `mayPassOn` is set, a wakeup that this ticket received is passed on to the next ticket in the queue. */
   #remove(ticket: Ticket, mayPassOn: boolean): void {
     ticket.expiry?.cancel()
     this.#tickets.delete(nameOf(ticket.gateway, ticket.id))

@@ -2,9 +2,10 @@
  * Turns the events of applied commands into messages for subscribers: keyspace notifications, and publications from
  * transactions and scripts.
  *
- * A node takes a group's events from its own replica. If it has none, it holds a lease on all other nodes, and those with a
- * replica forward the messages. Positions in the Raft log remove the duplicates, so losing one source loses nothing.
- * Failure model: at most once. Entries that a replica skips by installing a Raft snapshot are not announced.
+ * A node takes a group's events from its own replica. If it has none, it subscribes to all other nodes with a renewable
+ * lease, and those with a replica forward the messages. Positions in the Raft log remove the duplicates, so losing one
+ * source loses nothing. Failure model: at most once. Entries that a replica skips by installing a Raft snapshot are not
+ * announced.
  */
 import type { GroupId, ReplicaId } from '../../../base/ids.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
@@ -18,7 +19,10 @@ import { decodeMessage, encodeMessage } from './message-bus.ts'
 
 const RENEW_MS = 500
 const LEASE_MS = 3_000
-/** A replica that catches up applies old entries. Their messages skip clients that subscribed this much later. */
+/**
+ * A replica that is catching up applies old entries. Their messages are not sent to clients that subscribed more than this
+ * long after the entry's time.
+ */
 const CLOCK_TOLERANCE_MS = 1_000
 
 export type EventFeedOptions = {

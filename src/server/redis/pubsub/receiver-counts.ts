@@ -4,7 +4,7 @@
  * A node keeps a copy of each peer's subscriber counts. `refresh` asks the peers for their changes since the last refresh, so one
  * round trip serves any number of channels, and a cluster that never publishes this way sends nothing.
  *
- * Failure model: a peer that is slow to answer counts with its last copy, and a disconnected one not at all.
+ * Failure model: the last known counts are used for a peer that is slow to answer, and a disconnected peer is not counted.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
@@ -21,9 +21,9 @@ import {
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 import { asKind } from './message-bus.ts'
 
-/** The writes of a group wait behind a script that waits for a refresh. */
+/** The timeout of a refresh. It is short, because a script that waits for a refresh blocks the writes of its group. */
 const WAIT_MS_MAX = 250
-/** A peer that is further behind receives all counts. */
+/** The number of subscription changes kept for incremental refreshes. A peer that is further behind receives all counts. */
 const CHANGES_KEPT = 4_096
 
 type Change = readonly [SubscriptionKind, ByteString]
@@ -119,7 +119,7 @@ export class ReceiverCounts implements Receivers {
     const [epoch, version, isWhole] = [asText(response[0]), asNumber(response[1]), response[2] === 1]
     this.#slow.delete(peer)
     const known = this.#copies.get(peer)
-    // Refreshes overlap, so a response can be older than the copy.
+    // Ignore a response that is older than the stored copy, which can happen because refreshes overlap.
     if (known?.epoch === epoch ? version <= known.version : !isWhole) return
     const copy: Copy =
       known === undefined || isWhole

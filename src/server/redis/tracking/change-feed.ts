@@ -13,10 +13,13 @@ import { RemoteWatch } from './remote-watch.ts'
 import { type DataGroup, type OnChanges, ReplicaWatch } from './replica-watch.ts'
 
 const CHECK_MS = 250
-/** A source that has not been confirmed for this long may be missing changes. */
+/** A source that has not been confirmed as up to date for this long may be missing changes. */
 const LAG_MS_MAX = 2_000
 const INVALIDATE_EVERY_MS = 1_000
-/** A return to the local replica invalidates all caches, so it must not happen often. */
+/**
+ * The minimum time on a remote source. Switching back to the local replica invalidates all caches, so it must not happen
+ * often.
+ */
 const REMOTE_MS_MIN = 30_000
 
 export type ChangeFeedOptions = {
@@ -71,7 +74,10 @@ export class ChangeFeed {
     })
   }
 
-  /** Counting the slots reveals a group that is missing from an outdated catalog. */
+  /**
+   * The time before which the changes of all slots have been reported. It counts the covered slots to detect a group that is
+   * missing from a stale catalog.
+   */
   #confirmedMs(): number {
     let confirmedMs = Number.POSITIVE_INFINITY
     let covered = 0
@@ -85,7 +91,10 @@ export class ChangeFeed {
     return covered === SLOT_COUNT ? confirmedMs : Number.NEGATIVE_INFINITY
   }
 
-  /** Returns true if changes may have been missed. A new remote source reports that itself, once it is connected. */
+  /**
+   * Replaces unusable sources, and returns true if changes may have been missed. A new remote source reports its own gap
+   * once it is connected.
+   */
   #updateSources(): boolean {
     const groups = this.#options.groups()
     let hasGap = false

@@ -16,7 +16,7 @@ export type RemoteWatchOptions = {
 }
 
 export class RemoteWatch {
-  /** As in `ReplicaWatch`. */
+  /** Every change that was committed before this time has been reported. */
   confirmedMs = Number.NEGATIVE_INFINITY
   servedSlots: number | null = null
   readonly #options: RemoteWatchOptions

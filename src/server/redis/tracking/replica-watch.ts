@@ -51,7 +51,7 @@ export class ReplicaWatch {
     return this.#confirmedMs
   }
 
-  /** Null: the slots that the group was bootstrapped with. */
+  /** The number of slots that the group serves, or null if it still serves the slots that it was bootstrapped with. */
   get servedSlots(): number | null {
     return this.#servedSlots
   }
@@ -82,7 +82,7 @@ export class ReplicaWatch {
   #report(writes: readonly Write[]): void {
     const serves = scopeOf(this.#scope)?.serves
     const keys: ByteString[] = []
-    // A slot migration copies and deletes the records of slots that the group does not serve.
+    // Skip slots that the group does not serve: writes to them are only a slot migration's copies and deletes.
     for (const { key } of writes)
       if (isKeyRecord(key) && serves?.[partitionOf(key)] !== 0) keys.push(keyOfKeyRecord(key))
     if (keys.length > 0) this.#onChanges(keys)

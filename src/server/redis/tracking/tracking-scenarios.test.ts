@@ -37,7 +37,7 @@ async function begin() {
   return { scenario, outsider, follower, leader, writer: await connectScenarioClient(scenario, leader) }
 }
 
-test('writes, expiry and flushes invalidate on every kind of node, and nothing else does', async () => {
+test('writes, expiry and flushes send invalidations on every kind of node, and nothing else does', async () => {
   const { scenario, outsider, follower, leader, writer } = await begin()
   await writer.call(`HSET large ${Array.from({ length: 600 }, (_, at) => `f${at} v`).join(' ')}`)
   for (const node of [leader, follower, outsider]) {
@@ -99,7 +99,7 @@ test('a gateway that falls behind the journal invalidates everything', async () 
   assert.deepEqual(await take(1_000), ['key', 'unchanged'])
 })
 
-test('a slot move invalidates everything, and the new group is followed', async () => {
+test('a slot move invalidates all keys, and tracking continues in the new group', async () => {
   const scenario = await startScenario({ seed: 'tracking', nodes: 3, node: { dataGroups: 2 } })
   const { call, take } = await connectTracking(scenario, scenario.cluster.nodes[0] as SimNode)
   const writer = await connectScenarioClient(scenario, scenario.cluster.nodes[1] as SimNode)

@@ -21,7 +21,7 @@ import { RecordWatcher } from '../../control/record-watcher.ts'
 import { failureError } from '../../routing/failure-error.ts'
 
 const COMMAND_BYTES = 4_096
-/** The whole catalog is one record, which every change rewrites. */
+/** The maximum size of one change as JSON. It is limited because the whole catalog is one record, which every change rewrites. */
 const CHANGE_CHARS_MAX = 1_000_000
 /** Auto IDs are allocated from the control group in blocks of this size. */
 const ID_BLOCK = 1_000_000

@@ -136,7 +136,7 @@ test('the retry of a partly applied autoID insert writes only the missing shards
       ask: async (shard, args) =>
         shard === down ? Promise.reject(storageError('noLeader')) : ask(shard, args),
     })
-    // This id makes shard 0 settle the keys.
+    // With this request ID, shard 0 decides the generated keys.
     const tag = { id: 'ff0000', delivery: null }
     await assert.rejects(broken.insertOnce(target, { firstKey: 100, withKeys }, 11, tag), {
       name: failing === 0 ? 'noLeader' : 'partlyWritten',
@@ -150,7 +150,7 @@ test('the retry of a partly applied autoID insert writes only the missing shards
   }
 })
 
-test('an autoID insert that stored only its receipt reports the refusal, with a status that SDKs do not retry', async () => {
+test('an autoID insert that stored only its deduplication record fails with a status that SDKs do not retry', async () => {
   for (const refusal of [storageError('diskFull'), storageError('noLeader')]) {
     const { ask } = createShards()
     const writer = writerOn({

@@ -57,8 +57,8 @@ export class CollectionWriter {
   }
 
   /**
-   * Inserts `withKeys(firstKey)`, unless an earlier transmission of the request chose another first key. Keys decide the shard of
-   * each row, so one shard, chosen by the tag, settles the first key before the others are written.
+   * Inserts `withKeys(firstKey)`, unless an earlier attempt of the same request chose another first key. The keys determine
+   * each row's shard, so one shard, selected by the request tag, records the first key before the other shards are written.
    */
   async insertOnce(
     collection: Collection,
@@ -123,7 +123,8 @@ export class CollectionWriter {
     )
     const results = await ofAllShards(
       planned
-        // Without a receipt, the retry of a delete that matched nothing would delete rows written since.
+        // Write even an empty change if the request has a tag, to store its deduplication record. Otherwise the retry of a delete
+        // that matched nothing would delete rows written since.
         .filter(({ first }) => first.batches.length > 0 || tag !== null)
         .map(async ({ number, first }) => {
           const result = await this.#shards.modify(first, () => prepare(number))
@@ -230,7 +231,10 @@ async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promis
   throw storageError('partlyWritten', { message, cause })
 }
 
-/** An automatic retry on the same connection would leave a second receipt with other keys (vector/shard/request-receipts.ts). */
+/**
+ * Rethrows a refusal as an error that SDKs do not retry. An automatic retry on the same connection would store a second
+ * deduplication record with other keys (vector/shard/request-receipts.ts).
+ */
 function rejectWithoutRetry(error: unknown): never {
   if (!(error instanceof StorageError) || !isRefusal(error) || error.name === 'partlyWritten') throw error
   throw new MilvusError(

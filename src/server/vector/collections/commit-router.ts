@@ -17,7 +17,10 @@ export type Commit = {
   /** At most one for each shard. A retry under the same `tag` must name the same first shard. */
   readonly shards: readonly ShardStep[]
   readonly commands: readonly Pick<ParsedCommand, 'info' | 'args' | 'database'>[]
-  /** The client's request ID. All attempts use it, so its session does not store a shard's refusal. */
+  /**
+   * The client's request ID. All attempts reuse it, so the deduplication session does not store a shard's refusal as the
+   * reply.
+   */
   readonly tag: DedupTag | null
 }
 
@@ -50,7 +53,8 @@ export async function sendCommit(
   if (sent.kind === 'reply') return interpret(sent.reply)
   const { session } = sent.command as AtomicCommand
   if (session === null) return { kind: 'split' }
-  // The commit may have been applied before its slots were separated. Its session knows, and otherwise stores the fence.
+  // The commit may have been applied before its slots moved to different groups. Send an empty command under the same session
+  // tag: it returns the stored reply if so, and otherwise fences off the commit.
   const fence: KvCommand = {
     kind: 'transaction',
     watches: [],

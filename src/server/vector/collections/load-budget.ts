@@ -11,7 +11,10 @@ const KEPT_BYTES = 96 * 1024 * 1024
 /** Memory used per byte read, including the index and uncollected garbage. */
 const MEMORY_FACTOR = 2
 const RETRY_MS = 5_000
-/** A load of vectors on disk is retried from its first row, because its size says little about the memory that it needs. */
+/**
+ * The retry delay for a load whose vectors are stored on disk. It is long, because each retry must read from the first row:
+ * the data size does not predict the memory needed.
+ */
 const DISK_RETRY_MS = 60_000
 const MIB = 1024 * 1024
 
@@ -38,7 +41,7 @@ export class LoadBudget {
     return this.#shortage(isOnDisk ? 0 : this.#needed * MEMORY_FACTOR)
   }
 
-  /** Null if `bytes` more fit into memory. */
+  /** Accounts for `bytes` more, and returns an error if they do not fit into memory. */
   take(bytes: number): StorageError | null {
     this.#readBytes += bytes
     const shortage = this.#shortage(bytes * MEMORY_FACTOR)

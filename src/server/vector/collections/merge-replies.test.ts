@@ -61,7 +61,7 @@ for (const metric of ['L2', 'IP'] as const) {
   })
 }
 
-test('groups are counted over all shards', () => {
+test('a grouped search applies its group limit across all shards', () => {
   const groupBy: GroupBy = { field: COLOUR.id, size: 1, isStrict: false }
   const near: Hit[] = [
     { id: 'a', colour: 1, score: 1 },

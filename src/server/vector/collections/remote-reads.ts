@@ -104,7 +104,10 @@ export class RemoteReads {
     )
   }
 
-  /** A temporary error is worth a retry. Any other would recur on every node, so the gateway is told. */
+  /**
+   * Returns null for a temporary error, so that the gateway retries. Any other error would recur on every node, so it is
+   * returned to the gateway.
+   */
   #failure(error: unknown): ViewReply | null {
     if (error instanceof StorageError && error.type === 'temporary') return null
     this.#sources.logger.error('rows could not be read for another node', { error })

@@ -9,7 +9,7 @@ import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 
-/** An exhaustive scan can take 100 ms per query. */
+/** The number of query vectors per slice. An exhaustive scan can take 100 ms per query. */
 const SLICE_QUERIES = 8
 
 export function isLongSearch(request: ViewRequest): request is Search {

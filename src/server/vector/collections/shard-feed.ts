@@ -176,7 +176,7 @@ export class ShardFeed {
 
   stop(): void {
     this.#isStopped = true
-    // From now on the view under this name belongs to another feed, which may still be loading.
+    // Mark this feed as not loaded: the shard's view may now belong to a new feed that is still loading.
     this.#isLoaded = false
     this.#run += 1
     this.#unwatch()
@@ -224,7 +224,7 @@ export class ShardFeed {
     const state = await this.group.store.freeze()
     let head = EMPTY_HEAD
     try {
-      // The group does not serve the shard now, so its records may mix two states.
+      // Retry later if the group does not serve the shard now, because its records may be a mix of old and new state.
       if (!isServed(state.applied.scope, this.shard)) {
         if (run === this.#run) this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
         return
@@ -237,7 +237,7 @@ export class ShardFeed {
       )
       if (run !== this.#run) return
       if (typeof stored?.value === 'string') head = parseHead(stored.value)
-      // The restore is published, but this replica has yet to apply some of its imports.
+      // Retry later if the restore is published but this replica has not applied all of its imports yet.
       if (head.next < this.#restoredNext) {
         this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
         return
@@ -377,7 +377,7 @@ function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
   return state === 'leaving' || state === 'receiving'
 }
 
-/** If false, the group's records of the shard may mix two states. */
+/** Whether the group serves the shard. If not, its records of the shard may be a mix of old and new state. */
 export function isServed(scopeText: ByteString, shard: ByteString): boolean {
   const scope = scopeOf(scopeText)
   return scope === null || scope.serves[slotOf(shard)] === 1

@@ -67,7 +67,7 @@ export class ShardFeeds {
     return [...this.#feeds.values()]
   }
 
-  /** Keeps one shard in memory although its collection is released; null ends that. */
+  /** Keeps one shard in memory although its collection is released. Pass null to unload it. */
   hold(shard: ByteString | null): void {
     this.#held = shard
     this.keep()
@@ -112,7 +112,7 @@ export class ShardFeeds {
     this.#feeds.clear()
   }
 
-  /** A reload writes new vector files from the shard's records. */
+  /** Reloads the shards with a corrupt vector file, which rewrites the files from the shard's records. */
   async #reloadCorrupt(): Promise<void> {
     if (this.all.every(({ definition }) => definition.diskFields === undefined)) return
     for (const { shard, isCorrupt } of await this.#sources.views.status())

@@ -43,11 +43,11 @@ export class ShardReader {
 
   constructor(sources: ShardReaderSources) {
     this.#sources = sources
-    // A node that lags declines at once: the gateway has other replicas to ask.
+    // A lagging node declines a remote read at once, because the gateway can ask other replicas.
     this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
   }
 
-  /** Reads that are waiting for a view fail soon afterwards. */
+  /** Stops the reader. Reads that are waiting for a view fail soon afterwards. */
   stop(): void {
     this.#isStopped = true
   }
@@ -67,7 +67,7 @@ export class ShardReader {
     return this.askAt(shard, request, next, signal)
   }
 
-  /** The sequence of the shard's next record batch, by a linearizable read. */
+  /** Reads the sequence number of the shard's next record batch. The read is linearizable. */
   async nextSequence(shard: ByteString): Promise<number> {
     return parseHeadReply(await this.#sources.router.ask(shard, [ShardStep.head], false))?.next ?? 1
   }
@@ -96,7 +96,7 @@ export class ShardReader {
       if (reply !== null) return reply
       const shortage = feeds.feedOf(shard)?.shortage ?? null
       if (shortage !== null) throw shortage
-      // A retry tells the client whether the collection was released or dropped.
+      // Return a retryable error. The client's retry then reports whether the collection was released or dropped.
       if (!isStored(request) && !this.#sources.isLoaded(shard))
         throw storageError('groupUnavailable', {
           message: 'the collection was released or dropped while it was read',
@@ -131,7 +131,7 @@ export class ShardReader {
     return this.#askView(feed, shard, request, signal)
   }
 
-  /** Null if the view has met a corrupt vector file. It is reloaded. */
+  /** Returns null if the view found a corrupt vector file. The view is then reloaded. */
   async #askView(
     feed: ShardFeed,
     shard: ByteString,

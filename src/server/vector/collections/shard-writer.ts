@@ -21,16 +21,22 @@ import type { ShardRouter } from './shard-router.ts'
 
 /** Attempts of a read-modify-write before it queues for a reservation. */
 const OPTIMISTIC_ATTEMPTS = 2
-/** Counted from the write's turn, so a long queue that advances fails no write. */
+/**
+ * The timeout for a write that keeps conflicting. It starts when the write reaches the head of its shard's queue, so a long
+ * queue that advances causes no timeouts.
+ */
 export const CONFLICT_TIMEOUT_MS = 30_000
-/** A lease lasts this many times as long as the previous attempt took. */
+/** The lease on a reservation lasts this many times as long as the previous attempt took. */
 const LEASE_FACTOR = 4
 const LEASE_MS_MIN = 250
-/** Also the longest that a write waits for the reservations of others. */
+/** The maximum lease on a reservation, and also the longest that a write waits for the reservations of other writes. */
 export const LEASE_MS_MAX = 5_000
 const PAUSE_MS_MIN = 2
 const PAUSE_MS_MAX = 100
-/** A larger write is sent shard by shard, to stay well below the limit of a transaction. */
+/**
+ * The maximum size of a multi-shard write in one log entry. A larger write is sent shard by shard, to stay well below the
+ * limit of a transaction.
+ */
 const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
 
 export type ShardWriterSources = {
@@ -39,7 +45,7 @@ export type ShardWriterSources = {
   readonly router: Pick<ShardRouter, 'ask' | 'send' | 'groupOf'>
   /** Whether the cluster version allows guarded writes. */
   readonly supportsGuards: () => boolean
-  /** Whether it allows atomic commits. */
+  /** Whether the cluster version allows atomic commits. */
   readonly supportsCommits: () => boolean
 }
 
@@ -53,7 +59,7 @@ export type ShardResult = Exclude<GuardedOutcome, { readonly kind: 'conflict' | 
 
 export class ShardWriter {
   readonly #sources: ShardWriterSources
-  /** The tail of each shard's queue of contended writes. Running them one at a time keeps them from defeating each other. */
+  /** The tail of each shard's queue of contended writes. They run one at a time, so that they do not conflict with each other. */
   readonly #queues = new Map<ByteString, Promise<void>>()
 
   constructor(sources: ShardWriterSources) {

@@ -33,7 +33,7 @@ import type { CollectionViews } from './collection-views.ts'
 import { isServed } from './shard-feed.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
-/** No collection has the id 0. */
+/** The shard id of the temporary view. It cannot collide with a real shard, because no collection has the id 0. */
 const TEMPORARY_VIEW = shardId({ collection: 0, number: 0 })
 const PAGE = { limit: 1_024, bytesMax: 4 * 1024 * 1024 }
 const REMEMBERED_MAX = 4_096
@@ -51,7 +51,7 @@ export type StoredQuestion = Extract<ViewRequest, { readonly kind: 'count' | 'qu
 export type StoredCountRequest = {
   readonly shard: ByteString
   readonly question: StoredQuestion
-  /** The replica must have applied every record batch below this sequence. */
+  /** The replica must have applied every record batch below this sequence number. */
   readonly next: number
   readonly signal: AbortSignal | undefined
 }
@@ -143,7 +143,7 @@ export class StoredCounts {
   }
 }
 
-/** The record with only these fields of its rows. */
+/** Returns a copy of the record whose rows contain only the given fields. */
 function withFields(
   sequence: number,
   record: ByteString,

@@ -16,7 +16,7 @@ import type { RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEYS_FIELD = 0
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
-/** Only what decoding relies on. The view reports any other fault as a failed read. */
+/** Validates only the properties that decoding relies on. The view reports any other invalid property as a failed read. */
 const isRequest = objectWith({
   kind: isString,
   choice: objectWith({ values: listOf(tupleOf(isString, () => true)) }),

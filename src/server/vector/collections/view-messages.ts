@@ -20,7 +20,7 @@ export type ShardDefinition = {
   readonly diskFields?: readonly number[]
   /** The row TTL. Null if rows never expire. */
   readonly lifeSeconds: number | null
-  /** Holds the expiry time of each row. */
+  /** The field that holds the expiry time of each row. */
   readonly expiryField?: Field
 }
 export type Graph = { readonly field: Field; readonly metric: IndexMetric }
@@ -40,13 +40,16 @@ export type GroupBy = { readonly field: number; readonly size: number; readonly 
 /** Rows whose time in `field` is not after `nowMs` have expired. */
 export type Expiry = { readonly field: number; readonly nowMs: number }
 
-/** Among the fields of a `keys` request, asks for the partition of each row. Nodes before release 0.3 omit it from the reply. */
+/**
+ * A pseudo field id that makes a `keys` request return the partition of each row. Nodes before release 0.3 omit it from the
+ * reply.
+ */
 export const PARTITION_FIELD = 2
 
-/** The node that serves a request adds `expiry`, by its own catalog and clock. */
+/** The node that serves a request sets `expiry` from its own catalog and clock. */
 export type ViewRequest = RowsQuestion & { readonly expiry?: Expiry }
 
-/** Fields are named by their ids; the primary key comes with all rows and hits. */
+/** Fields are named by their ids; the primary key is always returned. */
 type RowsQuestion =
   /** The first rows by `orderBy`, and then by ascending key. */
   | {
@@ -55,10 +58,16 @@ type RowsQuestion =
       readonly fields: readonly number[]
       readonly limit: number
       readonly orderBy?: readonly OrderKey[]
-      /** As for a count. The expression may refer only to the primary key, and no field can be returned. */
+      /**
+       * The shard is not loaded, so its stored records are read. The expression may refer only to the primary key, and no
+       * field can be returned.
+       */
       readonly isStored?: true
     }
-  /** `isStored`: the shard is not loaded, so its records are counted (stored-counts.ts). The choice has no expression. */
+  /**
+   * Counts rows. With `isStored`, the shard is not loaded, so its stored records are counted (stored-counts.ts) and `choice`
+   * has no expression.
+   */
   | { readonly kind: 'count'; readonly choice: RowChoice; readonly isStored?: true }
   /** The rows with these keys. Missing keys are skipped. */
   | { readonly kind: 'keys'; readonly keys: Column; readonly fields: readonly number[] }
@@ -93,5 +102,8 @@ export type ViewReply =
   | { readonly kind: 'living'; readonly bits: Uint8Array }
   /** The request is invalid. */
   | { readonly kind: 'refused'; readonly message: string }
-  /** From a view: a vector file is corrupt. From another node: it had an internal error. Either is logged where it occurred. */
+  /**
+   * The read failed: a view found a corrupt vector file, or a remote node had an internal error. Either error is logged
+   * where it occurred.
+   */
   | { readonly kind: 'failed'; readonly message: string }

@@ -2,14 +2,14 @@
 import type { Job, JobUpdate } from '../../../vector/jobs/job.ts'
 
 export type Task = {
-  /** Its share of the job's progress, in any unit. Positive. */
+  /** The task's share of the job's progress, in any unit. Must be positive. */
   readonly weight: number
   /** Must be idempotent, and harmless when a fenced worker runs it late. `onProgress` takes a fraction from 0 to 1. */
   run(signal: AbortSignal, onProgress: (fraction: number) => Promise<void>): Promise<void>
 }
 
 export type JobPlan = {
-  /** At least one. Lanes run in parallel, and the tasks of a lane in order. */
+  /** The job's tasks, as one or more lists ("lanes"). Lanes run in parallel, and the tasks within a lane run in order. */
   readonly lanes: readonly (readonly Task[])[]
   /** Verifies the result, then makes it visible and completes the job in one replicated change. */
   publish(): Promise<void>
@@ -21,9 +21,12 @@ export type Prerequisite = {
   readonly problem: string
   /** Percent completed by the current attempt. */
   readonly progress: number
-  /** Changes whenever the work advances, or work that it is queued behind does. Constant while there is a `problem`. */
+  /**
+   * An opaque value that changes whenever the work, or work ahead of it in the queue, makes progress. Constant while there
+   * is a `problem`.
+   */
   readonly activity: string
-  /** Why a job failed, if the work stopped advancing without a `problem`. */
+  /** The failure reason for a waiting job that times out while `problem` is empty. */
   readonly stallReason: string
 }
 

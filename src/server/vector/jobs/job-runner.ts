@@ -1,8 +1,8 @@
 /**
- * Drives replicated jobs of one kind on the control leader. The inspector gives workers to runnable jobs in order of id; the
- * checker fails jobs that have stalled. Both work from replicated state alone, so a new leader resumes where the last one stopped.
+ * Drives replicated jobs of one kind on the control leader. It assigns workers to runnable jobs in order of id, and fails
+ * jobs that have stalled. Both decisions use only replicated state, so a new leader resumes where the last one stopped.
  *
- * Failure model: a task that fails permanently fails its job. A worker that is aborted leaves the job to its successor.
+ * Failure model: a task that fails permanently fails its job. If a worker is aborted, the next worker resumes the job.
  */
 import { storageError } from '../../../base/errors/errors.ts'
 import type { Clock } from '../../../env/clock.ts'
@@ -98,7 +98,7 @@ export class JobRunner<Kind extends Job> {
     const job = this.#kind.jobs().find((one) => one.id === id)
     if (job === undefined || !isActive(job) || outer.aborted) return
     logger.info('job started', { kind: this.#kind.name, job: id, epoch: job.epoch })
-    // Stops the other lanes when one fails.
+    // Aborted when a task fails, to stop the job's other running tasks.
     const worker = new AbortController()
     const stop = (): void => worker.abort(storageError('cancelled'))
     outer.addEventListener('abort', stop)

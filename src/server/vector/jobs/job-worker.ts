@@ -3,9 +3,9 @@ import type { Job, Lane } from '../../../vector/jobs/job.ts'
 import type { JobKind, JobPlan, Task } from './job-kind.ts'
 import { type RetryContext, retryTask } from './retry-task.ts'
 
-/** Bounds the memory of a job. */
+/** The maximum number of a job's tasks that run concurrently, which bounds its memory use. */
 const PARALLEL_LANES = 2
-/** Each report is a log entry of the control group. */
+/** The minimum interval between progress reports, each of which is a log entry of the control group. */
 const REPORT_MS = 250
 
 export type WorkerContext = RetryContext & {

@@ -55,7 +55,7 @@ export async function retryTask<Result>(
   }
 }
 
-/** One line for a replicated record: the code, what happened, and what to do. */
+/** Formats an error as one line for the replicated job state: the error code, the message and the hint. */
 export function describeFailure(thrown: unknown): string {
   const { code, name, message, hint } = toStorageError(thrown)
   return `${code} ${name}: ${message.replace(/[.]$/, '')}. ${hint}`

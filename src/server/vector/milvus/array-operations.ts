@@ -48,7 +48,10 @@ export function decodeOperations(
   return operations
 }
 
-/** Only the last row with a key is stored, which would lose the operations of the others. */
+/**
+ * Rejects a request that repeats a primary key. Only the last row with a key is stored, so the operations of the other rows
+ * would be lost.
+ */
 function refuseRepeatedKeys(schema: Schema, rows: Rows): void {
   const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
   const seen = createKeyIndex(keys.kind)

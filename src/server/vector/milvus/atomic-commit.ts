@@ -1,9 +1,10 @@
 /**
  * Plans and sends an atomic commit: checks, key commands and row changes in one log entry
- * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this authorizes the rows.
+ * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
+ * row changes.
  *
- * Failure model: rejects with a `StorageError`, a `MilvusError` or `PermissionDenied`. Nothing was written unless it is
- * `outcomeUnknown`.
+ * Failure model: rejects with a `StorageError`, a `MilvusError` or `PermissionDenied`. Nothing was written unless the error
+ * is `outcomeUnknown`.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
@@ -35,7 +36,10 @@ export type RowRequest =
 export type CommitRequest = Omit<Commit, 'shards'> & { readonly rows: readonly RowRequest[] }
 export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused' | 'split' }>
 
-/** Each change resolves its collection, and one with a filter also reads it. */
+/**
+ * The maximum number of row changes per commit. Each change resolves its collection, and a change with a filter also reads
+ * the collection.
+ */
 export const ROW_CHANGES_MAX = 1_024
 
 const PLANNERS = { Upsert: planUpsert, Delete: planDelete } as const
@@ -45,12 +49,13 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
   const { checks, commands, rows, tag } = request
   const { clock } = call
   const startedMs = clock.monotonicMs()
-  // A duplicate of an attempt that met a reservation may still be in flight, and its session would let it apply.
+  // True if a tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and
+  // write deduplication would not keep it from being applied.
   let mayApplyLater = false
   try {
     for (let nowMs = startedMs; nowMs - startedMs < CONFLICT_TIMEOUT_MS; nowMs = clock.monotonicMs()) {
       const shards = await planShards(call, rows, nowMs - startedMs >= LEASE_MS_MAX)
-      // The group would take an empty commit for a fence.
+      // Do not send an empty commit: the group would interpret it as a fence.
       if (checks.length + commands.length + shards.length === 0)
         return { kind: 'committed', shardReplies: [], replies: [] }
       requireWithinLimit(request, shards)
@@ -108,7 +113,7 @@ function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonl
   requireAtMost(bytes, TRANSACTION_BYTES_MAX, 'bytes; split it')
 }
 
-/** One step for each shard. Every attempt resolves the collections and checks the grants again. */
+/** Plans one write for each affected shard. Every attempt resolves the collections and checks the grants again. */
 async function planShards(
   call: Call,
   rows: readonly RowRequest[],
@@ -126,7 +131,10 @@ async function planShards(
   )
 }
 
-/** A filter matched the rows as they were before the commit, so its tombstones precede all other changes. */
+/**
+ * Merges the writes to one shard. Deletes by filter go first, because a filter matches the rows as they were before the
+ * commit.
+ */
 function combine(shard: ByteString, writes: readonly ShardWrite[]): ShardWrite {
   const filtered = writes.filter(({ guards }) => guards.unchangedSince !== undefined)
   const blind = writes.filter(({ guards }) => guards.unchangedSince === undefined)

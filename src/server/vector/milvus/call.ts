@@ -71,7 +71,10 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
-    /** For a method that passes its collection's name on: the collection on which it was authorized, or null if there was none. */
+    /**
+     * The ID of the collection on which the call was authorized, or null if none had that name. Set for methods that forward
+     * the collection name to another component.
+     */
     readonly authorizedId?: number | null
   }
 
@@ -83,7 +86,7 @@ export type OfCollection = OfDatabase & { readonly collection_name: string }
 
 export const OK = statusOf(null)
 
-/** For filtering a listing. */
+/** The caller's privileges, for methods that list only the objects that the caller may see. */
 export function callerRights({ principal }: Call): Rights {
   return rightsOf(principal.permissions)
 }
@@ -124,12 +127,15 @@ export function requireDatabase(collections: Collections, name: string): Databas
   return found
 }
 
-/** The collection's last change, as reported to clients. They send it back with rows encoded for that schema. */
+/**
+ * The timestamp of the collection's last change. Clients send it back with writes, to identify the schema for which they
+ * encoded the rows.
+ */
 export function schemaTimestamp({ updatedMs }: Collection): string {
   return String(hybridTime(updatedMs))
 }
 
-/** For features that nodes before release 0.3 would ignore, and so answer differently. */
+/** Rejects a feature below cluster version 3, because nodes before release 0.3 would ignore it and return different results. */
 export function requireVersion3({ clusterVersion }: Call, feature: string): void {
   if (clusterVersion() < 3)
     throw new MilvusError(

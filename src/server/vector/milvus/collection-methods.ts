@@ -89,7 +89,7 @@ export const createCollection: Method<
   return OK
 }
 
-/** Clients send 0 for the server's default. */
+/** Validates a shard or partition count. Clients send 0 to request the default, `usual`. */
 function countOf(parts: string, given: number, usual: number, max: number): number {
   if (given === 0) return usual
   if (given > 0 && given <= max) return given
@@ -255,7 +255,7 @@ export const alterAlias: Method<OfCollection & { readonly alias: string }> = (ca
   change(call, { kind: 'alterAlias', ...nameOf(call, request), alias: request.alias })
 
 export const dropAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
-  // Checks the privilege on the collection that the alias means now.
+  // Reading the catalog checks the privilege on the collection that the alias currently points to.
   await call.catalog.read()
   return change(call, { kind: 'dropAlias', database: databaseOf(call, request), alias: request.alias })
 }
@@ -346,7 +346,7 @@ export function pairsOf(properties: Properties): readonly KeyValue[] {
   return Object.entries(properties).map(([key, value]) => ({ key, value }))
 }
 
-/** Lets the control group deduplicate retries, whether by the client or by the router. */
+/** Derives the request id by which the control group deduplicates retries from the client or the router. */
 function requestId({ random, metadata }: Call, request: object): string {
   const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
   if (client !== undefined && time !== undefined)

@@ -1,4 +1,7 @@
-/** Validates the properties and fields that a collection is created or altered with, and applies those that are more than stored. */
+/**
+ * Validates the properties and fields that a collection is created or altered with, and interprets the properties that
+ * affect behaviour.
+ */
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import { checkExpiryField, checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
@@ -60,7 +63,7 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
   })
 }
 
-/** For a collection or a database. */
+/** Validates and decodes the properties of a collection or a database. */
 export function decodeProperties(call: Call, pairs: readonly KeyValue[]): Properties {
   const properties = Object.fromEntries(checkProperties(pairs).map(({ key, value }) => [key, value]))
   if (timeZoneOf(properties) !== UTC) requireVersion3(call, 'the property timezone')

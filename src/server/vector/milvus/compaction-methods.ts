@@ -18,7 +18,10 @@ import {
 import { segmentId } from './status-methods.ts'
 
 const State = { executing: 1, completed: 2 } as const
-/** Milvus refuses a target below its segment size. That is configurable, so only a target that no deployment uses is refused here. */
+/**
+ * The minimum target size. Milvus rejects a target below its configurable segment size, so this limit rejects only targets
+ * below any realistic segment size.
+ */
 const TARGET_MEGABYTES_MIN = 2
 
 type ManualCompactionRequest = OfCollection & { readonly collectionID: string; readonly target_size?: string }

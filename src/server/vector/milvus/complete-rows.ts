@@ -29,7 +29,7 @@ export function storedFields({ schema }: Collection, rows: Rows): readonly Field
 export type PartialUpdate = {
   readonly rows: Rows
   readonly operations: ArrayOperations
-  /** For new rows, and for all rows unless `keepsPartitions`. */
+  /** The partition for new rows, and for existing rows too unless `keepsPartitions` is set. */
   readonly partition: number
   readonly keepsPartitions: boolean
 }
@@ -80,7 +80,7 @@ export async function completeRows(
   return { rows: { count: rows.count, columns }, partition: partitions, readSequence }
 }
 
-/** `fallback` is for new rows and for those left in a dropped partition. */
+/** Returns the stored partition of each row. New rows, and rows whose partition was dropped, get `fallback`. */
 export function storedPartitions(
   { partitions }: Collection,
   present: Rows,
@@ -105,7 +105,7 @@ function refuseIncomplete(open: readonly Field[], places: Uint32Array, positions
   )
 }
 
-/** Rows that are not stored get the value of an omitted field. */
+/** Gathers the stored values at `places`. A row that does not exist yet gets the field's default value or null. */
 function valuesAt(field: Field, column: Column, places: Uint32Array): Column {
   if (!places.includes(NO_ROW)) return gatherColumn(column, places)
   const values = new ColumnBuffer(field)

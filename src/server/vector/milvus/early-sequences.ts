@@ -8,7 +8,7 @@ import type { Collection } from '../../../vector/catalog/collections.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import type { ShardReader } from '../collections/shard-reader.ts'
 
-/** Belongs to one call. */
+/** Each call has its own instance. */
 export class EarlySequences {
   #collection = 0
   #sequences: readonly Promise<number>[] = []

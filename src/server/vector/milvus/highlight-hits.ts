@@ -20,11 +20,14 @@ import { collectionToRead } from './read-rows.ts'
 type Search = Method<OfCollection & SearchRequestMessage>
 type SearchText = { readonly field: Field; readonly queries: TextColumn }
 
-/** Only a Text field can be longer. */
+/** Only this many leading bytes of a text are analyzed. Only a Text field can hold a longer value. */
 const ANALYZED_BYTES_MAX = 256 * 1024
 const CHARS_BETWEEN_YIELDS = 64 * 1024
 const FRAGMENT_CHARS_MAX = 32 * 1024 * 1024
-/** Fragments can overlap, so those of one text can be much longer than the text. */
+/**
+ * The limit on `fragment_offset` times `num_of_fragments`. Fragments can overlap, so their total length can far exceed that
+ * of the text.
+ */
 const CONTEXT_CHARS_MAX = 2 * 1024 * 1024
 
 export function withHighlighting(search: Search): Search {

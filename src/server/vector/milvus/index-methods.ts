@@ -44,7 +44,7 @@ export const createIndex: Method<OfIndex & { readonly extra_params: readonly Key
     (index) => field.type !== DataType.json || isSamePath(field.name, index.parameters, parameters),
   )
   const isFirstOrRepeated = same !== undefined || siblings.length === 0
-  // The version is also required of a second path, so that its refusal names the upgrade.
+  // Set for a second path even below the required cluster version, so that the resulting error tells the user to upgrade.
   const isPerPath =
     field.type === DataType.json && (!isFirstOrRepeated || call.clusterVersion() >= JSON_PATH_INDEXES_VERSION)
   const pathName = [field.name, ...pathWithin(field.name, parameters)].join('/')
@@ -52,14 +52,17 @@ export const createIndex: Method<OfIndex & { readonly extra_params: readonly Key
     kind: 'createIndex',
     ...nameOf(call, request),
     field: field.name,
-    // An unnamed index repeats the existing one, whatever that is called.
+    // A request without an index name reuses the name of the existing index, if there is one.
     index: request.index_name || (same?.name ?? (isFirstOrRepeated && !field.isDynamic ? '' : pathName)),
     parameters,
     ...(isPerPath && { isPerPath }),
   })
 }
 
-/** A name that is not in the schema is a key of the dynamic field, if the parameters are those of a JSON index. */
+/**
+ * Resolves the field to index. A name that is not in the schema refers to a key of the dynamic field, if the parameters
+ * describe a JSON index.
+ */
 function indexTarget(
   { schema, name: collection }: Collection,
   name: string,
@@ -101,7 +104,10 @@ export const dropIndex: Method<OfIndex> = async (call, request) => {
   return change(call, { kind: 'dropIndex', ...nameOf(call, request), index })
 }
 
-/** `field`: empty for any field. Returns it if there is no such index. */
+/**
+ * Returns the name of the only index on `field`, or on any field if `field` is empty. Returns `field` if there is no such
+ * index.
+ */
 function onlyIndexName(collection: Collection, field: string): string {
   const found = collection.indexes.filter((index) => field === '' || fieldNameOf(collection, index) === field)
   if (found.length > 1)
@@ -147,7 +153,7 @@ export const getIndexBuildProgress: Method<OfIndex> = async (call, request) => {
   return { status: OK, indexed_rows: String(total - pending), total_rows: String(total) }
 }
 
-/** Clients poll index states, so the rows of a released collection are estimated and not read. */
+/** Estimates the row count of a released collection instead of reading its rows, because clients poll index states. */
 function totalRows(call: Call, collection: Collection): Promise<number> {
   return countRows(call, collection, undefined, collection.loaded !== null)
 }

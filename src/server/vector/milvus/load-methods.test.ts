@@ -26,7 +26,7 @@ test('DropPartition reports that the partition is dropped even if deleting its r
   await assert.rejects(dropSide([], refuse), /side is dropped, but its rows .*8002/)
 })
 
-test('DropPartition deletes no rows if the name has just passed to another collection', async () => {
+test('DropPartition deletes no rows if the collection name was just reassigned to another collection', async () => {
   await dropSide([SIDE], () => assert.fail('its rows are removed'))
 })
 

@@ -47,7 +47,8 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
     ...nameOf(call, request),
     partition: request.partition_name,
   })
-  // The name may have passed to another collection in between, in which case this one keeps its partition.
+  // Delete rows only if the partition is gone. If the collection name was reassigned before the change, the original collection
+  // still has it.
   const left = collectionWithId(after, collection.id)?.partitions ?? []
   if (partition === undefined || left.some(({ id }) => id === partition.id)) return OK
   await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {

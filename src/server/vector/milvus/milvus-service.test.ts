@@ -7,7 +7,7 @@ import { NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
 import type { CollectionParts } from './call.ts'
 import { createMilvusService } from './milvus-service.ts'
 
-test('only a write that was certainly not applied fails in a way that clients retry', async () => {
+test('a failed write is retryable by clients only if it was certainly not applied', async () => {
   const logged: string[] = []
   const insertFailingWith = (error: Error): Promise<unknown> => {
     const catalog = { known: NO_COLLECTIONS, read: () => Promise.reject(error) }

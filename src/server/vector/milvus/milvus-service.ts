@@ -44,9 +44,12 @@ export interface MilvusService {
   search(source: SearchSource, context: CallerContext): Promise<Found>
   /** An atomic commit, with the privilege checks of its row changes. Rejects as `execute` does. */
   commit(request: CommitRequest, metadata?: Metadata, context?: CallerContext): Promise<CommitResult>
-  /** The reply to a call that shutdown interrupts; null: the call may fail in a way that clients retry. */
+  /** Returns the reply for a call that shutdown interrupts, or null if the call may fail with a retryable error instead. */
   interrupt(method: string): object | null
-  /** Authenticates a client before its request is read. The reply for wrong credentials, or null. */
+  /**
+   * Authenticates a client before its request is read. Returns the error reply if the credentials are wrong, and otherwise
+   * null.
+   */
   refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
 }
 
@@ -90,7 +93,7 @@ const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   invalid: 'parameterInvalid',
 }
 
-/** `parts`: null until the node serves. */
+/** `parts` returns null until the node is ready to serve requests. */
 export function createMilvusService(
   parts: () => CollectionParts | null,
   access: Access,
@@ -179,7 +182,7 @@ async function searchFrom(call: Call, source: SearchSource): Promise<Found> {
     const collection = await describedCollection(checked, named)
     return prepareAndRun(checked, source, collection, source.plan(collection))
   }
-  // The sequence numbers belong to the previous version of the catalog.
+  // Discard the prefetched sequence numbers, which were requested under the previous version of the catalog.
   call.earlySequences.discard()
   return (await callAuthorized('Search', prepare, call, named)) as Found
 }
@@ -223,7 +226,10 @@ function originOf(address = ''): Origin {
   return { protocol: 'milvus', address }
 }
 
-/** The error is for the reply. Throws a temporary error if the node cannot check credentials now. */
+/**
+ * Returns the authenticated principal, or the error to send in the reply. Throws a temporary error if the node cannot check
+ * credentials now.
+ */
 function principalOf(login: Login): Principal | MilvusError {
   if (login.kind === 'denied') return NOT_AUTHENTICATED
   if (login.kind === 'unavailable') {
@@ -241,7 +247,10 @@ function refusalOf(login: Login): object | null {
   return principal instanceof MilvusError ? failedReply(principal) : null
 }
 
-/** Errors that a stale local catalog can cause just after a change through another node. Nothing was written yet. */
+/**
+ * Errors that a stale local catalog can cause just after a change through another node. They occur before anything is
+ * written.
+ */
 const MISSED: ReadonlySet<FailureKind> = new Set([
   'collectionNotLoaded',
   'partitionNotFound',

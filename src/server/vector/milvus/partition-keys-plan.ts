@@ -1,7 +1,7 @@
 /**
- * Plans a delete of listed keys within one partition. A tombstone applies to the whole shard, so the keys are first looked up. As in
- * Milvus, neither the partition nor the collection has to be loaded: a view holds every partition, and without one the lookup reads the
- * shard's records.
+ * Plans a delete of listed keys within one partition. A tombstone applies to the whole shard, so the keys are first looked
+ * up. As in Milvus, neither the partition nor the collection has to be loaded: a loaded shard's view holds every partition,
+ * and for an unloaded shard the lookup reads the shard's records.
  */
 import type { Filter } from '../../../milvus/filter.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
@@ -9,7 +9,10 @@ import type { ShardPlan } from '../collections/collection-writer.ts'
 import { type Call, partitionOf } from './call.ts'
 import { readForUpdate, requireLoaded } from './read-rows.ts'
 
-/** Nodes of earlier releases look up keys only in a view. */
+/**
+ * The cluster version that allows key lookups in unloaded shards. Nodes of earlier releases look up keys only in loaded
+ * shards.
+ */
 const STORED_LOOKUP_VERSION = 4
 
 /** `filter` refers only to the primary key. */

@@ -28,7 +28,10 @@ import {
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 
-/** A stale read uses this node's copy of the catalog. A strong read confirms it, and requests the shards' sequence numbers meanwhile. */
+/**
+ * Resolves the collection for a read. A stale read uses this node's copy of the catalog. A strong read reads the catalog
+ * linearizably, and concurrently requests the shards' sequence numbers.
+ */
 export async function collectionToRead(
   call: Call,
   request: OfCollection & ConsistencyMessage,
@@ -73,7 +76,10 @@ export function choiceOf(
   return { expression, values: values as never, partitions: partitionIdsOf(collection, partitions) }
 }
 
-/** With a partition key, only the generated partition names exist. Milvus' legacy code for another name differs by method. */
+/**
+ * Rejects custom partition names for a collection with a partition key, which has only generated partitions. `kind` selects
+ * the error code, which in Milvus differs by method.
+ */
 export function refuseOwnPartitions(
   collection: Collection,
   names: readonly string[],
@@ -166,7 +172,8 @@ async function askAll(
     shardCount === 1
       ? [await ask(0)]
       : await Promise.all(Array.from({ length: shardCount }, (_, number) => ask(number)))
-  // A later read of this call may go to another replica, and must not see an older state than this one.
+  // Discard the prefetched sequence numbers: a later read in this call may go to another replica, and must not see an older state
+  // than this read.
   earlySequences.discard()
   for (const reply of replies)
     if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)

@@ -8,7 +8,10 @@ import type { Call } from './call.ts'
 
 type Creation = Extract<CollectionsChange, { readonly kind: 'createCollection' }>
 
-/** The gateway compares the definitions, so that the result of the replicated command stays that of earlier releases. */
+/**
+ * Creates the collection, or succeeds if an identical one exists. The gateway compares the definitions, so that the
+ * replicated command returns the same result as in earlier releases.
+ */
 export async function createOrRepeat({ catalog }: Call, creation: Creation): Promise<void> {
   try {
     await catalog.change(creation)
@@ -28,7 +31,7 @@ export async function createOrRepeat({ catalog }: Call, creation: Creation): Pro
 }
 
 function differenceOf(existing: Collection, creation: Creation): string | null {
-  // The catalog's copy has passed through its encoding.
+  // Encode and decode the request, so that it compares equal to the catalog's copy, which was encoded too.
   const wanted = fromWideJson(toWideJson(creation)) as Creation
   const pairs: readonly (readonly [string, unknown, unknown])[] = [
     ['fields', existing.schema.fields, wanted.fields],

@@ -1,4 +1,7 @@
-/** Every request field in the Node.js SDK's descriptors and in ours has one treatment, and refusals take effect on the wire. */
+/**
+ * Every request field in the Node.js SDK's protocol descriptors and in ours is classified exactly once in
+ * `FIELD_TREATMENTS`, and unsupported fields are rejected.
+ */
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
@@ -32,12 +35,12 @@ function sdkMessages(): ReturnType<typeof ourMessages> {
   )
 }
 
-test('every field of every served request has one treatment', () => {
+test('every field of every implemented request is classified exactly once', () => {
   assert.deepEqual(unhandledFields(sdkMessages()), [])
   assert.deepEqual(unhandledFields(ourMessages()), [])
 })
 
-test('a new upstream field is reported, also in a nested message', () => {
+test('a new upstream field is reported as unclassified, even in a nested message', () => {
   const messages = sdkMessages()
   const extended = {
     ...messages,
@@ -46,7 +49,7 @@ test('a new upstream field is reported, also in a nested message', () => {
   assert.deepEqual(unhandledFields(extended), ['FieldSchema.novel has 0 treatments'])
 })
 
-test('every refused field is declared, reachable from a request, and refused by name', () => {
+test('every unsupported field is declared, reachable from a request, and rejected with its name in the error', () => {
   const ours = ourMessages()
   let count = 0
   const visit = (request: string, type: string, wrap: (message: object) => object): void => {

@@ -21,10 +21,13 @@ export const REQUEST_ID_HEADER = 'holdfast-request-id'
 const REQUEST_ID_PREFIX = 'once:'
 const ID_CHARS = 32
 const CONNECTION_CHARS = 12
-/** Hashed in one turn of the event loop. */
+/** The number of bytes hashed in one turn of the event loop. */
 const SLICE_BYTES = 4 * 1024 * 1024
 
-/** The tag covers the content, so an id that is reused for other content never discards a write. */
+/**
+ * The part of a request that its tag covers, so that a write which reuses an id with other content is not discarded as a
+ * duplicate.
+ */
 export type RequestContent = { readonly parameters: readonly unknown[]; readonly rows: Rows | null }
 
 /** Null: the client sent no request id. */
@@ -42,7 +45,7 @@ export async function explicitTag(call: Call, content: RequestContent): Promise<
   return { id: await digest(call, [id], content), delivery: null }
 }
 
-/** Null: a retry of this request cannot be told from a new request. */
+/** Returns null if a retry of this request cannot be distinguished from a new request. */
 export async function inferredTag(call: Call, content: RequestContent): Promise<RequestTag | null> {
   const { metadata, stream, writer, signal } = call
   const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
@@ -51,7 +54,7 @@ export async function inferredTag(call: Call, content: RequestContent): Promise<
   if (metadata('user-agent')?.includes('grpc-node-js') !== true) return null
   // Retries under a gRPC retry policy half-close as originals do, but carry this header.
   const isRetry = metadata('grpc-previous-rpc-attempts') !== undefined || !(await stream.isHalfClosed())
-  // A stream that broke may have been of either kind.
+  // Abort if the stream broke, because an original and a retry then cannot be distinguished.
   signal?.throwIfAborted()
   const connection = hashText(stream.connection).slice(0, CONNECTION_CHARS)
   const sender = [client, time, metadata('client-request-id') ?? '']

@@ -11,7 +11,10 @@ type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
 
 const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
 
-/** A stale count of a released collection is the number of rows ever inserted, as is any such count below cluster version 3. */
+/**
+ * Counts a collection's rows. For a released collection, a stale count is the number of rows ever inserted; below cluster
+ * version 3, so is a strong count.
+ */
 export async function countRows(
   { reader, router, signal, clusterVersion, earlySequences }: Sources,
   { id, shardCount, loaded, partitions, hasDroppedPartitions }: Collection,

@@ -12,7 +12,7 @@ test('keys are reserved only at cluster version 3, and in bounded blocks', async
   await assert.rejects(reserve(atVersion(3), { count: 2 ** 20 + 1 }), /count must be from 1 to 1048576/)
 })
 
-test('holdfast.autoid.min needs cluster version 3 and a value that the allocator applies', () => {
+test('holdfast.autoid.min requires cluster version 3 and an integer from 0 to 2^48', () => {
   const check = (version: number, value: string): void =>
     checkAutoIdMin(atVersion(version), { 'holdfast.autoid.min': value })
   assert.throws(() => check(2, '7'), /requires cluster version 3/)

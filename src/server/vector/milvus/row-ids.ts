@@ -13,11 +13,17 @@ import { updateRows } from './update-rows.ts'
 
 /** Generated keys start at this collection property or above. An import sets it past the keys that it copied. */
 export const AUTO_ID_MIN_PROPERTY = 'holdfast.autoid.min'
-/** The allocator never gets near larger keys, and skipping to them would exhaust the exact integers. */
+/**
+ * The maximum value of `holdfast.autoid.min`. Generated keys never get this large, and skipping further ahead would exhaust
+ * the safe integer range.
+ */
 export const AUTO_ID_MIN_LIMIT = 2 ** 48
 const RESERVED_MAX = 1_048_576
 
-/** Nodes before release 0.3 ignore the property, and would generate keys that are in use. */
+/**
+ * Validates `holdfast.autoid.min`. It requires cluster version 3, because nodes before release 0.3 ignore it and would
+ * generate keys that are in use.
+ */
 export function checkAutoIdMin(call: Call, properties: Properties): void {
   const text = properties[AUTO_ID_MIN_PROPERTY]
   if (text === undefined) return

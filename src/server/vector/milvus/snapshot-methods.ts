@@ -24,7 +24,7 @@ type OfSnapshot = OfCollection & { readonly name: string }
 export const createSnapshot: Method<
   OfSnapshot & { readonly description: string; readonly compaction_protection_seconds: string }
 > = async (call, request) => {
-  // Only validated: a snapshot is a copy, which compaction cannot affect.
+  // The value is validated but ignored: a snapshot is a copy, which compaction cannot affect.
   checkSeconds(
     'compaction_protection_seconds',
     Number(request.compaction_protection_seconds),
@@ -91,7 +91,7 @@ export const getRestoreSnapshotState: Method<{ readonly job_id: string }> = asyn
   return { status: OK, info: encodeJob(job) }
 }
 
-/** A name that is not in use still finds the jobs that are creating it, or failed to. */
+/** If no collection has the given name, still lists the jobs that are restoring to that name or failed to. */
 export const listRestoreSnapshotJobs: Method<OfCollection> = async (call, request) => {
   const { database, collection: given } = nameOf(call, request)
   const name = collectionNamed(await call.catalog.read(), database, given)?.name ?? given
@@ -102,7 +102,10 @@ export const listRestoreSnapshotJobs: Method<OfCollection> = async (call, reques
   return { status: OK, jobs: jobs.filter(isWanted).map(encodeJob) }
 }
 
-/** A user who may start a restore can follow it. Within the source's database, that needs no privilege on the target. */
+/**
+ * Returns a filter for the jobs that the caller may see. A user who may start a restore may see its job; within the source's
+ * database, that needs no privilege on the target.
+ */
 async function visibleJobs(call: Call): Promise<(job: RestoreInfo) => boolean> {
   const rights = callerRights(call)
   const sources = rights.isAdmin ? null : await call.snapshots.sourcesOfJobs()

@@ -175,7 +175,10 @@ export function segmentId({ collection, number }: ShardName, at: number): string
   return String(id)
 }
 
-/** Clients wait for `is_sorted`, which in Milvus ends a background step that no segment needs here. */
+/**
+ * Always sets `is_sorted`, which clients wait for. In Milvus it marks the end of a background sort, which segments here do
+ * not need.
+ */
 function segment(shard: ShardName, at: number): object {
   const collectionID = String(shard.collection)
   return { segmentID: segmentId(shard, at), collectionID, partitionID: '0', level: 2, is_sorted: true }

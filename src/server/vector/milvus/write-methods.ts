@@ -79,7 +79,7 @@ export const insert: Method<WriteRequest> = async (call, request) => {
   const tag = explicit ?? (await inferredTag(call, content))
   const firstKey = await allocateRowIds(call, collection, rows.count)
   const keyed = withGeneratedKeys(key, rows, firstKey)
-  // A client that has disconnected is about to retry elsewhere.
+  // Do not write if the client has disconnected, because it is about to retry through another node.
   call.signal?.throwIfAborted()
   if (tag === null)
     return reply(await call.writer.insert(collection, keyed, partition), keysOf(collection, keyed))
@@ -107,7 +107,7 @@ export const upsert: Method<
   const partition = writtenPartition(collection, request.partition_name)
   const keepsPartitions = request.partition_name === '' && !hasPartitionKey && partitions.length > 1
   const content = { parameters: ['Upsert', partition, isPartial, ...operations], rows }
-  // Unlike other upserts, a repeated append changes the row again.
+  // Array operations are not idempotent, unlike other upserts, so infer a tag to deduplicate their retries.
   const tag =
     (await explicitTag(call, content)) ?? (operations.size > 0 ? await inferredTag(call, content) : null)
   const time =
@@ -144,7 +144,7 @@ export const deleteRows: Method<DeleteRequest> = async (call, request) => {
   const { filter, named } = decodeDeletion(collection, request)
   const parameters = ['Delete', request.partition_name, filter.expression, [...filter.values]]
   const tag = await explicitTag(call, { parameters, rows: null })
-  // Named keys count even if they have no row.
+  // Every listed key counts as deleted, even if it has no row.
   if (named !== null) return deletion(await call.writer.delete(collection, named, tag), named.length)
   const plan = matchingRows(call, collection, filter, request.partition_name)
   const { time, count } = await call.writer.modify(collection, shardNumbers(collection), plan, tag)
@@ -161,7 +161,10 @@ export async function planUpsert(call: Call, request: WriteRequest): Promise<rea
   return splitByShard(collection, { kind: 'upsert', rows, partition }, null).filter(hasBatches)
 }
 
-/** The writes of a delete, for an atomic commit. A filter yields one for every shard, so each attempt names the same shards. */
+/**
+ * The writes of a delete, for an atomic commit. A delete by filter yields a write for every shard, so every attempt involves
+ * the same shards.
+ */
 export async function planDelete(call: Call, request: DeleteRequest): Promise<readonly ShardWrite[]> {
   const collection = await describedCollection(call, request)
   const { filter, named } = decodeDeletion(collection, request)
@@ -198,7 +201,7 @@ function shardNumbers({ shardCount }: Collection): readonly number[] {
   return Array.from({ length: shardCount }, (_, number) => number)
 }
 
-/** Lists no keys, because clients take a reply with keys for that of an old server. */
+/** Builds the reply to a delete. It lists no keys, because clients treat a reply with keys as coming from an old server. */
 function deletion(time: HybridTime | null, count: number): object {
   return { ...mutation(time, null), delete_cnt: String(count) }
 }

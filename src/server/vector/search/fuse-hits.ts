@@ -60,7 +60,10 @@ export function fuse(
   }
 }
 
-/** Weighted distances stay distances, and the least is best. Every other ranker turns distances into similarities. */
+/**
+ * Whether a larger fused score is better. A weighted sum of raw distances is still a distance, so smaller is better. Every
+ * other ranker turns distances into similarities.
+ */
 export function isLargerFused(ranker: Ranker, metrics: readonly Metric[]): boolean {
   return ranker.kind !== 'weighted' || ranker.isNormalized || metrics.some(isLargerCloser)
 }
@@ -84,7 +87,7 @@ function decayAt({ shape, origin, scale, offset, decay }: DecayCurve, value: num
   return decay ** (shape === 'gauss' ? distance ** 2 : distance)
 }
 
-/** Advances `begins` to the next query. */
+/** Fuses the hits of one query, and advances `begins` to the next query. */
 function fuseQuery(
   lists: readonly Hits[],
   query: number,

@@ -41,7 +41,7 @@ test('a repeated search is planned once, and again when another node has moved i
   await assert.rejects(node.search('current'), /collection not loaded/)
 })
 
-test('a prepared search serves only the permissions and the catalog on which it was authorized', async () => {
+test('a prepared search is reused only with the permissions and catalog on which it was authorized', async () => {
   const node = createNode()
   const user = { name: 'reader', status: 'active' as Principal['status'], permissions: mayRead('blue') }
   await node.search('green')

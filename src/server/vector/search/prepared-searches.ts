@@ -17,7 +17,7 @@ import { type Found, type PreparedSearch, prepareSearch, runSearch } from './run
 
 const ENTRIES_PER_USER_MAX = 256
 const KEY_CHARS_MAX = 1_024
-/** Replaces the inputs of a cached plan, which can be megabytes. */
+/** Empty inputs for a cached plan, so that the cache does not retain the real ones, which can be megabytes. */
 const NO_INPUTS: SearchInputs = {
   queries: {
     kind: 'keys',
@@ -35,7 +35,7 @@ export type SearchName = {
 
 /** A search from a caller that has no Milvus message. */
 export type SearchSource = SearchName & {
-  /** The whole search. Called only if it has not been prepared. */
+  /** Builds the complete search request. Called only if no prepared search is cached. */
   readonly plan: (collection: Collection) => SearchRequest
   readonly inputs: (prepared: PreparedSearch) => SearchInputs
 }
@@ -74,7 +74,8 @@ export function prepareAndRun(
   plan: SearchRequest,
 ): Promise<Found> {
   const prepared = prepareSearch(collection, { ...plan, search: { ...plan.search, ...NO_INPUTS } })
-  // Throws before the plan is cached: only an uncached search checks whether a stale catalog hides a partition.
+  // Throw for an unknown partition before the plan is cached, because only an uncached search is retried with a refreshed
+  // catalog.
   partitionIdsOf(collection, plan.partitions)
   if (name.key !== null && name.key.length <= KEY_CHARS_MAX) remember(call, name, prepared)
   return runSearch(call, prepared, plan.search)

@@ -19,7 +19,10 @@ export function boostFields(boosts: Boosts | null): readonly number[] {
   ])
 }
 
-/** A hit that no function matches keeps its score. `seed` serves functions without one. */
+/**
+ * Applies the boost functions. A hit that no function matches keeps its score. `seed` is the default for random functions
+ * that have no seed.
+ */
 export function boostHits(hits: Hits, boosts: Boosts, isLargerBetter: boolean, seed: number): Hits {
   const { functions, functionMode, boostMode } = boosts
   const weighers = functions.map((boost) => weigher(hits, boost, seed))
@@ -98,7 +101,7 @@ export function skipHits(hits: Hits, offset: number, groupField: number | null):
   return selectHits(hits, (rows) => groupsOf(hits, rows, groupField).slice(offset).flat())
 }
 
-/** In the order of their first hits. Without a field, each hit is its own group. */
+/** Groups the hits by `field`, ordering the groups by their first hit. Without a field, each hit is its own group. */
 function groupsOf(hits: Hits, rows: readonly number[], field: number | null): number[][] {
   if (field === null) return rows.map((row) => [row])
   const column = hits.rows.columns.get(field) ?? assert.fail('the hits lack the grouping field')

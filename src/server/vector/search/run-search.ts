@@ -1,4 +1,4 @@
-/** Runs a search plan on a collection's shards, and ranks the hits. Every protocol's searches end here. */
+/** Runs a search plan on a collection's shards, and ranks the hits. Searches from every protocol go through this module. */
 
 import assert from 'node:assert/strict'
 import type { Ranker } from '../../../milvus/ranker.ts'
@@ -47,7 +47,7 @@ export type PreparedSearch = {
   /** The fields that the shards return. */
   readonly fields: readonly number[]
   readonly isFresh: boolean
-  /** The merged hits of the shards are the result. */
+  /** True if the merged hits of the shards need no further processing. */
   readonly isPlain: boolean
 }
 
@@ -203,7 +203,7 @@ function sizeOf({ shardCount }: Collection, searches: readonly VectorSearch[]): 
   }
 }
 
-/** Resolves a search by ids once, so that a missing id is reported before any batch runs. */
+/** For a search by ids, fetches the query vectors up front, so that a missing id is reported before any batch runs. */
 async function withVectors(
   call: Call,
   collection: Collection,

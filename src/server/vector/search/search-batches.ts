@@ -1,6 +1,6 @@
 /**
- * Runs a search with many query vectors in batches. The gateway merges hits on its event loop, so a batch bounds how long that
- * blocks; and the first batch shows whether the whole result can fit the size limit.
+ * Runs a search with many query vectors in batches. The gateway merges hits on its event loop, so the batch size bounds how
+ * long a merge blocks the loop. The first batch also predicts whether the whole result will exceed the size limit.
  */
 import { MilvusError } from '../../../milvus/status.ts'
 import { rowsBytes } from '../../../vector/rows-codec.ts'
@@ -8,16 +8,16 @@ import { refusalOf } from '../../../vector/view/result-size.ts'
 import { joinHits } from '../collections/merge-replies.ts'
 import type { Hits } from '../collections/view-messages.ts'
 
-/** Hits from all shards in one batch. */
+/** The target number of hits per batch, summed over all shards. */
 const BATCH_HITS = 32_768
 const GROWTH_MAX = 4
-/** The size of fewer hits is mostly column headers, and predicts nothing. */
+/** The minimum number of hits from which the result size is extrapolated. With fewer, column headers dominate the size. */
 const PREDICTING_HITS_MIN = 1_024
 
 export type SearchSize = {
   readonly queryCount: number
   readonly shardCount: number
-  /** The most that one shard returns for one query vector. */
+  /** The maximum number of hits that one shard returns for one query vector. */
   readonly hitsPerQuery: number
   /** Every query vector gets the same number of hits, which is not so in a range search. */
   readonly isUniform: boolean
@@ -45,7 +45,8 @@ export async function searchInBatches(
     const scale = isUniform && hitCount >= PREDICTING_HITS_MIN ? queryCount / done : 1
     const refusal = refusalOf(Math.round(hitCount * scale), bytes * scale)
     if (refusal !== null) throw new MilvusError('parameterInvalid', refusal)
-    // A small collection or a narrow filter returns far fewer hits than the limit.
+    // Size the next batch by the actual hit count, because a small collection or a selective filter returns far fewer hits than
+    // the limit.
     size = Math.min(size * GROWTH_MAX, fitting(examined / count))
   }
   return joinHits(parts)

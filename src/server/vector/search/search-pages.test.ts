@@ -41,7 +41,7 @@ for (const metric of ['L2', 'IP'] as const) {
   })
 }
 
-test('a page has the requested size, unless a tie spans its end', async () => {
+test('a page has the requested size, unless hits with equal scores cross the page boundary', async () => {
   const page = async (scores: readonly number[]): Promise<number> => {
     const { hits } = await nextPage(searchOf(2, null), 'L2', (search) =>
       Promise.resolve(exactHits(scores, 'L2', search)),

@@ -1,7 +1,7 @@
 /**
- * Search iterators page through the hits of one query. Clients send back only the last score, so a page
- * starts after that score and never splits a tie, however large: no hit is skipped or repeated. Every page is
- * an exact search, because a row that an index missed on one page would be too near for all later pages.
+ * Search iterators page through the hits of one query. Clients send back only the last score, so a page starts after that
+ * score and never splits hits with equal scores, however many: no hit is skipped or repeated. Every page is an exact search,
+ * because a row that an index missed on one page would score too well to appear on any later page.
  */
 import type { SearchIterator, VectorSearch } from '../../../milvus/search-request.ts'
 import { MilvusError } from '../../../milvus/status.ts'
@@ -9,7 +9,7 @@ import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import type { Hits } from '../collections/view-messages.ts'
 
-/** The last score is the iterator's whole state, but clients require a token. */
+/** A constant token. Clients require one, but the last score is the iterator's whole state. */
 const TOKEN = 'holdfast'
 
 export type Page = {
@@ -36,13 +36,13 @@ export async function nextPage(
   }
 }
 
-/** Null if more hits with the same score may follow. */
+/** Returns the number of hits in the page, or null if more hits with the same score may follow. */
 function endOfPage(scores: Float32Array, batchSize: number, limit: number): number | null {
   if (scores.length <= batchSize) return scores.length
   let end = batchSize
   while (end > 0 && scores[end - 1] === scores[end]) end -= 1
   if (end > 0) return end
-  // The whole page is one tie, so extend the page to the end of the tie.
+  // All hits of the page have the same score, so extend the page to the last hit with that score.
   end = batchSize
   while (end < scores.length && scores[end] === scores[0]) end += 1
   return end < scores.length || scores.length < limit ? end : null

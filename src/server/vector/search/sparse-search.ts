@@ -20,7 +20,8 @@ export function encodeQueries(
 ): Pick<Search, 'queries' | 'queryCount' | 'sparse'> {
   if (column.kind === 'vectors') return { queries: column.values, queryCount: column.length }
   assert(column.kind === 'texts')
-  // An older node would read the request as a dense search. A BM25 field proves that there is none.
+  // An older node would read the request as a dense search. A BM25 field needs no check, because it can exist only once all nodes
+  // are upgraded.
   if (field.bm25 === undefined && call.clusterVersion() < FULL_TEXT_VERSION)
     throw new MilvusError(
       'unimplemented',

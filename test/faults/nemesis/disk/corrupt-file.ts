@@ -38,7 +38,10 @@ const WEIGHTS: Readonly<Record<FileKind, number>> = {
   other: 1,
 }
 const BLOCK_BYTES = 4096
-/** A newer table may have no checksum yet, so only a read detects its corruption (docs/internals/design/scrubbing.md). */
+/**
+ * The minimum age of a table file to corrupt. A newer one may have no checksum yet, so only a read would detect its
+ * corruption (docs/internals/design/scrubbing.md).
+ */
 const CHECKSUM_DELAY_MS = 3_000
 const WINDOW_BYTES = 1024 * 1024
 

@@ -18,7 +18,7 @@ const KEYS = 30_000
 const VALUE_BYTES = 2_000
 const READS = 40
 const WRITES = 10
-/** A node that has not recovered by then is assumed to need an operator. */
+/** The recovery timeout. A node that exceeds it is assumed to need an operator. */
 const RECOVERY_TIMEOUT_MS = 20_000
 const POLL_MS = 20
 

@@ -37,7 +37,10 @@ const SOURCE = fileURLToPath(new URL('fault-shim.c', import.meta.url))
 const CONTROL_BYTES = 32
 const COUNTERS_OFFSET = 24
 const PPM = 1_000_000
-/** Leaves space for the 64 MiB segments that the WAL abandons on a failing disk, until they are removed. */
+/**
+ * The size of a node's small disk. It leaves space for the 64 MiB segments that the WAL abandons on a failing disk, until
+ * they are removed.
+ */
 const DISK_MIB = 1_024
 const FILLER_BYTES = 1024 * 1024
 

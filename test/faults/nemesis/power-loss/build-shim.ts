@@ -4,7 +4,7 @@ import { compileC, compilerMissing } from '../compile-c.ts'
 
 const SOURCE = fileURLToPath(new URL('shim.c', import.meta.url))
 
-/** Returns why power loss cannot be simulated on this host, or null if they can. */
+/** Returns why power loss cannot be simulated on this host, or null if it can. */
 export async function powerLossUnavailable(): Promise<string | null> {
   return process.platform === 'linux' ? compilerMissing() : 'simulating power loss needs Linux'
 }

@@ -133,7 +133,7 @@ function undoFile(descriptor: number, changes: readonly Change[], keep: PowerLos
     if (end > change.oldSize && isKept(lastSector)) keptEnd = Math.max(keptEnd, end)
     if (end > change.oldSize) bytes += clear(descriptor, Math.max(change.oldSize, from), end, isKept)
   }
-  // The file keeps only the length that its surviving data needs.
+  // Truncate the file to the length that its surviving data needs.
   ftruncateSync(descriptor, Math.max(size, keptEnd))
   return bytes
 }

@@ -62,7 +62,7 @@ export class ClusterAwareClient {
           this.findings.push(`${other} does not hold the value that was written`)
       } catch (error) {
         this.findings.push(`${this.#name}: an error reached the application: ${String(error)}`)
-        // The outcome of the write is unknown.
+        // The outcome of the write is unknown, so stop checking this key.
         this.#written.delete(key)
         if (this.#isStopping) return
       }

@@ -144,7 +144,7 @@ export class ScalingCluster {
   }
 }
 
-/** Returns null if there is no reply, or an error that another node may not have. */
+/** Returns null if there is no reply, or if the reply is an error that a retry on another node may avoid. */
 async function askNode(endpoint: Endpoint, words: readonly string[]): Promise<string | null> {
   const connection = await connectResp(endpoint).catch(() => null)
   if (connection === null) return null

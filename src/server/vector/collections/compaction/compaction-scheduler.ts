@@ -1,7 +1,7 @@
 /**
  * Schedules shard compaction on the leader of each shard's group, one shard at a time. Small records are merged soon. A whole
- * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or at any dead row while a
- * disk is full. Also writes the tombstones of expired rows.
+ * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or as soon as it has any
+ * dead row while a disk is full. Also writes the tombstones of expired rows.
  *
  * Failure model: a failed compaction is retried at the next poll.
  */
@@ -98,7 +98,7 @@ export class CompactionScheduler {
     const { catalog, clock, router } = this.#sources
     const nowMs = clock.wallMs()
     if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
-    // The local catalog may be arbitrarily stale, and the TTL may have been raised since.
+    // Read the current TTL: the local catalog may be arbitrarily stale, and the TTL may have been raised since.
     const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
     if (collection === null) return
     const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
@@ -113,7 +113,7 @@ export class CompactionScheduler {
   async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
     const { merges, loose, pinnedBelow } = feed
     const before = this.#swept.get(feed) ?? 0
-    // After a reload, the rows that compaction removed no longer count.
+    // Subtract the dead rows that the last compaction removed, unless a reload has already reset the count.
     const waste = wasteCount < before ? wasteCount : wasteCount - before
     const isRequested = merges.wanted > merges.swept
     if (waste === 0 && !isRequested && this.#released.isHeld(feed.shard))

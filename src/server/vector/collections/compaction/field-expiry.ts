@@ -1,6 +1,6 @@
 /**
- * Deletes the rows whose `ttl_field` has passed, on the leader of each loaded shard. The delete is a guarded write, so it spares a
- * row that an upsert renewed after it was read.
+ * Deletes the rows whose `ttl_field` has passed, on the leader of each loaded shard. The delete is a guarded write, so it
+ * skips a row that an upsert renewed after it was read.
  *
  * Failure model: a failed delete is retried at the next poll. Reads omit expired rows in the meantime.
  */
@@ -68,7 +68,7 @@ export class FieldExpiry {
     const { collection: id, number } = parseShardId(feed.shard)
     const nowMs = clock.wallMs()
     if ((await this.#expiredKeys(feed, field, nowMs, 1)).count === 0) return
-    // The local catalog may be stale, and the property may have been removed since.
+    // Read the current catalog: the local one may be stale, and the property may have been removed since.
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return
     for (let count = BATCH_ROWS; count === BATCH_ROWS; ) {

@@ -54,14 +54,20 @@ export class ReleasedShards {
     }
   }
 
-  /** The shard holds no more dead rows. Does nothing unless it is the held one. */
+  /**
+   * Records that the shard has no more dead rows, and unloads it. Does nothing unless it is the shard that is loaded for
+   * compaction.
+   */
   finish(shard: ByteString): void {
     if (this.#held?.shard !== shard) return
     this.#compactedTo.set(shard, this.#held.next)
     this.#unload()
   }
 
-  /** Reads the local replica, because a request may have reached the group through any gateway or earlier leader. */
+  /**
+   * Whether a client has requested a compaction of the shard. Reads the local replica, because the request may have reached
+   * the group through any gateway or earlier leader.
+   */
   async #isRequested(shard: ByteString, { store }: AnyGroup): Promise<boolean> {
     const key = shardPrefix(shard) + MERGES_KEY
     const cached = store.get(key)

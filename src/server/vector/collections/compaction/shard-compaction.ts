@@ -47,7 +47,7 @@ const RECLAIM_POLL_MS = 50
 const REACH_MS = 10_000
 
 export interface DiskPressure {
-  /** On this node or a peer. */
+  /** Whether the disk of this node or of any peer is full. */
   readonly isAnyDiskFull: boolean
   /** An engine compaction needs the free space that rewritten rows would take. */
   readonly isReclaiming: boolean
@@ -152,7 +152,7 @@ function canBeJoined(run: readonly SequencedRecord[]): boolean {
 
 type ReadPage = (range: KeyRange) => Promise<Awaited<ReturnType<FrozenState['page']>> | null>
 
-/** Ends with null if a page is unavailable. */
+/** Yields the runs of records to merge. Yields null and ends if a page is unavailable. */
 async function* runsOf(
   readPage: ReadPage,
   prefix: ByteString,

@@ -1,8 +1,9 @@
 /**
  * Deletes the objects in this cluster's snapshot directory that nothing references.
  *
- * It lists objects first and then reads the roots linearizably. An export claims its epoch before it writes, so the roots account
- * for every listed object, and an unreferenced object never becomes referenced. Any node may therefore collect at any time.
+ * It lists objects first and then reads the garbage collection roots (the snapshot catalog) linearizably. An export claims
+ * its epoch before it writes, so the roots account for every listed object, and an unreferenced object never becomes
+ * referenced. Any node may therefore collect at any time.
  *
  * Failure model: fails closed. If a manifest cannot be read, or the store is newer than the roots, the reference index is
  * incomplete and nothing is deleted.
@@ -60,7 +61,8 @@ export function collectGarbage(
       // A manifest sorts before its chunks, so a reader never finds a snapshot that is already partly deleted.
       for (let at = 0; at < names.length; at += OBJECT_LIST_MAX)
         await source.store.delete(names.slice(at, at + OBJECT_LIST_MAX))
-      // A snapshot that was dropped after the listing began may have objects that the listing missed.
+      // Forget only snapshots that were dropped before the listing began. One dropped later may have objects that the listing
+      // missed.
       for (const { id } of before.snapshots.filter(isCollectable))
         await catalog.change({ kind: 'forget', snapshot: id })
     }
@@ -79,7 +81,7 @@ export function isCollectable({ phase, pinsShards }: CollectionSnapshot): boolea
   return phase === 'DELETING' && !pinsShards
 }
 
-/** Skips names that no export writes: those objects are not ours to delete. */
+/** Lists the objects that exports have written. Objects with other names are skipped, so they are never deleted. */
 async function listObjects({ store }: RunSource): Promise<readonly ListedObject[]> {
   const listed: ListedObject[] = []
   for await (const object of objectsUnder(store, '')) {
@@ -90,7 +92,10 @@ async function listObjects({ store }: RunSource): Promise<readonly ListedObject[
   return listed
 }
 
-/** A copied or rolled-back data directory keeps its cluster id, but has no record of the snapshots created since. */
+/**
+ * Throws if the store has a snapshot that this cluster never created. A copied or rolled-back data directory keeps its
+ * cluster ID, but has no record of the snapshots created since.
+ */
 function refuseNewerStore(
   { store }: RunSource,
   listed: readonly ListedObject[],
@@ -104,7 +109,10 @@ function refuseNewerStore(
   })
 }
 
-/** Pins and running jobs are roots through their snapshot: the state machine keeps a referenced snapshot out of DELETING. */
+/**
+ * Indexes the objects that snapshots reference. Pins and running jobs need no separate handling, because the state machine
+ * keeps a snapshot that they reference out of DELETING.
+ */
 async function buildIndex(
   source: RunSource,
   { snapshots }: CollectionSnapshotState,

@@ -13,7 +13,7 @@ import type { Task } from '../../jobs/job-kind.ts'
 import type { InputSegment } from './restore-input.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 
-/** Overlaps reading with replication, and bounds the task's memory. */
+/** The maximum number of concurrent imports. It overlaps reading with replication, and bounds the task's memory. */
 const IMPORTS_IN_FLIGHT = 3
 
 type Router = SnapshotContext['router']
@@ -35,7 +35,7 @@ export function copySegmentTask(
       if (first < segment.from) throw incompleteTarget()
       const inFlight: Import[] = []
       const settle = async ({ range, cursor }: Import): Promise<void> => {
-        // The shard ignores a range that overtook its predecessor, which has been applied by now.
+        // The shard ignores out-of-order ranges, so resend an ignored range now that the previous one is applied.
         if ((await cursor) < range.to && (await send(range)) < range.to) throw incompleteTarget()
         await onProgress((range.to - segment.from) / (segment.to - segment.from))
       }

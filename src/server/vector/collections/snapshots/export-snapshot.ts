@@ -1,9 +1,10 @@
 /**
  * Copies the pinned records of a PENDING snapshot to the object store and commits it: chunks, segment manifests, the root
- * manifest, then the commit. Each segment is read back before it counts.
+ * manifest, then the commit. Each segment is read back before it counts as exported.
  *
- * Failure model: every attempt writes under its own epoch, so a late exporter can neither overwrite a committed object nor commit.
- * A failed attempt records why and leaves its objects to garbage collection. The shards stay pinned, so nothing is lost.
+ * Failure model: every attempt writes under its own epoch, so a late exporter can neither overwrite a committed object nor
+ * commit. A failed attempt records why and leaves its objects to garbage collection. The shards stay pinned, so nothing is
+ * lost.
  */
 import type { ByteString } from '../../../../base/bytes.ts'
 import { sha256Hex } from '../../../../base/checksum.ts'
@@ -34,7 +35,7 @@ import {
 } from './snapshot-manifest.ts'
 import { inDirectory } from './snapshot-stores.ts'
 
-/** Each report is a log entry of the control group. */
+/** The minimum interval between progress reports, because each one is a log entry of the control group. */
 const REPORT_MS = 500
 
 export async function exportSnapshot(
@@ -54,7 +55,8 @@ export async function exportSnapshot(
     signal.throwIfAborted()
     const error = asSnapshotError(thrown)
     if (error instanceof StorageError && error.name === 'snapshotNotFound') {
-      // Either the snapshot has ended and this changes nothing, or the cluster was rebuilt from state older than the pin.
+      // Abort the snapshot. Either it has already ended and the abort is a no-op, or the cluster was rebuilt from state older
+      // than the pin.
       logger.warning('snapshot export abandoned', { snapshot: id, error })
       await catalog.change({ kind: 'abort', snapshot: id })
       return

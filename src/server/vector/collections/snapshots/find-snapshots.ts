@@ -22,7 +22,7 @@ const NAME_CHARS_MAX = 255
 export type CollectionRef = QualifiedName & {
   /** Milvus semantics: a new collection does not see the snapshots of a dropped one that had its name. */
   readonly hidesReplaced?: boolean
-  /** Set unless the caller is an administrator: the collection that had the name at the privilege check, or null if none had. */
+  /** The ID of the collection that had this name at the privilege check, or null if there was none. Unset for administrators. */
   readonly authorizedId?: number | null | undefined
 }
 /** `name` may also be the snapshot's id in decimal. */
@@ -31,7 +31,7 @@ export type SnapshotRef = CollectionRef & { readonly name: string }
 /** `state` must have been read after `collections`, so that it knows of every drop that they reflect. */
 export type Catalogs = { readonly collections: Collections; readonly state: CollectionSnapshotState }
 
-/** Milvus clients match on the beginnings of these messages. */
+/** Validates a name. Milvus clients match on the beginnings of these error messages. */
 export function checkName(what: 'snapshot' | 'collection', name: string): void {
   if (name.trim() === '') throw invalid(`${what} name should be not empty`)
   if (name.length > NAME_CHARS_MAX)
@@ -81,7 +81,10 @@ export function ownerOf(
   return dropped ?? (live === null ? null : { database: live.database, collection: live.name })
 }
 
-/** Null if no collection has the name. Throws if the name has passed to another one since the privilege check. */
+/**
+ * Returns null if no collection has the name. Throws if the name now belongs to a different collection than at the privilege
+ * check.
+ */
 export function liveCollection(collections: Collections, ref: CollectionRef): Collection | null {
   const live = collectionNamed(collections, ref.database, ref.collection)
   if (ref.authorizedId !== undefined && ref.authorizedId !== (live?.id ?? null))
@@ -98,7 +101,7 @@ export function snapshotsOf(
   const visible = state.snapshots.filter(isVisible)
   const own = visible.filter(({ collectionId }) => collectionId === live?.id)
   if (live !== null && ref.hidesReplaced === true) return own
-  // Grants on a database do not reach what a dropped database of the same name has left behind.
+  // Grants on a database do not cover the snapshots of a dropped database with the same name.
   const sinceMs =
     ref.authorizedId === undefined
       ? 0

@@ -11,7 +11,10 @@ import type { SnapshotContext } from './snapshot-context.ts'
 import { manifestObject, snapshotDirectory } from './snapshot-manifest.ts'
 
 const PARALLEL_CHECKS = 16
-/** Listing snapshots must work while the store does not, since it shows why exports fail. */
+/**
+ * The timeout of a check. Listing snapshots must work while the store is unavailable, because the listing shows why exports
+ * fail.
+ */
 const TIMEOUT_MS = 2_000
 const REFRESH_MS = 30_000
 

@@ -28,12 +28,12 @@ import {
 } from './snapshot-manifest.ts'
 import { inDirectory } from './snapshot-stores.ts'
 
-/** The records of one shard with sequences in [from, to). */
+/** The records of one shard with sequence numbers in [from, to). */
 export type InputSegment = {
   readonly from: number
   readonly to: number
   readonly weight: number
-  /** Batches of about one chunk, starting at sequence `first`, with keys relative to the shard. */
+  /** Yields batches of about one chunk each, starting at sequence number `first`. Keys are relative to the shard. */
   read(first: number): AsyncIterable<readonly RunRecord[]>
 }
 type InputShard = { readonly cut: PinnedHead; readonly segments: readonly InputSegment[] }

@@ -1,4 +1,7 @@
-/** Restores as a kind of job: one lane per shard, one copy task per segment, and one log entry that publishes the target. */
+/**
+ * Implements restores for the job runner. Each shard has an ordered list of copy tasks, one per segment, and one log entry
+ * publishes the target collection.
+ */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../../base/bytes.ts'
 import {
@@ -43,7 +46,10 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
   }
 }
 
-/** Null unless the job's snapshot is still being exported. Exports are queued, so a failing one delays those behind it. */
+/**
+ * Returns the export that the job waits for, or null if its snapshot is not being exported. Exports are queued, so a failing
+ * export delays those behind it.
+ */
 export function awaitedExport(state: CollectionSnapshotState, { source }: RestoreJob): Prerequisite | null {
   const own = source.kind === 'snapshot' ? visibleSnapshot(state, source.snapshot) : null
   if (own?.phase !== 'PENDING') return null

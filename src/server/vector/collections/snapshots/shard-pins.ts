@@ -1,8 +1,11 @@
-/** Releases the shard pins that no pending snapshot needs. A stale state is safe: it keeps more pins, and snapshots that it lacks lie beyond its horizon. */
+/**
+ * Releases the shard pins that no pending snapshot needs. A stale copy of the catalog is safe: it lists more snapshots as
+ * pending, and snapshots that it lacks have IDs of at least `horizon`, whose pins are kept.
+ */
 import { formatUnpin } from '../../../../vector/shard/snapshot-steps.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
-/** The collections that the sweep sends together, so that they share a quorum round. */
+/** The number of collections whose pins the sweep releases concurrently, so that the requests share a quorum round. */
 const SWEEP_BATCH = 32
 
 export async function releaseShardPins(
@@ -18,9 +21,9 @@ export async function releaseShardPins(
 }
 
 /**
- * A backup and a recovery from quorum loss take each group at a different moment. A shard can therefore hold a pin that the control
- * group has recorded as released, which would block compaction and the collection's removal for ever. Both start a new process, so
- * one pass per process finds every such pin.
+ * Releases shard pins that the control group has already recorded as released. They arise because a backup, or a recovery
+ * from quorum loss, captures each group at a different moment, and they would block compaction and the collection's removal
+ * forever. A restore and a recovery both start a new process, so one pass per process finds every such pin.
  */
 export class OrphanedPinSweep {
   readonly #context: SnapshotContext

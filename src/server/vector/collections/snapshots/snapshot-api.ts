@@ -103,7 +103,7 @@ export class SnapshotApi {
     }
   }
 
-  /** Null lists the snapshots of all collections. */
+  /** Lists the snapshots of one collection, or of all collections if `ref` is null. */
   async list(ref: CollectionRef | null): Promise<readonly SnapshotInfo[]> {
     const catalogs = await this.#read()
     const snapshots = ref === null ? catalogs.state.snapshots.filter(isVisible) : snapshotsOf(catalogs, ref)
@@ -141,7 +141,10 @@ export class SnapshotApi {
     return snapshot !== null
   }
 
-  /** Returns the pin's id. A TTL of 0 never expires. A pin that could not protect the snapshot's objects is refused. */
+  /**
+   * Returns the pin's id. A pin with a TTL of 0 never expires. Rejects if a pin could not keep the snapshot's objects from
+   * being deleted.
+   */
   async pin(ref: SnapshotRef, ttlSeconds: number): Promise<number> {
     checkSeconds('ttl_seconds', ttlSeconds, PIN_SECONDS_MAX)
     const snapshot = requireSnapshot(await this.#read(), ref)
@@ -184,7 +187,7 @@ export class SnapshotApi {
     return this.#jobInfo(state, job)
   }
 
-  /** By job ID: the collection whose snapshot the job restores, if both still exist. */
+  /** Maps each job ID to the collection whose snapshot the job restores, if the snapshot and the collection still exist. */
   async sourcesOfJobs(): Promise<ReadonlyMap<number, QualifiedName>> {
     const { state, collections } = await this.#read()
     const sources = new Map<number, QualifiedName>()
@@ -214,7 +217,8 @@ export class SnapshotApi {
     if (origin.kind === 'snapshot') {
       const snapshot = requireSnapshot(await this.#read(), origin)
       stores.requireUrl()
-      // The loss of an own snapshot is corruption, which the job reports and alerts on.
+      // Check only inherited snapshots. If this cluster created the snapshot, missing objects are corruption, which the job
+      // reports and alerts on.
       if (this.#inheritedFrom(snapshot) !== null) await this.#requireObjects(snapshot)
       return this.#ownSnapshot(snapshot)
     }
@@ -229,7 +233,8 @@ export class SnapshotApi {
       const stored = await readSnapshotManifest(source.store, epoch, null)
       checkSnapshotKey(stored, source.codec.key)
       const { manifest, digest } = stored
-      // A URL into this cluster's own directory must protect the snapshot from being dropped, as its name would.
+      // Treat the URL of one of this cluster's snapshots like its name, so that the restore protects the snapshot from being
+      // dropped.
       const own = visibleSnapshot(await catalog.read(), manifest.id)
       if (own !== null && this.#urlOf(own) === origin.url) return this.#ownSnapshot(own)
       return {

@@ -18,7 +18,7 @@ export type SnapshotInfo = {
   readonly createdMs: number
   /** Null while it is PENDING. */
   readonly storedBytes: number | null
-  /** Restores the snapshot in another cluster. */
+  /** The URL from which another cluster can restore the snapshot. */
   readonly url: string
   readonly pins: readonly { readonly id: number; readonly expiresMs: number | null }[]
   /** Set if the collection was dropped: when the snapshot will be deleted, unless it is pinned. */
@@ -33,7 +33,7 @@ export type RestoreInfo = {
   readonly id: number
   /** The name of the snapshot or backup. */
   readonly source: string
-  /** The target. */
+  /** The database and collection that the job restores into. */
   readonly database: string
   readonly collection: string
   readonly state: RestoreState
@@ -53,6 +53,6 @@ export type GarbageReport = {
   readonly referencedObjects: number
   readonly garbageObjects: number
   readonly garbageBytes: number
-  /** The first 1,000 names, relative to `location`. */
+  /** The names of the first 1,000 garbage objects, relative to `location`. */
   readonly garbage: readonly string[]
 }

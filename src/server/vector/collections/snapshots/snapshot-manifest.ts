@@ -34,7 +34,7 @@ const ROW_FORMAT = FORMAT_VERSIONS.shardRecord
 const MANIFEST_PREFIX = 'manifest-'
 const OBJECT_NAME = /^(?:manifest-([0-9a-f]{8})|runs\/([0-9a-f]{8})[0-9a-f]{16}\/[0-9a-f]{64})$/
 
-/** The records of a shard with sequences in [from, to). `run` is null if there are none. */
+/** The records of a shard with sequence numbers in [from, to). `run` is null if there are none. */
 export type Segment = { readonly from: number; readonly to: number; readonly run: Run | null }
 /** The segments cover [1, cut.next) without gaps. */
 export type ShardManifest = { readonly cut: PinnedHead; readonly segments: readonly Segment[] }
@@ -72,7 +72,10 @@ export function segmentRunId(epoch: number, shard: number, segment: number): str
   return hex(epoch) + hex(shard) + hex(segment)
 }
 
-/** The export attempt that wrote an object in a snapshot's directory. Null if no export writes such a name. */
+/**
+ * Returns the epoch (export attempt number) in the name of an object in a snapshot's directory. Null if no export writes
+ * such a name.
+ */
 export function epochOfObject(name: string): number | null {
   const match = OBJECT_NAME.exec(name)
   return match === null ? null : Number.parseInt(match[1] ?? (match[2] as string), 16)
@@ -146,7 +149,10 @@ export function checkSnapshotKey(
     })
 }
 
-/** The chunk codec is shared with backups, and reports corruption with advice that applies only to them. */
+/**
+ * Converts a backup corruption error to a snapshot error. The chunk codec is shared with backups, and its advice applies
+ * only to them.
+ */
 export function asSnapshotError(error: unknown): unknown {
   if (!(error instanceof StorageError) || error.name !== 'backupDamaged') return error
   return storageError('snapshotCorrupt', { message: error.message, context: error.context })

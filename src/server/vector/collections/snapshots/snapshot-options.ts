@@ -3,7 +3,7 @@
 export type SnapshotOptions = {
   /** URL of the object store that all nodes share. */
   readonly store: string | null
-  /** URL of the data directory, which is the store of a single node that has no other. */
+  /** URL of the data directory. A single-node cluster stores snapshots there if `store` is null. */
   readonly localStore: string | null
   /** How long the snapshots of a dropped collection are kept. */
   readonly keepDroppedMs: number

@@ -19,9 +19,12 @@ import type { SnapshotContext } from './snapshot-context.ts'
 
 const POLL_MS = 1_000
 const PARALLEL_EXPORTS = 2
-/** The leader restarts another node's export when that has not reported for this long. */
+/** The leader restarts another node's export if that node has sent no heartbeat for this long. */
 const TAKEOVER_MS = 5_000
-/** Catches what a former leader wrote late. Drops, failed exports and leader changes trigger a collection at once. */
+/**
+ * The interval of periodic garbage collection, which removes objects that a former leader wrote late. Drops, failed exports
+ * and leader changes trigger garbage collection immediately.
+ */
 const GC_INTERVAL_MS = 3_600_000
 
 export type ReconcilerSources = {
@@ -134,7 +137,7 @@ export class CollectionSnapshotReconciler {
     } finally {
       this.#exporting.delete(id)
       const snapshot = current()
-      // Only a first attempt that committed leaves no garbage.
+      // Request garbage collection unless the first export attempt committed, because failed attempts leave objects behind.
       if (snapshot?.phase !== 'COMMITTED' || snapshot.epoch > 1) this.#requestGc()
     }
   }
@@ -147,7 +150,7 @@ export class CollectionSnapshotReconciler {
   async #expire(signal: AbortSignal): Promise<void> {
     const { catalog, clock, options } = this.#context
     await catalog.change({ kind: 'expire', keepDroppedMs: options.keepDroppedMs })
-    // The group's logical time may lag this node's clock, in which case nothing has expired yet.
+    // Wait before retrying: the group's logical time may lag this node's clock, in which case nothing has expired yet.
     await pause(clock, POLL_MS, signal)
   }
 

@@ -74,7 +74,7 @@ export class CollectionSnapshotService {
     this.#reconciler.start()
   }
 
-  /** Resolves when no call to an object store is in flight. The next leader resumes what was running. */
+  /** Resolves when no call to an object store is in flight. The next leader resumes the interrupted work. */
   stop(): Promise<void> {
     this.#stopping.abort(storageError('nodeDraining'))
     this.#reconciler.stop()

@@ -12,7 +12,10 @@ import type { BackupWorld } from '../../../backup/backup-options.ts'
 import type { StorageMonitor } from '../../../monitoring/storage-monitor.ts'
 import type { SnapshotOptions } from './snapshot-options.ts'
 
-/** A few MiB, which the space budget's slack absorbs. */
+/**
+ * The number of chunks written between free space checks. They total a few MiB, which fits in the safety margin of the disk
+ * space budget.
+ */
 const CHUNKS_PER_SPACE_CHECK = 8
 
 export type StoreSources = {
@@ -45,7 +48,10 @@ export class SnapshotStores {
     return options.store ?? (cluster()?.nodes.length === 1 ? options.localStore : null)
   }
 
-  /** Whether the cluster `ownerId` may delete its objects from under this one. No other cluster uses this node's data directory. */
+  /**
+   * Whether `ownerId` is another cluster, which may delete its snapshot objects while this cluster uses them. Always false
+   * if the store is this node's data directory, which no other cluster uses.
+   */
   isOwnedElsewhere(ownerId: string): boolean {
     return this.#sources.options.store !== null && ownerId !== this.clusterId
   }
@@ -59,7 +65,7 @@ export class SnapshotStores {
     })
   }
 
-  /** Throws if there is no store, or if it is the data directory and that was full at the last check. */
+  /** Throws if there is no store, or if the store is the data directory and the disk was full at the last check. */
   assertWritable(): void {
     const { options, storage } = this.#sources
     this.requireUrl()

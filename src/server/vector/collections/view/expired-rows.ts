@@ -7,7 +7,7 @@ import type { Condition, Filter } from '../../../../vector/filter/plan.ts'
 import { gatherRows } from '../../../../vector/gather-rows.ts'
 import type { Expiry } from '../view-messages.ts'
 
-/** Passes the rows that pass `filter` and have not expired. A row without an expiry time never expires. */
+/** Returns a filter for the rows that match `filter` and have not expired. A row without an expiry time never expires. */
 export function withoutExpired(filter: Filter | null, { field, nowMs }: Expiry): Filter {
   const low = BigInt(Math.floor(nowMs)) * 1_000n + 1n
   const isLater: Condition = {
@@ -26,7 +26,7 @@ export function withoutExpired(filter: Filter | null, { field, nowMs }: Expiry):
   }
 }
 
-/** `rows` include the expiry field. */
+/** Returns the rows that have not expired. `rows` must include the expiry field. */
 export function unexpiredRows(rows: Rows, expiry: Expiry): Rows {
   return gatherRows(rows, rowsOfBits(evaluateFilter(withoutExpired(null, expiry), rows), rows.count))
 }

@@ -16,9 +16,12 @@ import {
 import { NO_ROW } from '../../../../vector/view/key-index.ts'
 
 const BATCH_ROWS_MAX = 4_000
-/** Bounds the memory of a batch or sample, and the time for which gathering it delays searches. */
+/**
+ * The maximum number of vector components in a batch or sample. It bounds memory use and the time for which gathering the
+ * vectors delays searches.
+ */
 const BATCH_NUMBERS_MAX = 1_000_000
-/** Rows sampled from the base, to check that it is still searched well. */
+/** The maximum number of rows sampled from the index that a build extends, to check that their recall is still good. */
 const BASE_SAMPLE_ROWS_MAX = 500
 
 export type IndexContents = {
@@ -45,7 +48,7 @@ export function contentsOf(indexed: IndexedField, base: IndexLabels | null, end:
   rows.set(added, first)
   ids.set(base?.ids ?? [])
   const batchRows = Math.min(BATCH_ROWS_MAX, Math.ceil(BATCH_NUMBERS_MAX / field.dimension))
-  // The quantiser is trained on the whole segment, because later builds keep it.
+  // For a new index, the quantiser's training sample covers the whole segment, because later builds reuse the quantiser.
   const sample =
     base === null ? sampleOf(living, batchRows) : sampleOf(known, Math.min(batchRows, BASE_SAMPLE_ROWS_MAX))
   const vectorsOf = (wanted: Uint32Array): Float32Array =>
@@ -70,7 +73,7 @@ export function contentsOf(indexed: IndexedField, base: IndexLabels | null, end:
   }
 }
 
-/** Evenly spaced. */
+/** Returns at most `lengthMax` evenly spaced elements of `rows`. */
 export function sampleOf(rows: Uint32Array, lengthMax: number): Uint32Array {
   const length = Math.min(rows.length, lengthMax)
   return Uint32Array.from({ length }, (_, at) => rows[Math.floor((at * rows.length) / length)] as number)

@@ -5,7 +5,7 @@ import { INDEX_METRICS, type IndexMetric } from '../../../../env/nearest-index.t
 import type { HybridTime } from '../../../../vector/hybrid-time.ts'
 
 type Common = {
-  /** In hexadecimal. */
+  /** The shard id, in hexadecimal. */
   readonly shard: string
   readonly field: number
   readonly metric: IndexMetric
@@ -14,9 +14,9 @@ type Common = {
 }
 
 export type CurrentIndexFile = Common & {
-  /** The sequence at which the segment starts. */
+  /** The sequence number at which the segment starts. */
   readonly start: number
-  /** The sequence of the last batch applied before the build. */
+  /** The sequence number of the last batch applied before the build. */
   readonly sequence: number
 }
 
@@ -37,7 +37,10 @@ const NAME = /^([0-9a-f]{20})-(\d+)-(\d+)-([A-Z0-9]+)-(\d+)-(\d+)-(\d+)-([0-9a-f
 const VECTOR_FILE_NAME = /^([0-9a-f]{20})-\d+\.vectors$/
 const NO_FINGERPRINT = '0'.repeat(16)
 
-/** A current name is a legacy name that covers no rows, so an earlier release deletes the file after a rollback. */
+/**
+ * Formats a file name. An earlier release parses a current name as a legacy index that covers no rows, so it deletes the
+ * file after a rollback.
+ */
 export function formatIndexFile(file: IndexFile): string {
   const { shard, field, metric, count } = file
   const parts =

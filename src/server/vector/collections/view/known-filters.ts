@@ -4,7 +4,10 @@ import type { Filter } from '../../../../vector/filter/plan.ts'
 import type { Schema } from '../../../../vector/schema.ts'
 
 const FILTERS_MAX = 64
-/** Longer filters are value lists that rarely repeat, and their plans use as much memory as many rows. */
+/**
+ * The maximum length of a cached expression. Longer ones are value lists that rarely repeat, and their plans use as much
+ * memory as many rows.
+ */
 const KEPT_CHARS_MAX = 1_024
 
 export class KnownFilters {

@@ -13,7 +13,7 @@ import type { Segment } from '../../../../vector/view/segment.ts'
 import type { IndexFile } from './index-file-name.ts'
 import { RecallCheck } from './recall-check.ts'
 
-/** An index with more dead rows than this share is replaced instead of extended. */
+/** An index is rebuilt instead of extended if more than this fraction of its rows are dead. */
 const DEAD_SHARE_MAX = 1 / 3
 
 export class OpenIndex {
@@ -23,10 +23,10 @@ export class OpenIndex {
   #indexed: IndexedField
   #labels: IndexLabels
   #check: RecallCheck
-  /** `livingCount` as of this number of dead rows in the segment. */
+  /** Caches `livingCount`. It is valid while the segment has `deadCount` dead rows. */
   #living = { count: 0, deadCount: -1 }
 
-  /** `selfRecall` is null for a file from an earlier start, whose recall was not stored. */
+  /** `selfRecall` is null for a file built before the last restart, because recall is not persisted. */
   constructor(
     file: IndexFile,
     index: NearestIndex,
@@ -64,7 +64,10 @@ export class OpenIndex {
     return this.#living.count
   }
 
-  /** Whether the index needs a successor. A legacy IP index cannot tell which queries it answers poorly. */
+  /**
+   * Whether the index must be rebuilt: too many of its rows are dead, or it is a legacy inner product index, which cannot
+   * detect the queries that it answers poorly.
+   */
   get isStale(): boolean {
     const { file } = this
     return (
@@ -72,7 +75,10 @@ export class OpenIndex {
     )
   }
 
-  /** The number of labels to look up for `count` rows, because compaction has removed the rows of some labels. */
+  /**
+   * Returns how many labels to look up to get `count` rows. It can exceed `count`, because compaction removes the rows of
+   * some labels.
+   */
   widen(count: number): number {
     return Math.ceil(count * Math.max(1, this.file.count / Math.max(1, this.#labels.mappedCount)))
   }
@@ -97,7 +103,7 @@ export class OpenIndex {
     this.#labels = { ...this.#labels, covered: end, skipped: new Uint32Array() }
   }
 
-  /** Follows the segment to its compacted copy, whose rows had the numbers `kept`. */
+  /** Switches the index to the compacted copy of its segment. `kept` holds the old numbers of the remaining rows. */
   renumber(segment: Segment, kept: Uint32Array): void {
     this.#indexed = { ...this.#indexed, segment }
     this.#labels = renumberLabels(this.#indexed, this.#labels, kept)
@@ -109,7 +115,7 @@ export class OpenIndex {
     this.#index.close()
   }
 
-  /** Overwrites `labels` with the rows. */
+  /** Translates labels to row numbers in place, overwriting `labels`. */
   #proposalOf(labels: Uint32Array): Proposal {
     const { rows, covered, skipped } = this.#labels
     let count = 0

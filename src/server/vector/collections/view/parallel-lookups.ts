@@ -1,11 +1,11 @@
 /**
- * Runs the first index lookups of several searches together, so that the index can spread them over threads. Each search then runs
- * as usual, and finds its candidates ready. The views must not change in between.
+ * Runs the first index lookups of several searches together, so that the index can spread them over threads. Each search
+ * then runs as usual and uses the precomputed candidates. The views must not change between the lookups and the searches.
  */
 import type { Lookup, Proposal, Proposer } from '../../../../vector/view/search-segment.ts'
 
 export type PlannedSearch = {
-  /** Searches with equal values have interchangeable proposers. */
+  /** Searches with the same key have interchangeable proposers. */
   readonly proposerKey: string
   readonly proposer: Proposer
   readonly lookups: readonly Lookup[]
@@ -13,7 +13,10 @@ export type PlannedSearch = {
 
 type Group = { readonly proposer: Proposer; readonly lookups: [Lookup, ...Lookup[]] }
 
-/** Returns a proposer for each search that gives the same answers as its own. */
+/**
+ * Returns, for each search, a proposer that serves precomputed candidates. Its results equal those of the search's original
+ * proposer.
+ */
 export function lookUpTogether(searches: readonly PlannedSearch[], threads: number): Proposer[] {
   const proposals = new Map<Lookup, Proposal>()
   for (const { proposer, lookups } of groupsOf(searches)) {
@@ -26,7 +29,7 @@ export function lookUpTogether(searches: readonly PlannedSearch[], threads: numb
   return searches.map(({ proposer, lookups }) => ({
     costOf: proposer.costOf,
     propose: (segment, field, metric, vector, count) => {
-      // All vectors of a search are parts of one buffer.
+      // All query vectors of a search share one buffer, so the byte offset identifies a vector.
       const lookup = lookups.find(
         (one) =>
           one.segment === segment && one.count === count && one.vector.byteOffset === vector.byteOffset,
@@ -36,7 +39,7 @@ export function lookUpTogether(searches: readonly PlannedSearch[], threads: numb
   }))
 }
 
-/** One call of an index takes several vectors, but only one candidate count. */
+/** Groups the lookups that can share one index call, which takes several vectors but only one candidate count. */
 function groupsOf(searches: readonly PlannedSearch[]): Iterable<Group> {
   const groups = new Map<string, Group>()
   for (const { proposerKey, proposer, lookups } of searches)

@@ -15,7 +15,7 @@ const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const PLACE = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
 const NUMBERS = Array.from({ length: 100 }, (_, row) => row)
 const EXPANSION = 200
-/** The number of candidates that a search requests from a healthy index at that expansion. */
+/** The number of candidates that the test's searches request from a healthy index. */
 const CANDIDATES = 400
 const vectorOf = (row: number): Uint8Array => new Uint8Array(Float32Array.of(row).buffer)
 

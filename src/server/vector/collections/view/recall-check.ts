@@ -16,7 +16,10 @@ const BASE_EXPANSION = 200
 const FACTORS = [1, 4, 16]
 /** The work of one step, in searches at the base expansion. */
 const STEP_SEARCHES = 25
-/** Candidates come best first, so a better row than the query's own is among the first. */
+/**
+ * The number of leading candidates to compare. Candidates are sorted best first, so any row that scores better than the
+ * query's own row is among them.
+ */
 const COMPARED_CANDIDATES = 20
 
 /** Returns the rows that an index proposes when it examines `expansion` candidates, best first. */
@@ -27,7 +30,10 @@ export class RecallCheck {
   readonly #segment: Segment
   readonly #graph: Graph
   readonly #sample: Uint32Array
-  /** Under IP, what the check subtracts from a vector to make its query. */
+  /**
+   * For the inner product metric, the shared offset that the check subtracts from a vector to form its query. Null if there
+   * is none.
+   */
   readonly #offset: Float64Array | null
   /** The expansion factors that are not yet ruled out, ascending. */
   readonly #factors: number[]
@@ -35,7 +41,10 @@ export class RecallCheck {
   #pending: number[]
   #missed: number[] = []
 
-  /** The index holds `rows`. `selfRecall`: what its builder measured at the base expansion, if known. */
+  /**
+   * `rows` are the rows in the index. `selfRecall` is the recall that the index builder measured at the base expansion, if
+   * known.
+   */
   constructor(lookUp: Lookup, segment: Segment, graph: Graph, rows: Uint32Array, selfRecall: number | null) {
     const isSuspect = selfRecall !== null && selfRecall < SELF_RECALL_MIN
     this.#lookUp = lookUp
@@ -46,7 +55,8 @@ export class RecallCheck {
     this.#sample = sampleOf(rows, SAMPLE_ROWS_MAX)
     this.#offset =
       graph.metric === 'IP' ? sharedOffset(this.#numbersOf(this.#sample), graph.field.dimension) : null
-    // An index whose first sample had no offset is not centred, and its builder's result then proves nothing.
+    // Trust the builder's recall only if the vectors share no offset. If the build's first sample missed the offset, the index is
+    // not centred and that recall is meaningless.
     const isProven = selfRecall !== null && !isSuspect && this.#offset === null
     this.#pending = isProven ? [] : [...this.#sample]
   }
@@ -74,7 +84,10 @@ export class RecallCheck {
     }
   }
 
-  /** Any candidate that is as near counts: vectors may be equal, and a longer one has a larger inner product. */
+  /**
+   * Whether a search for the row's vector finds the row, or another that scores at least as well: vectors may be equal, and
+   * a longer one has a larger inner product.
+   */
   #finds(row: number, expansion: number): boolean {
     const { field, metric } = this.#graph
     const table = this.#segment.vectorsOf(field.id)?.table
@@ -83,7 +96,7 @@ export class RecallCheck {
     const own = Uint32Array.of(row)
     const vector = table.gather(own)
     const rows = this.#lookUp(toNumbers(field.type, vector), expansion)
-    // Without candidates, a search scans the segment.
+    // A lookup without candidates counts as a success, because a search then scans the segment.
     if (rows.length === 0 || rows.includes(row)) return true
     const [ownScore = 0] = table.scores(metric, vector, own)
     return table.scores(metric, vector, rows).some((score) => !isCloser(metric, ownScore, score))

@@ -61,7 +61,7 @@ test('an index survives a restart after compaction has merged, reordered and rem
   assert.deepEqual(proposedKeys(indexes, view, 100).slice(46, 50), [48n, 49n, 60n, 61n])
 })
 
-test('a row whose vector is not the indexed one is scanned after a restart', async () => {
+test('after a restart, a row whose vector differs from the indexed vector is scanned', async () => {
   const world = createWorld()
   await world.buildOnce([insertion(0, 5), insertion(5, 6), insertion(6, ROWS)])
   const { indexes, view } = world.begin([insertion(0, 5), insertion(5, 6, 0xff), insertion(6, ROWS)])
@@ -75,7 +75,7 @@ test('a row whose vector is not the indexed one is scanned after a restart', asy
   assert.deepEqual([...scores], [0])
 })
 
-test('segments start where they did before the restart, so each index finds its rows', async () => {
+test('segment boundaries are the same after a restart, so each index finds its rows', async () => {
   const world = createWorld()
   const batches = [insertion(0, ROWS), insertion(ROWS, 2 * ROWS)]
   const first = world.begin([])
@@ -142,7 +142,7 @@ test('an index serves a compacted segment until its successor is ready', async (
   assert.notDeepEqual([...world.files], before)
 })
 
-test('a segment is compacted only after its build, whose index then follows the rows', async () => {
+test('compaction of a segment waits for its index build, and the index is then renumbered', async () => {
   const world = createWorld()
   const { indexes, view } = world.begin([insertion(0, 2 * ROWS)])
   settle(indexes)
@@ -158,7 +158,7 @@ for (const [reader, deleted] of [
   ['an index build', 0],
   ['the compaction of a segment', ROWS],
 ] as const)
-  test(`${reader} that meets a corrupt vector file marks the view and builds no index`, async () => {
+  test(`${reader} that reads a corrupt vector file marks the view corrupt and builds no index`, async () => {
     const world = createWorld()
     const logger = createSimLog(createScheduler()).logger('node')
     const files = new VectorFiles(
@@ -186,7 +186,7 @@ test('an index is removed if its rows are never loaded after a restart', async (
   assert.equal(world.files.size, 0)
 })
 
-test('an index is removed with most of its rows, or when the collection drops it', async () => {
+test('an index is removed when most of its rows are deleted, or when the collection drops it', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
   view.apply({ sequence: 2, time: 2n, batch: deletion(0, ROWS - 10) })
@@ -252,7 +252,7 @@ test('a failed index build is retried with backoff', async () => {
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
 })
 
-test('a large load is indexed in steps that end with a record, and each step serves searches', async () => {
+test('a large load is indexed in steps that end at record boundaries, and each step serves searches', async () => {
   const world = createWorld()
   const batches = [0, 100, 200, 300, 400].map((from) => insertion(from, from + 100))
   const { indexes } = world.begin(batches, { stepRows: 150 })
@@ -279,7 +279,7 @@ test('no build starts while the rows of a stored index are still being loaded', 
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
 })
 
-test('distorted codes are discarded: the quantiser is retrained, and then omitted', async () => {
+test('if quantisation distorts the vectors, the quantiser is retrained, and then disabled', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
   view.apply({ sequence: 2, time: 2n, batch: insertion(ROWS, ROWS + 10) })

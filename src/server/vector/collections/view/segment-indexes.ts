@@ -37,9 +37,12 @@ import {
 import { OpenIndex } from './open-index.ts'
 import { RowPace } from './row-pace.ts'
 
-/** When an index pays off. The unit is the time that a scan takes for one vector component, about 0.4 ns. */
+/**
+ * The thresholds at which an index is worth building and using. Costs are in units of the time to scan one vector component,
+ * about 0.4 ns.
+ */
 export type IndexThresholds = {
-  /** A segment gets its first index at this many components. */
+  /** A segment gets its first index once it holds this many vector components. */
   readonly restNumbersMin: number
   /** One build adds about this many rows at most, so that searches use the finished part of a large load and a restart keeps it. */
   readonly stepRows: number
@@ -52,13 +55,22 @@ const THRESHOLDS: IndexThresholds = {
   stepRows: 131_072,
   searchCostOf: (count, dimension) => (count + 16) * (6_000 + 2 * dimension),
 }
-/** Unindexed rows are added to an existing index from this share of `restNumbersMin` on, where scanning them costs as much as a search. */
+/**
+ * An existing index is extended once the unindexed rows reach this fraction of `restNumbersMin`. At that size, scanning them
+ * costs as much as an index search.
+ */
 const BESIDE_SHARE = 1 / 8
-/** They must also be this share of the indexed rows, because the whole file is rewritten. */
+/**
+ * To extend an index, the unindexed rows must also reach this fraction of the indexed rows, because the whole file is
+ * rewritten.
+ */
 const REST_SHARE_MIN = 1 / 256
-/** While rows keep arriving, a build waits for five seconds' worth of them. */
+/** While rows keep arriving, a build waits until the rows of this many polls (five seconds) are unindexed. */
 const BUSY_POLLS_MIN = 20
-/** It also waits for a minute's worth, or for this share of the indexed rows if that is less. */
+/**
+ * While rows keep arriving, extending an index also waits for the rows of this many polls (one minute), or for
+ * `BUSY_REST_SHARE` of the indexed rows if that is less.
+ */
 const BUSY_POLLS_MAX = 240
 const BUSY_REST_SHARE = 1 / 16
 /** The backoff after a failed build, in polls. It starts at ten seconds and doubles up to about twenty minutes. */
@@ -79,12 +91,15 @@ type Ready = { readonly number: number; readonly index: OpenIndex }
 type Tracked = {
   readonly view: ShardView
   graphs: readonly Graph[]
-  /** By segment and field. */
+  /** The open indexes, keyed by segment and field. */
   readonly ready: Map<string, Ready>
   /** Index files from before the restart whose rows are not all loaded yet. */
   waiting: readonly IndexFile[]
   readonly pace: RowPace
-  /** How to build next where 8-bit codes distorted the vectors, by segment and field: with a new quantiser, or without codes. */
+  /**
+   * The strategy for the next build after 8-bit quantisation distorted the vectors: retrain the quantiser, or do not
+   * quantise. Keyed by segment and field.
+   */
   readonly fallbacks: Map<string, 'retrain' | 'unquantized'>
 }
 
@@ -142,7 +157,10 @@ export class SegmentIndexes {
     if (tracked !== undefined) this.#takeWaiting(tracked, false)
   }
 
-  /** `isIdle`: no more rows are arriving, so a legacy file whose rows are still missing is obsolete. */
+  /**
+   * Opens the index files from before the restart whose rows are now loaded. If `isIdle`, no more rows are arriving, so a
+   * legacy file whose rows are still missing is obsolete.
+   */
   #takeWaiting(tracked: Tracked, isIdle: boolean): void {
     const { view } = tracked
     tracked.waiting = tracked.waiting.filter((file) => {
@@ -180,7 +198,7 @@ export class SegmentIndexes {
       const index = indexOf(tracked, segment, { field, metric })
       const factor = index?.check.expansionFactor ?? null
       if (index === null || factor === null) return null
-      // The caller's estimate does not know of the labels whose rows compaction has removed.
+      // Compare the costs again: the caller's estimate ignores the extra lookups for labels whose rows compaction has removed.
       const widened = index.widen(count)
       const scanned = tracked.view.segments[segment] as Segment
       if (widened > count && searchCostOf(widened, field.dimension) > scanCost(scanned, scanned.count, field))
@@ -235,7 +253,7 @@ export class SegmentIndexes {
     }
   }
 
-  /** Advances one unfinished check by a step. */
+  /** Advances one unfinished recall check by a step. */
   #checkRecall(): void {
     for (const { view, ready } of this.#shards.values())
       for (const { index } of ready.values()) {
@@ -253,7 +271,7 @@ export class SegmentIndexes {
       }
   }
 
-  /** Removes the indexes that the collection no longer defines, and stale ones whose segment is too small for a successor. */
+  /** Removes the indexes that the collection no longer defines, and stale indexes whose segment is now too small to index. */
   #removeUnused(tracked: Tracked): void {
     for (const { number, index } of tracked.ready.values()) {
       const graph = graphOf(tracked, index.file)
@@ -306,7 +324,7 @@ export class SegmentIndexes {
       sequence: view.sequence,
     }
     const name = formatIndexFile(file)
-    // An index from before the restart may be adopted during the build.
+    // The build becomes unnecessary if an index file from before the restart is opened while it runs.
     const isNeeded = (): boolean =>
       this.#shards.get(shard) === tracked &&
       !view.isCorrupt &&
@@ -336,7 +354,7 @@ export class SegmentIndexes {
           error,
           failures: this.#failures,
         })
-        // The base is corrupt, so the next build starts from scratch.
+        // The index being extended is corrupt. Remove it, so that the next build starts from scratch.
         if (base !== null && isCorruption(error)) this.#remove(tracked, number, base)
       })
       .finally(() => {
@@ -345,7 +363,7 @@ export class SegmentIndexes {
       })
   }
 
-  /** Opens a file as the index of a segment. `selfRecall` is null for a file from an earlier start. */
+  /** Opens a file as the index of a segment. `selfRecall` is null for a file built before the last restart. */
   #adopt(
     tracked: Tracked,
     file: IndexFile,
@@ -369,11 +387,11 @@ export class SegmentIndexes {
     const index = view.unlessCorrupt(
       () => new OpenIndex(file, opened, indexed, labelsOf(indexed, opened), selfRecall),
     )
-    // The reloaded view adopts the file.
+    // The view is corrupt. Keep the file, which is opened again after the view is reloaded.
     if (index === null) return opened.close()
     const place = placeOf(number, field.id)
     const before = tracked.ready.get(place)?.index
-    // A crash can leave both an index and its successor.
+    // A crash can leave both an index and its replacement. Keep the one with more live rows.
     const isWorse = selfRecall === null && before !== undefined && index.livingCount < before.livingCount
     const [kept, dropped] = isWorse ? [before, index] : [index, before]
     tracked.ready.set(place, { number, index: kept })

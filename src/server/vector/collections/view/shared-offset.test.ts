@@ -1,4 +1,7 @@
-/** Inner products over a real graph: the recall check must notice when an offset makes the graph useless, because the build did not sample it. */
+/**
+ * Inner product search on a real HNSW graph. The recall check must detect a shared vector offset that the build's sample
+ * missed, which makes the graph useless.
+ */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

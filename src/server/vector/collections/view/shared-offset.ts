@@ -3,10 +3,10 @@
  * neighbours, so a graph can answer queries near the offset and still miss the best rows of every other query.
  */
 
-/** The mean counts as an offset if it holds this share of the vectors' squared length. */
+/** The mean vector counts as an offset if it accounts for at least this fraction of the vectors' squared length. */
 const OFFSET_SHARE_MIN = 0.8
 
-/** Returns the mean of the vectors, which lie side by side, or null if it does not dominate them. */
+/** Returns the mean of the concatenated `vectors`, or null if it is too small to count as an offset. */
 export function sharedOffset(vectors: Float32Array, dimension: number): Float64Array | null {
   const count = vectors.length / dimension
   if (count === 0) return null

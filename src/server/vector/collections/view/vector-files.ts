@@ -1,8 +1,8 @@
 /**
  * Creates the files in which views keep original vectors, and records their failures.
  *
- * Failure model: after a failed write, new vectors stay in memory until `resume`. Corruption marks the view, and shard-feeds.ts
- * reloads it.
+ * Failure model: after a failed write, new vectors stay in memory until `resume`. A corrupt file marks the view as corrupt,
+ * and shard-feeds.ts reloads it.
  */
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { Logger } from '../../../../env/logger.ts'

@@ -2,8 +2,8 @@
  * Holds the in-memory views of loaded shards and serves requests on them. Runs in a worker thread
  * (runtime/collections-worker.ts), or inline in the simulator.
  *
- * Failure model: an invalid request gets an error reply, and so does one that meets a corrupt vector file. Any other exception is a bug or undetected
- * corruption; if it occurs while rows are being applied, the view is no longer valid.
+ * Failure model: an invalid request gets an error reply, and so does one that reads a corrupt vector file. Any other
+ * exception is a bug or undetected corruption; if it occurs while rows are being applied, the view is no longer valid.
  */
 
 import assert from 'node:assert/strict'
@@ -138,7 +138,7 @@ export class ViewHost {
     )
   }
 
-  /** Null: the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
+  /** Returns null if the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
   #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
     if (request.kind !== 'search' || request.sparse !== undefined) return null
     if (request.groupBy !== null || request.bounds !== null) return null
@@ -155,7 +155,7 @@ export class ViewHost {
       )
       return { proposerKey: `${request.expansion}/${shard}`, proposer, lookups, allowed }
     } catch {
-      // `ask` meets the same error, and reports it to this read alone.
+      // Ignore the error here. `ask` hits it again and fails only this read.
       return null
     }
   }
@@ -282,7 +282,7 @@ function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest
     expansion,
     bounds,
     fields: fieldsOf(hosted, request.fields),
-    // Last: fields that follow a leading spread take V8's slow path.
+    // Keep the spread last: properties that follow a leading spread take V8's slow path.
     ...choiceOf(hosted, request.choice),
   }
 }

@@ -1,4 +1,7 @@
-/** Writes the administrative calls of the Milvus port to the audit log. Denials and changes of users record themselves. */
+/**
+ * Writes the administrative calls of the Milvus port to the audit log. Permission denials and changes to users are logged
+ * where they occur.
+ */
 import { PermissionDenied } from '../../../../milvus/status.ts'
 import type { Call } from '../call.ts'
 
@@ -48,7 +51,7 @@ export function objectOf(
   return { database, target: name === '' ? database : `${database}.${name}` }
 }
 
-/** A denial names the database in a gRPC trailer, whose size is limited. */
+/** Truncates a name, because a permission error carries the database name in a gRPC trailer, whose size is limited. */
 function shorten(name: unknown): string {
   return typeof name === 'string' ? name.slice(0, 255).toWellFormed() : ''
 }

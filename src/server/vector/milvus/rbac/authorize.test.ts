@@ -56,7 +56,7 @@ test('every method declares its privilege', () => {
   )
 })
 
-test('the check follows an alias that this node has not seen move', async () => {
+test('the privilege check uses the current target of an alias, even if the local catalog is stale', async () => {
   const resolve = authorized('Search', (call) => describedCollection(call, ALIASED))
   const grants = [grant('Search')]
   await assert.rejects(
@@ -83,7 +83,7 @@ function withLaggingGrants(call: Call, stale: object, current: object, grants: r
   return { ...call, principal, access } as unknown as Call
 }
 
-test('a catalog in which a name has a new owner is not checked against older grants', async () => {
+test('a catalog in which a collection name was reused is not checked against older grants', async () => {
   const request = { db_name: '', collection_name: 'mine' }
   const old = catalogWith(MINE)
   const reused = { ...old, version: 2, accessRevision: 2 }
@@ -107,7 +107,7 @@ test('a catalog in which a name has a new owner is not checked against older gra
   assert.equal(await authorized('Search', learning)(call, request), old)
 })
 
-test('newer grants are not checked against a catalog in which the name has its old owner', async () => {
+test('newer grants are not checked against a catalog from before a collection was renamed', async () => {
   const [old, renamed] = [catalogWith(MINE), { ...catalogWith(MINE), version: 5 }]
   const state = { revision: 2, catalogVersion: 5 }
   const grants = [grant('Search', 'theirs')]
@@ -116,7 +116,7 @@ test('newer grants are not checked against a catalog in which the name has its o
   assert.equal(await staleRead(call, { db_name: '', collection_name: 'theirs' }), renamed)
 })
 
-test('a change names the ID of the collection that was checked, from cluster version 4', async () => {
+test('from cluster version 4, a catalog change carries the ID of the authorized collection', async () => {
   const proposedIds = async (clusterVersion: number): Promise<unknown> => {
     const known = catalogWith(MINE)
     const catalog = { known, read: async () => known, change: async (_: unknown, id?: number) => id }
@@ -170,7 +170,7 @@ test('an ID does not bypass a grant, and a method without a declared privilege i
     await assert.rejects(authorized(method, echo)(call, request), PermissionDenied, method)
 })
 
-test('a restore needs a privilege in another target database, and may not add privileges on the rows', async () => {
+test('a restore needs a privilege in a different target database, and cannot escalate access to the rows', async () => {
   const restore = (target_db_name: string, ...grants: Grant[]): Promise<object> =>
     authorized('RestoreSnapshot', echo)(callWith(grants), {
       db_name: '',
@@ -242,7 +242,7 @@ test('snapshots and restore jobs of other collections are hidden', async () => {
   await assert.rejects(run('GetRestoreSnapshotState', { job_id: '1' }), /restore job not found/)
 })
 
-test('the right to restore a collection reveals its restore jobs only within its database', async () => {
+test('the privilege to restore a collection shows its restore jobs only within its database', async () => {
   const jobs = ['default', 'other'].map((database, id) => ({ id, database, collection: 'copy' }))
   const snapshots = {
     job: async (id: number) => jobs[id],
@@ -257,7 +257,7 @@ test('the right to restore a collection reveals its restore jobs only within its
   await assert.rejects(stateOf('1'), /restore job not found/)
 })
 
-test('a member of a group has no effect below its level', () => {
+test('a privilege in a group has no effect if the group is granted on a narrower scope than it needs', () => {
   const levels = (one: Grant): boolean[] => {
     const rights = new Rights([one], [])
     return [

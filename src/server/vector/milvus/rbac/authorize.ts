@@ -2,8 +2,8 @@
  * Authenticates a call and enforces `METHOD_PRIVILEGES`.
  *
  * Failure model: a denial does not depend on whether the object exists. Every catalog that a method reads is checked first,
- * so an alias that moves during the call cannot lead it to another user's collection. A node learns of the catalog and of
- * the grants separately, and never checks one against a copy of the other in which a name means another object.
+ * so an alias that moves during the call cannot lead it to another user's collection. A node refreshes its copies of the
+ * catalog and the grants separately, and checks a privilege only when names refer to the same objects in both.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -61,7 +61,7 @@ async function callAuthorized(
   const checked = new CheckedCatalog(call, requireMet)
   const { known } = catalog
   if (agreesWithGrants(call, known) && isMet(known)) checked.accept(known)
-  // The grant or the alias may have been created a moment ago, through another node.
+  // Reread before denying: the grant or the alias may have just been created through another node.
   else await checked.reread()
   if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
   const named = request as OfCollection
@@ -73,7 +73,7 @@ async function callAuthorized(
   )
 }
 
-/** Whether a name means the same object in this catalog and in this node's copy of the grants. */
+/** Whether every name refers to the same object in this catalog as in this node's copy of the grants. */
 export function agreesWithGrants(
   { access: { state } }: Call,
   { version, accessRevision = 0 }: Collections,
@@ -84,7 +84,7 @@ export function agreesWithGrants(
 /** Returns only catalogs on which the call is authorized. */
 class CheckedCatalog {
   readonly #call: Call
-  /** Throws the denial. */
+  /** Throws `PermissionDenied` unless the call is authorized on `collections`. */
   readonly #requireMet: (collections: Collections) => void
   #checked: Collections | null = null
   #collectionId: number | undefined
@@ -94,7 +94,10 @@ class CheckedCatalog {
     this.#requireMet = requireMet
   }
 
-  /** Falls back to the last catalog that passed, while the newest cannot be checked. */
+  /**
+   * The local catalog. While it is inconsistent with the local grants, returns the last catalog that passed the privilege
+   * check.
+   */
   get known(): Collections {
     this.#check(this.#call.catalog.known)
     return this.#checked ?? assert.fail('the call was not authorized')
@@ -133,7 +136,10 @@ class CheckedCatalog {
     return this.#call.catalog.allocateIds(count, minRowId)
   }
 
-  /** False if the catalog and the grants disagree. */
+  /**
+   * Checks the privilege on `collections`, and throws if it is missing. Returns false if the catalog and the grants are
+   * inconsistent.
+   */
   #check(collections: Collections): boolean {
     if (collections === this.#checked) return true
     if (!agreesWithGrants(this.#call, collections)) return false
@@ -143,7 +149,7 @@ class CheckedCatalog {
   }
 }
 
-/** Applications match on the beginning of Milvus' message. */
+/** Builds the permission error. Its message starts like Milvus', because applications match on that prefix. */
 function denial(
   call: Call,
   action: string,

@@ -1,5 +1,5 @@
 /**
- * BackupRBAC and RestoreRBAC. The messages have no place for Redis rules or for a user's description.
+ * BackupRBAC and RestoreRBAC. Their messages have no fields for Redis ACL rules or for a user's description.
  *
  * Failure model: a restore is one atomic change. It fails as a whole if any of its users, roles or groups exists.
  */
@@ -38,7 +38,10 @@ type RbacMeta = {
   readonly privilege_groups: readonly GroupMessage[]
 }
 
-/** More would not fit into the record, and are refused before they are compared with each other. */
+/**
+ * The maximum number of grants in a restore. More would not fit into the access record. Checked before the grants are
+ * compared with each other.
+ */
 const GRANTS_MAX = 16_384
 
 export const backupRbac: Method<object> = async ({ access, principal, origin }) => {

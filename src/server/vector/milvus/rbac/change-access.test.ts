@@ -1,4 +1,7 @@
-/** Changes of users are proposed in order, so a revocation can commit between a call's check and its change. */
+/**
+ * Access changes are proposed in order, so a revocation can commit between a call's privilege check and the call's own
+ * change.
+ */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
@@ -33,7 +36,7 @@ async function begin() {
   return { access, change, call: { access, origin, principal: login.principal } as unknown as Call }
 }
 
-test('a delegate whose privilege is revoked during the call changes nothing', async () => {
+test('a user whose admin privilege is revoked during a call cannot create a user', async () => {
   const { access, change, call } = await begin()
   const revocation = change({ kind: 'putRole', name: 'public', grants: [] })
   await assert.rejects(

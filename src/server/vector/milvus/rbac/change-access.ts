@@ -5,7 +5,10 @@ import { Rights, rightsOf } from '../../../../milvus/rbac/rights.ts'
 import { type FailureKind, MilvusError, PermissionDenied } from '../../../../milvus/status.ts'
 import { type Call, OK } from '../call.ts'
 
-/** The call was authorized on an earlier revision, so the change is denied if the user has lost a privilege since. */
+/**
+ * Proposes an access change. The call was authorized on an earlier revision of the grants, so the change is denied if the
+ * user has lost a privilege since.
+ */
 export async function changeAccess(
   { access, principal, origin }: Call,
   action: string,
@@ -28,7 +31,7 @@ export function requireRole(state: AccessState, name: string, kind: FailureKind)
   return role
 }
 
-/** `what` completes "it requires …". */
+/** Throws `PermissionDenied` unless the caller holds all `needed` privileges. `what` completes the message "it requires …". */
 export function requireHeld({ principal }: Call, needed: Rights, what: string): void {
   if (!rightsOf(principal.permissions).covers(needed))
     throw new PermissionDenied(`permission deny to ${principal.name}; it requires ${what}`)

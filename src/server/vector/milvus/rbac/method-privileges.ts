@@ -24,7 +24,7 @@ export type Requirement = {
   /** `login`: any authenticated user. `admin`: the admin role. */
   readonly privilege: Privilege | 'login' | 'admin'
   readonly isMet: (subject: Subject, request: never) => boolean
-  /** For the reference page. */
+  /** A note that is shown on the reference page. */
   readonly note?: string
   /** The method passes `collection_name` on to another component, which resolves it again. */
   readonly forwardsName?: true
@@ -49,7 +49,7 @@ function has(subject: Subject, privilege: Privilege, given: string | undefined, 
   return subject.rights.allows(privilege, database, collection)
 }
 
-/** An ID may belong to any database. */
+/** Checks a privilege on the collection with this ID, which may be in any database. */
 function hasById(subject: Subject, privilege: Privilege, id: string): boolean {
   const found = collectionWithId(subject.collections, Number(id))
   return subject.rights.allows(privilege, found?.database ?? subject.database, found?.name)
@@ -118,7 +118,7 @@ function mayPointAlias(subject: Subject, { db_name, collection_name, alias }: Of
   )
 }
 
-/** A TTL deletes rows. */
+/** Whether the user may set these properties. A TTL deletes rows, so it also requires Delete or DropCollection. */
 function mayAlter(
   subject: Subject,
   { db_name, collection_name, properties }: OfCollection & { readonly properties: readonly KeyValue[] },
@@ -177,7 +177,10 @@ function maySeePlans(
   return hasById(subject, 'Compaction', Number(collection_id) === 0 ? compactionID : collection_id)
 }
 
-/** Without a collection name, the method filters its result or concerns no collection. */
+/**
+ * Requires the privilege only if the request names a collection. Otherwise the method filters its result or concerns no
+ * collection.
+ */
 const ifNamed = (privilege: Privilege, note: string): Requirement =>
   custom<OfCollection>(
     privilege,

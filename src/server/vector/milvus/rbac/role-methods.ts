@@ -129,7 +129,7 @@ export const operatePrivilegeV2: Method<
   )
 }
 
-/** Grants for all databases are listed with those of any one. */
+/** Lists grants. The result for one database includes the grants that apply to all databases. */
 export const selectGrant: Method<{ readonly entity: GrantEntity | null }> = async (call, request) => {
   const entity = requireEntity(request.entity)
   const role = requireRole(await call.access.read(), nameIn(entity.role), 'selectGrantFailed')

@@ -52,7 +52,7 @@ export const updateCredential: Method<
     return await changeAccess(call, 'UpdateCredential', ({ users }) => {
       const user = findNamed(users, name)
       if (user === undefined) throw new MilvusError('updateUserFailed', `user not found: ${name}`)
-      // The removal fails if the old password was replaced after the check, so a waiting change cannot undo a reset.
+      // Removing the old password fails if it was replaced after the check, so a queued password change cannot undo a reset.
       const removal =
         old === null || user.isPasswordless ? [] : [{ kind: 'remove', sha256: passwordDigest(old) } as const]
       return [{ kind: 'putUser', name, passwords: [...removal, ...passwords], ...described }]
@@ -95,7 +95,10 @@ export function listUsers({ users }: AccessState): readonly Pick<User, 'name' | 
   return [{ name: ROOT_USER, roles: [ADMIN_ROLE] }, ...users]
 }
 
-/** No Milvus privilege covers Redis rules, so only an administrator may delete a user who has some. */
+/**
+ * The privileges needed to delete a user. No Milvus privilege covers Redis ACL rules, so only an administrator may delete a
+ * user who has such rules.
+ */
 function rightsNeededFor(state: AccessState, { roles, redisRules }: User): Rights {
   const grants = state.roles.filter(({ name }) => roles.includes(name)).flatMap((role) => role.grants)
   return new Rights(grants, state.privilegeGroups, roles.includes(ADMIN_ROLE) || redisRules.length > 0)
