@@ -12,5 +12,5 @@ test('fits a line and reports the uncertainty of its slope', () => {
 
 test('rejects points that do not determine a line', () => {
   assert.throws(() => fitLine([{ at: 1, value: 1 }]), /three points/)
-  assert.throws(() => fitLine([1, 2, 3].map((value) => ({ at: 1, value }))), /one place/)
+  assert.throws(() => fitLine([1, 2, 3].map((value) => ({ at: 1, value }))), /same x value/)
 })

@@ -54,7 +54,8 @@ async function fails(output: Promise<Output>, message: RegExp): Promise<void> {
 test('the data of a demo', async (t) => {
   const directory = await temporaryDirectory(t)
   const flags = ['--nodes=1', '--random-ports', '--sample-data', '--data-dir', directory]
-  await startHoldfast(t, ['demo', ...flags]).waitForOutput(/Stop: +Ctrl-C/)
+  const demo = startHoldfast(t, ['demo', ...flags])
+  await demo.waitForOutput(/Stop: +Ctrl-C/)
   const { redis, http } = await readEndpointsJson(join(directory, 'n1'))
   const db = await connect(`holdfast://127.0.0.1:${redis.port}`)
   t.after(() => db.close())
