@@ -1,6 +1,6 @@
-/** Generates the tables and the plot of docs/reference/performance.md from the saved results: `npm run bench:render`. */
+/** Generates the tables of bench/targets.md and docs/reference/performance.md, and the plot, from the saved results. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type ArchiveRun, archiveTargets, renderArchive } from './archive-report.ts'
 import { type AtomicRun, atomicTargets, renderAtomic } from './atomic-report.ts'
@@ -15,13 +15,13 @@ import { renderTypes, type TypesRun, typeTargets } from './types-report.ts'
 import { DATA_SET_NAMES } from './vectors/data-set.ts'
 import type { VectorResults, VectorRun } from './vectors/figures.ts'
 import { renderPlot } from './vectors/plot.ts'
-import { renderLibraries, renderServers } from './vectors/report.ts'
+import { renderConnectSearches, renderLibraries, renderServers } from './vectors/report.ts'
 import { vectorTargets } from './vectors/targets.ts'
 
-const DOCS = join(import.meta.dirname, '../docs')
+const ROOT = join(import.meta.dirname, '..')
 
 const { values } = parseArgs({
-  options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: DOCS } },
+  options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: ROOT } },
 })
 const keys = readRuns<KeyRun>(values.results, 'keys')
 const types = readRuns<TypesRun>(values.results, 'types')
@@ -39,18 +39,32 @@ function describeHosts(runs: readonly RunRecord[]): string {
   return `Measured on ${hosts}. The load average at the start of a run was at most ${load.toFixed(1)}.\n`
 }
 
+function fillPage(file: string, blocks: Readonly<Record<string, string>>): void {
+  let page = readFileSync(join(ROOT, file), 'utf8')
+  for (const [name, text] of Object.entries(blocks)) page = fillBlock(page, name, text)
+  write(file, page)
+}
+
+function write(file: string, text: string): void {
+  const path = join(values.output, file)
+  mkdirSync(dirname(path), { recursive: true })
+  writeFileSync(path, text)
+}
+
 const runs = [...keys, ...types, ...connect, ...atomic, ...archive, ...geo, ...Object.values(vectors).flat()]
 if (runs.length === 0) throw new Error(`${values.results} has no results; run a benchmark first`)
-const blocks = {
-  targets: targetTable([
-    ...vectorTargets(vectors),
-    ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
-    ...types.flatMap(typeTargets),
-    ...connect.flatMap(connectTargets),
-    ...atomic.flatMap(atomicTargets),
-    ...archive.flatMap(archiveTargets),
-    ...geo.flatMap(geoTargets),
-  ]),
+const targets = targetTable([
+  ...vectorTargets(vectors),
+  ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
+  ...types.flatMap(typeTargets),
+  ...connect.flatMap(connectTargets),
+  ...atomic.flatMap(atomicTargets),
+  ...archive.flatMap(archiveTargets),
+  ...geo.flatMap(geoTargets),
+])
+fillPage('bench/targets.md', { targets })
+fillPage('docs/reference/performance.md', {
+  searches: renderConnectSearches(vectors),
   servers: renderServers(vectors),
   libraries: renderLibraries(vectors),
   keys: renderKeySummary(keys),
@@ -60,10 +74,6 @@ const blocks = {
   archive: archive.map(renderArchive).join(''),
   geo: geo.map(renderGeo).join(''),
   host: describeHosts(runs),
-}
-let page = readFileSync(join(DOCS, 'reference/performance.md'), 'utf8')
-for (const [name, text] of Object.entries(blocks)) page = fillBlock(page, name, text)
-for (const folder of ['images', 'reference']) mkdirSync(join(values.output, folder), { recursive: true })
-writeFileSync(join(values.output, 'reference/performance.md'), page)
-writeFileSync(join(values.output, 'images/recall-throughput.svg'), renderPlot(vectors))
-console.log(blocks.targets)
+})
+write('docs/images/recall-throughput.svg', renderPlot(vectors))
+console.log(targets)

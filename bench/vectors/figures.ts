@@ -13,8 +13,8 @@ export type BuildFigures = {
   readonly cpuSeconds: number
   /** How long the store stayed busy after the build and after its restart. */
   readonly backgroundSeconds: number
-  /** A server's memory after the build, before the restart. */
-  readonly builtMib: number | null
+  /** From starting the store's process until it can search its complete index. */
+  readonly restartSeconds: number
 }
 
 export type SweepPoint = SearchCost & { readonly effort: number; readonly recall: number }

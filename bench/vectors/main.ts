@@ -47,7 +47,7 @@ const { values, positionals } = parseArgs({
     only: { type: 'string', default: STORE_NAMES.join(',') },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1' },
-    timeout: { type: 'string', default: '600' },
+    timeout: { type: 'string', default: '900' },
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
     profile: { type: 'string' },
@@ -116,7 +116,7 @@ async function buildOrJoin(
   say(`${store.name}: loading ${data.rows} rows of ${data.title}`)
   const build = await store.build(timeoutSeconds * 1_000)
   say(
-    `${store.name}: loaded and indexed in ${build.seconds.toFixed(1)} s, with ${build.cpuSeconds.toFixed(1)} s of CPU time; then busy for ${build.backgroundSeconds} s`,
+    `${store.name}: loaded and indexed in ${build.seconds.toFixed(1)} s, with ${build.cpuSeconds.toFixed(1)} s of CPU time; then busy for ${build.backgroundSeconds} s; restarted in ${build.restartSeconds.toFixed(1)} s`,
   )
   return build
 }

@@ -24,7 +24,7 @@ function point(recall: number, perSecond = 100): SweepPoint {
 function store(cpuUs: readonly number[], target = 0.99): StoreFigures {
   const costs = cpuUs.map((us) => ({ perSecond: 1_000_000 / us, p99Ms: 1, cpuUs: us, clientCpuUs: 1 }))
   return {
-    build: { seconds: 10, cpuSeconds: 10, backgroundSeconds: 0, builtMib: 2_000 },
+    build: { seconds: 10, cpuSeconds: 10, backgroundSeconds: 0, restartSeconds: 2 },
     memoryMib: 1_000,
     all: {
       sweep: [point(0.5), point(0.8, 999), point(1, 100)],
@@ -62,27 +62,22 @@ describe('vector ratios', () => {
 describe('vector targets', () => {
   it('are met, missed or not measured', () => {
     const text = verdicts({
-      '100k': [run({ holdfast: store([100]) })],
-      '1m': [run({ holdfast: store([300]), pgvector: store([600]) })],
+      '100k': [run({ connect: store([500]), pgvector: store([600]) })],
+      '1m': [run({ connect: store([300]), pgvector: store([600]) })],
     })
-    assert.match(text, /per search ÷ pgvector, Clustered 1M \| ≤ 0.5 \| 0.50 \| met \|/)
-    assert.match(text, /1M ÷ Clustered 100k \| ≤ 2 \| 3.00 \| \*\*missed\*\* \|/)
-    assert.match(text, /RSS ÷ raw vectors, Clustered 1M \| ≤ 1.7 \| 2.05 \| \*\*missed\*\* \|/)
+    assert.match(text, /pgvector, Clustered 1M \| ≥ 1.5 \| 2.00 \| met \|/)
+    assert.match(text, /pgvector, Clustered 100k \| ≥ 1.5 \| 1.20 \| \*\*missed\*\* \|/)
     assert.match(text, /zvec, Clustered 1M \| ≥ 1 \| – \| not measured \|/)
   })
 
-  it('name a lower recall, and do not compare sizes at different recalls', () => {
-    const text = verdicts({
-      '100k': [run({ holdfast: store([100]) })],
-      '1m': [run({ holdfast: store([100], 0.95), pgvector: store([600], 0.95) })],
-    })
-    assert.match(text, /pgvector, Clustered 1M \(recall only ≥ 0.95\) \| ≤ 0.5 \| 0.17 \|/)
-    assert.match(text, /÷ Clustered 100k .* \| not measured \|/)
+  it('name a recall below 0.99', () => {
+    const text = verdicts({ '1m': [run({ connect: store([100], 0.95), pgvector: store([600], 0.95) })] })
+    assert.match(text, /pgvector, Clustered 1M \(recall only ≥ 0.95\) \| ≥ 1.5 \| 6.00 \|/)
   })
 
   it('are missed if Holdfast times out', () => {
-    const text = verdicts({ '1m': [run({ holdfast: { failure: 'timeout' }, pgvector: store([600]) })] })
-    assert.match(text, /index time ÷ pgvector, Clustered 1M \| ≤ 1 \| timeout \(600 s\) \| \*\*missed\*\* \|/)
+    const text = verdicts({ '1m': [run({ library: { failure: 'timeout' }, zvec: store([600]) })] })
+    assert.match(text, /zvec, Clustered 1M \| ≥ 1 \| timeout \(600 s\) \| \*\*missed\*\* \|/)
   })
 })
 

@@ -31,6 +31,7 @@ const MEASURES: Readonly<Record<Measure, { readonly title: string; readonly isHi
   buildSeconds: { title: 'Load and index, s', isHigherBetter: false },
   memoryMib: { title: 'Memory ÷ raw vectors', isHigherBetter: false },
 }
+const SEARCH_MEASURES: readonly Measure[] = ['rateOne', 'rateEight', 'cpuUs']
 
 /** The measured data sets. */
 export function columnsOf(results: VectorResults): readonly Column[] {
@@ -45,19 +46,22 @@ export function columnsOf(results: VectorResults): readonly Column[] {
   })
 }
 
+/** `connect()` searches the node that gRPC has loaded, so only the gRPC table has its build time and memory. */
+export function renderConnectSearches(results: VectorResults): string {
+  return render(results, 'Holdfast `connect()`', comparisonRows('connect', ['pgvector'], SEARCH_MEASURES))
+}
+
 export function renderServers(results: VectorResults): string {
-  const builtRatio = ({ runs, data, scope }: Column): number | null => {
-    const mib = figuresOf(runWith(runs, 'holdfast'), 'holdfast')?.build.builtMib ?? null
-    return mib === null || scope === 'filtered' ? null : mib / rawMib(data)
-  }
-  return render(results, 'Holdfast node', [
+  const restart = ({ runs, scope }: Column): number | null =>
+    scope === 'all' ? (figuresOf(runWith(runs, 'holdfast'), 'holdfast')?.build.restartSeconds ?? null) : null
+  return render(results, 'Holdfast gRPC', [
     ...comparisonRows('holdfast', ['pgvector', 'milvus-lite']),
-    ['Memory ÷ raw vectors, before the restart', (column) => short(builtRatio(column))],
+    ['Restart to a complete index, s', (column) => short(restart(column))],
   ])
 }
 
 export function renderLibraries(results: VectorResults): string {
-  return render(results, 'Holdfast library', comparisonRows('library', ['zvec', 'lancedb']))
+  return render(results, 'Holdfast `open()`', comparisonRows('library', ['zvec', 'lancedb']))
 }
 
 function render(results: VectorResults, heading: string, rows: readonly Row[]): string {
@@ -68,10 +72,14 @@ function render(results: VectorResults, heading: string, rows: readonly Row[]): 
   )
 }
 
-function comparisonRows(store: StoreName, peers: readonly StoreName[]): readonly Row[] {
+function comparisonRows(
+  store: StoreName,
+  peers: readonly StoreName[],
+  measures = Object.keys(MEASURES) as readonly Measure[],
+): readonly Row[] {
   return [
     ['Recall target', ({ runs, scope }) => short(targetOf(runWith(runs, store), store, scope))],
-    ...(Object.keys(MEASURES) as Measure[]).flatMap((measure) => [
+    ...measures.flatMap((measure) => [
       ownRow(MEASURES[measure].title, store, measure),
       ...peers.map(
         (peer): Row => [`&emsp;÷ ${STORES[peer].title}`, (column) => ratioCell(column, store, peer, measure)],

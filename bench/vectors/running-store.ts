@@ -35,11 +35,13 @@ export class RunningStore {
     const builder = await this.#start()
     const cost = await builder.run({ kind: 'build', ...this.#task() }, timeoutMs)
     const backgroundSeconds = this.#server === null ? 0 : await this.#untilIdle()
-    const builtMib = this.#server === null ? null : this.memoryMib()
     await this.#stop()
+    const stoppedMs = performance.now()
     const searcher = await this.#start()
     await searcher.run({ kind: 'open', ...this.#task() })
-    return { ...cost, backgroundSeconds: backgroundSeconds + (await this.#untilIdle()), builtMib }
+    const restartSeconds = (performance.now() - stoppedMs) / 1_000
+    const busySeconds = backgroundSeconds + (await this.#untilIdle())
+    return { ...cost, backgroundSeconds: busySeconds, restartSeconds }
   }
 
   /** Uses the running server of another store, which must outlive this one. */

@@ -1,10 +1,9 @@
-/** The targets for vector search. Those against a peer apply to Fashion-MNIST and to the million rows. */
+/** The targets for vector search, at a recall of 0.99 and with one client. */
 import type { Bound, Target } from '../targets.ts'
-import { DATA_SETS, type DataSetName, rawMib } from './data-set.ts'
+import { DATA_SETS, type DataSetName } from './data-set.ts'
 import {
   failureOf,
   type Measure,
-  medianOf,
   ratioOf,
   runWith,
   type Scope,
@@ -13,81 +12,65 @@ import {
 } from './figures.ts'
 import type { StoreName } from './stores.ts'
 
-type Comparison = readonly [
-  what: string,
-  store: StoreName,
-  peer: StoreName,
-  scope: Scope,
-  measure: Measure,
-  bound: Bound,
-]
+type Comparison = {
+  readonly what: string
+  readonly stores: readonly [store: StoreName, peer: StoreName]
+  readonly scope: Scope
+  readonly measure: Measure
+  readonly bound: Bound
+  readonly dataSets: readonly DataSetName[]
+}
+
+const CONNECT = {
+  what: '`connect()`: searches/s ÷ pgvector',
+  stores: ['connect', 'pgvector'],
+  scope: 'all',
+  measure: 'rateOne',
+  bound: ['≥', 1],
+  dataSets: ['fashion-mnist'],
+} as const satisfies Comparison
 
 const COMPARISONS: readonly Comparison[] = [
-  ['CPU time per search ÷ pgvector', 'holdfast', 'pgvector', 'all', 'cpuUs', ['≤', 0.5]],
-  ['CPU time per filtered search ÷ pgvector', 'holdfast', 'pgvector', 'filtered', 'cpuUs', ['≤', 0.5]],
-  ['Load and index time ÷ pgvector', 'holdfast', 'pgvector', 'all', 'buildSeconds', ['≤', 1]],
-  ['Library: searches/s ÷ zvec', 'library', 'zvec', 'all', 'rateOne', ['≥', 1]],
+  CONNECT,
+  { ...CONNECT, what: '`connect()`: filtered searches/s ÷ pgvector', scope: 'filtered' },
+  { ...CONNECT, bound: ['≥', 1.5], dataSets: ['text', '100k', '1m'] },
+  {
+    what: 'gRPC: CPU time per search ÷ Holdfast 0.3.0',
+    stores: ['holdfast', 'released'],
+    scope: 'all',
+    measure: 'cpuUs',
+    bound: ['≤', 0.7],
+    dataSets: ['fashion-mnist', '10k', '100k'],
+  },
+  {
+    what: '`open()`: searches/s ÷ zvec',
+    stores: ['library', 'zvec'],
+    scope: 'all',
+    measure: 'rateOne',
+    bound: ['≥', 1],
+    dataSets: ['fashion-mnist', 'text', '10k', '100k', '1m'],
+  },
 ]
 
 export function vectorTargets(results: VectorResults): readonly Target[] {
-  return [
-    ...COMPARISONS.flatMap((comparison) =>
-      (['fashion-mnist', '1m'] as const)
-        .filter((name) => comparison[3] === 'all' || DATA_SETS[name].hasFilter)
-        .map((name) => compare(results, name, comparison)),
-    ),
-    growth(results, '10k', '100k'),
-    growth(results, '100k', '1m'),
-    memory(results),
-  ]
+  return COMPARISONS.flatMap((comparison) =>
+    comparison.dataSets.map((name) => compare(results, name, comparison)),
+  )
 }
 
 function compare(
   results: VectorResults,
   name: DataSetName,
-  [what, store, peer, scope, measure, bound]: Comparison,
+  { what, stores: [store, peer], scope, measure, bound }: Comparison,
 ): Target {
-  const run = runWith(results[name], store, peer)
-  const note = measure === 'buildSeconds' ? '' : recallNote(targetOf(run, store, scope))
+  const runs = results[name]
+  const recall = targetOf(runWith(runs, store, peer), store, scope)
+  const note = recall === null || recall >= 0.99 ? '' : ` (recall only ≥ ${recall})`
+  const failure = failureOf(runs, store)
   return {
     what: `${what}, ${DATA_SETS[name].title}${note}`,
     bound,
-    measured: ratioOf(results[name], store, peer, scope, measure),
-    ...failureIn(results, name, store),
+    measured: ratioOf(runs, store, peer, scope, measure),
+    ...(failure === null ? {} : { failure }),
   }
-}
-
-/** The two sizes come from separate runs, so they are compared by CPU time, and only at the same recall target. */
-function growth(results: VectorResults, from: DataSetName, to: DataSetName): Target {
-  const cpuUs = (name: DataSetName): number | null => medianOf(results[name], 'holdfast', 'all', 'cpuUs')
-  const target = (name: DataSetName): number | null =>
-    targetOf(runWith(results[name], 'holdfast'), 'holdfast', 'all')
-  const [small, large] = [cpuUs(from), cpuUs(to)]
-  const isComparable = small !== null && large !== null && target(from) === target(to)
-  return {
-    what: `CPU time per search, ${DATA_SETS[to].title} ÷ ${DATA_SETS[from].title}${recallNote(target(to))}`,
-    bound: ['≤', 2],
-    measured: isComparable ? large / small : null,
-    ...failureIn(results, to, 'holdfast'),
-  }
-}
-
-function memory(results: VectorResults): Target {
-  const mib = medianOf(results['1m'], 'holdfast', 'all', 'memoryMib')
-  const measured = mib === null ? null : mib / rawMib(DATA_SETS['1m'])
-  return {
-    what: 'RSS ÷ raw vectors, Clustered 1M',
-    bound: ['≤', 1.7],
-    measured,
-    ...failureIn(results, '1m', 'holdfast'),
-  }
-}
-
-function recallNote(target: number | null): string {
-  return target === null || target >= 0.99 ? '' : ` (recall only ≥ ${target})`
-}
-
-function failureIn(results: VectorResults, name: DataSetName, store: StoreName): Pick<Target, 'failure'> {
-  const failure = failureOf(results[name], store)
-  return failure === null ? {} : { failure }
 }

@@ -10,7 +10,7 @@ import { findNodeProblem, findPlatformProblem } from '../runtime/platform-check.
 
 /**
  * By default glibc keeps an arena per thread and never returns large freed buffers, which accounts for a fifth of a
- * node's memory (docs/reference/performance.md).
+ * node's memory (docs/internals/design/cpu-and-memory.md).
  */
 const ALLOCATOR = {
   MALLOC_ARENA_MAX: '2',
@@ -20,7 +20,7 @@ const ALLOCATOR = {
 
 /**
  * V8's young generation, in MiB. A scavenge copies all live objects while the event loop waits, so half of the default
- * size halves the longest pause at the same throughput (docs/reference/performance.md).
+ * size halves the longest pause at the same throughput.
  */
 const YOUNG_SPACE = '--max-semi-space-size=8'
 
