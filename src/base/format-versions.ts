@@ -18,8 +18,9 @@
  *      Atomic commits, and the placement of collections by hash tag.
  *      One index per path of a JSON field; key lookups in shards that are not loaded.
  *      The log archive, for which every node retains and serves its log.
+ *   5  Release 0.5.
  */
-export const CLUSTER_VERSION_MAX = 4
+export const CLUSTER_VERSION_MAX = 5
 /** The oldest cluster version that this release can run. */
 export const CLUSTER_VERSION_MIN = 1
 
