@@ -133,7 +133,7 @@ export class SearchSlots {
 }
 
 function isPlain(request: ViewRequest): request is Extract<ViewRequest, { readonly kind: 'search' }> {
-  if (request.kind !== 'search' || request.queryCount !== 1) return false
+  if (request.kind !== 'search' || request.queryCount !== 1 || request.explain) return false
   const { choice, bounds, groupBy, sparse, expiry } = request
   return (
     choice.values.size === 0 && (choice.partitions ?? bounds ?? groupBy ?? sparse ?? expiry ?? null) === null

@@ -12,6 +12,7 @@ import { toWideJson } from '../../../base/wide-json.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
 import { decodeRows, encodeRows } from '../../../vector/rows-codec.ts'
 import type { TermStatistics } from '../../../vector/text/bm25.ts'
+import type { ReadPlan } from '../../../vector/view/read-plan.ts'
 import type { RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEYS_FIELD = 0
@@ -25,6 +26,12 @@ const isStatistics = objectWith({
   documentCount: isCount,
   tokenCount: isCount,
   documentFrequencies: listOf(tupleOf(isString, isCount)),
+})
+const isPlan = objectWith({
+  access: isString,
+  indexes: listOf(isString),
+  rowsExamined: isCount,
+  unindexed: listOf(isString),
 })
 
 export function writeRequest(request: ViewRequest, writer: ByteWriter): void {
@@ -50,9 +57,22 @@ export function readRequest(reader: ByteReader): ViewRequest {
   return { ...plain, choice, queries, keys: columns.get(KEYS_FIELD) } as unknown as ViewRequest
 }
 
-const Kind = { rows: 1, count: 2, hits: 3, refused: 4, living: 5, failed: 6, termStatistics: 7 } as const
+const Kind = {
+  rows: 1,
+  count: 2,
+  hits: 3,
+  refused: 4,
+  living: 5,
+  failed: 6,
+  termStatistics: 7,
+  plan: 8,
+} as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
+  if (reply.plan !== undefined) {
+    writer.u8(Kind.plan)
+    writer.byteString(utf8ToBytes(JSON.stringify(reply.plan)))
+  }
   writer.u8(Kind[reply.kind])
   if (reply.kind === 'refused' || reply.kind === 'failed') writer.byteString(utf8ToBytes(reply.message))
   else if (reply.kind === 'count') writer.varint(reply.count)
@@ -71,6 +91,12 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
 
 export function readReply(reader: ByteReader): ViewReply {
   const kind = reader.u8()
+  if (kind !== Kind.plan) return readResult(kind, reader)
+  const plan = readJson(reader, isPlan) as ReadPlan
+  return { ...readResult(reader.u8(), reader), plan }
+}
+
+function readResult(kind: number, reader: ByteReader): ViewReply {
   switch (kind) {
     case Kind.refused:
       return { kind: 'refused', message: bytesToUtf8(reader.byteString()) }

@@ -9,6 +9,7 @@ import type { Bounds, Metric } from '../../../vector/distance/metric.ts'
 import type { FilterTemplates } from '../../../vector/filter/parse-filter.ts'
 import type { Field, Schema } from '../../../vector/schema.ts'
 import type { TermStatistics } from '../../../vector/text/bm25.ts'
+import type { ReadPlan } from '../../../vector/view/read-plan.ts'
 import type { OrderKey } from '../../../vector/view/row-order.ts'
 import type { SparseSearch } from '../../../vector/view/search-segment.ts'
 
@@ -46,8 +47,12 @@ export type Expiry = { readonly field: number; readonly nowMs: number }
  */
 export const PARTITION_FIELD = 2
 
-/** The node that serves a request sets `expiry` from its own catalog and clock. */
-export type ViewRequest = RowsQuestion & { readonly expiry?: Expiry }
+export type ViewRequest = RowsQuestion & {
+  /** The node that serves the request sets this from its own catalog and clock. */
+  readonly expiry?: Expiry
+  /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
+  readonly explain?: true
+}
 
 /** Fields are named by their ids; the primary key is always returned. */
 type RowsQuestion =
@@ -93,7 +98,9 @@ type RowsQuestion =
 
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 
-export type ViewReply =
+export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
+
+type ReadResult =
   | { readonly kind: 'rows'; readonly rows: Rows }
   | { readonly kind: 'count'; readonly count: number }
   | ({ readonly kind: 'hits' } & Hits)
