@@ -74,6 +74,6 @@ export interface RedisConnection {
   readonly pendingReplies: number
   /** The number of requests answered since the connection opened. */
   readonly answeredRequests: number
-  /** Every request that the connection could execute has been answered. */
+  /** Every request that the connection could execute has been answered, and its reply written. */
   readonly isQuiescent: boolean
 }

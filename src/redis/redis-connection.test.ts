@@ -241,6 +241,18 @@ describe('Redis connection: back-pressure', () => {
     assert.equal(client.isWaiting, false)
   })
 
+  test('is not quiescent while a reply awaits its flush', () => {
+    const responders: Parameters<Executor>[1][] = []
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), (_command, respond) => {
+      responders.push(respond)
+    })
+    client.receive(request('RPOP', 'q'))
+    responders[0]?.('job')
+    assert.deepEqual([client.connection.isQuiescent, client.take()], [false, ''])
+    client.endTurn()
+    assert.deepEqual([client.connection.isQuiescent, client.take()], [true, encodeReply('job', 2)])
+  })
+
   test('very large replies are written in parts', () => {
     const value = 'v'.repeat(200_000)
     const client = connectStubbed(createStubServer(REDIS_COMMANDS), (_command, respond) => {

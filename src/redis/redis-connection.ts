@@ -151,7 +151,7 @@ class Connection implements RedisConnection {
   }
 
   get isQuiescent(): boolean {
-    return this.pendingReplies === 0 && !this.#hadItsTurn && !this.#isWaiting
+    return this.pendingReplies === 0 && !this.#isProceedScheduled && !this.#hadItsTurn && !this.#isWaiting
   }
 
   /** Whether a blocking command or a HOLDFAST.CALL is in progress. Their replies have no position in the reply order yet. */
