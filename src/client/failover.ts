@@ -1,25 +1,11 @@
 /** Runs calls over a set of hosts, independent of the protocol. It owns the limits that all calls share. */
 import { Call, type CallContext, type Request } from './call.ts'
 import { FailoverError } from './failover-error.ts'
-import {
-  type ClientClock,
-  type Endpoint,
-  HostPool,
-  type HostPoolOptions,
-  type HostState,
-} from './host-pool.ts'
+import { type Endpoint, HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
 
 /** Each read earns a tenth of a hedge, so that hedging cannot double the load of a slow cluster. */
 const HEDGES_PER_READ = 0.1
 const HEDGE_BURST = 20
-
-export const SYSTEM_CLOCK: ClientClock = {
-  monotonicMs: () => performance.now(),
-  setTimer: (delayMs, run) => {
-    const timer = setTimeout(run, delayMs)
-    return { cancel: () => clearTimeout(timer) }
-  },
-}
 
 export class Failover<Host extends Endpoint> {
   readonly #context: CallContext<Host>

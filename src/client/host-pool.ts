@@ -6,7 +6,7 @@ import { backoff } from '../base/backoff.ts'
 import type { Clock, Timer } from '../env/clock.ts'
 import type { FailoverPolicy } from './policy.ts'
 
-export type ClientClock = Pick<Clock, 'monotonicMs' | 'setTimer'>
+type ClientClock = Pick<Clock, 'monotonicMs' | 'setTimer'>
 
 export type FailoverEvents = {
   /** An attempt failed or timed out on `host`, and the call continues. */

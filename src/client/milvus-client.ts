@@ -1,9 +1,11 @@
 /** The official Milvus SDK with failover: one SDK client per host, behind an object with the SDK's methods. */
+
 import { randomUUID } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import type * as Sdk from '@zilliz/milvus2-sdk-node'
 import type { Request } from './call.ts'
-import { Failover, SYSTEM_CLOCK } from './failover.ts'
+import { SYSTEM_ENV } from './client-env.ts'
+import { Failover } from './failover.ts'
 import type { FailoverEvents, HostState } from './host-pool.ts'
 import { loadPeer } from './load-peer.ts'
 import { classifyMilvus } from './milvus-errors.ts'
@@ -52,7 +54,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
   })
   const client = new EventEmitter()
   const emit = (name: string, event: object): void => queueMicrotask(() => client.emit(name, event))
-  const failover = new Failover({ hosts, policy, clock: SYSTEM_CLOCK, random: Math.random, emit })
+  const failover = new Failover({ hosts, policy, ...SYSTEM_ENV, emit })
   const methods: Record<string, unknown> = {
     hosts: () => failover.states,
     closeConnection: async () => {

@@ -2,8 +2,10 @@
  * An ioredis client that sends every command through the failover logic. The returned object is a real `Redis`
  * instance without a connection of its own, so methods, pipelines and reply formats are those of ioredis.
  */
+
 import type * as Ioredis from 'ioredis'
-import { Failover, SYSTEM_CLOCK } from './failover.ts'
+import { SYSTEM_ENV } from './client-env.ts'
+import { Failover } from './failover.ts'
 import type { FailoverEvents, HostState } from './host-pool.ts'
 import { KeyOrder, type Turn } from './key-order.ts'
 import { loadPeer } from './load-peer.ts'
@@ -57,7 +59,7 @@ export async function connectRedis(options: RedisClientOptions): Promise<Failove
       new RedisHost(ioredis, address, tlsOf === null ? settings : { ...settings, tls: tlsOf(address.host) }),
   )
   const emit = (name: string, event: object): void => queueMicrotask(() => client.emit(name, event))
-  const failover = new Failover({ hosts, policy, clock: SYSTEM_CLOCK, random: Math.random, emit })
+  const failover = new Failover({ hosts, policy, ...SYSTEM_ENV, emit })
   const disconnect = (): void => {
     failover.close()
     for (const host of hosts) host.close()

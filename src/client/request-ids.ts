@@ -2,7 +2,7 @@
  * Assigns request ids to Redis writes for HOLDFAST.ONCE, following the rules of a replicated deduplication session
  * (docs/internals/formats/keyspace.md, "Sessions").
  */
-import { randomBytes } from 'node:crypto'
+import { SYSTEM_ENV } from './client-env.ts'
 
 const SESSION_AGE_MS_MAX = 6 * 3_600_000
 /**
@@ -31,11 +31,13 @@ export type RequestId = {
 
 export class RequestIds {
   readonly #wallMs: () => number
+  readonly #uniqueId: () => string
   #session: Session
 
-  constructor(wallMs: () => number = Date.now) {
+  constructor(wallMs: () => number = Date.now, uniqueId: () => string = SYSTEM_ENV.uniqueId) {
+    this.#uniqueId = uniqueId
     this.#wallMs = wallMs
-    this.#session = openSession(wallMs())
+    this.#session = openSession(uniqueId(), wallMs())
   }
 
   next(): RequestId {
@@ -43,7 +45,7 @@ export class RequestIds {
     const { startedMs, next, lowest } = this.#session
     // Also start a new session if the clock was set back, because the server rejects a session whose start time is in the future.
     if (nowMs < startedMs || nowMs - startedMs >= SESSION_AGE_MS_MAX || next - lowest >= WINDOW_MAX)
-      this.#session = openSession(nowMs)
+      this.#session = openSession(this.#uniqueId(), nowMs)
     const session = this.#session
     const sequence = session.next++
     return {
@@ -60,6 +62,6 @@ export class RequestIds {
   }
 }
 
-function openSession(startedMs: number): Session {
-  return { id: randomBytes(16).toString('hex'), startedMs, released: new Set(), next: 1, lowest: 1 }
+function openSession(id: string, startedMs: number): Session {
+  return { id, startedMs, released: new Set(), next: 1, lowest: 1 }
 }

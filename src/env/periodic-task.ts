@@ -7,7 +7,11 @@
 import type { Clock, Timer } from './clock.ts'
 
 /** The first run starts after `intervalMs`. Cancelling lets a run in progress finish, and starts no other. */
-export function startPeriodicTask(clock: Clock, intervalMs: number, run: () => void | Promise<void>): Timer {
+export function startPeriodicTask(
+  clock: Pick<Clock, 'setTimer'>,
+  intervalMs: number,
+  run: () => void | Promise<void>,
+): Timer {
   let isCancelled = false
   let timer = clock.setTimer(intervalMs, tick)
 

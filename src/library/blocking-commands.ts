@@ -24,7 +24,8 @@ async function block(
   timeoutMs: number,
   signal: AbortSignal | undefined,
 ): Promise<Reply> {
-  const endMs = timeoutMs > 0 ? performance.now() + timeoutMs : Number.POSITIVE_INFINITY
+  const { clock } = transport.env
+  const endMs = timeoutMs > 0 ? clock.monotonicMs() + timeoutMs : Number.POSITIVE_INFINITY
   let args = given
   // Resolve XREAD's `$` to an ID now, so that it means the last entry at this call's position in the call order.
   if (/^xread$/i.test(given[0] as ByteString) && given.includes('$')) {
@@ -36,7 +37,7 @@ async function block(
     const reply = await transport.call('command', args)
     if (!isEmptyReply(reply)) return reply
     signal?.throwIfAborted()
-    const remainingMs = endMs - performance.now()
+    const remainingMs = endMs - clock.monotonicMs()
     if (remainingMs <= 0) return reply
     const mayHaveData = await wait(transport, args, remainingMs, signal)
     signal?.throwIfAborted()
@@ -53,13 +54,13 @@ async function wait(
 ): Promise<boolean> {
   const controller = new AbortController()
   const end = (): void => controller.abort()
-  const timer = setTimeout(end, Math.min(timeoutMs, TIMER_MS_MAX))
+  const timer = transport.env.clock.setTimer(Math.min(timeoutMs, TIMER_MS_MAX), end)
   signal?.addEventListener('abort', end)
   try {
     const ended = once(controller.signal, 'abort').then(() => false)
     return await Promise.race([ended, transport.wait(args, controller.signal).then(() => true)])
   } finally {
-    clearTimeout(timer)
+    timer.cancel()
     signal?.removeEventListener('abort', end)
   }
 }

@@ -29,6 +29,7 @@ export function orderCommits(transport: Transport): Transport {
     return order.run(kind, () => send(operation, ...args))
   }
   return {
+    env: transport.env,
     call: call as Transport['call'],
     wait: (args, signal) => transport.wait(args, signal),
     subscribe: (request, signal) => transport.subscribe(request, signal),

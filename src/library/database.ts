@@ -110,6 +110,7 @@ function attach(node: SharedNode, handle: Handle): Transport {
     if (pending > 0) await new Promise<void>((resolve) => (onIdle = resolve))
   }
   return {
+    env: node.thread.env,
     call(...request) {
       if (closing !== null) return Promise.reject(new HoldfastError(CLOSED)) as never
       pending++

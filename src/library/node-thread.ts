@@ -4,12 +4,14 @@
  *
  * Failure model: when the node fails or its thread dies, pending and later calls reject with the cause.
  */
+
 import { fileURLToPath } from 'node:url'
 import { Worker } from 'node:worker_threads'
 import type { LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
 import { type ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
+import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from './transport.ts'
 import type { ThreadOperations as Operations } from './worker/node-worker.ts'
@@ -18,6 +20,7 @@ import type { ThreadOperations as Operations } from './worker/node-worker.ts'
 const COMPILE_CACHE = fileURLToPath(new URL('../../node_modules/.cache/holdfast', import.meta.url))
 
 export class NodeThread implements Transport {
+  readonly env: ClientEnv = SYSTEM_ENV
   readonly #worker: Worker
   readonly #onLog: (entry: LogEntry) => void
   readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()

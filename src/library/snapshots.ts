@@ -1,8 +1,9 @@
 /** The application's handle on snapshots. The handle polls a restore's progress, so `close()` does not wait for the restore. */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import type { RestoreFrom, RestoreOptions, Snapshots } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
+import { delay } from '../client/client-env.ts'
 import { createCollections } from './collections.ts'
 import type { Transport } from './transport.ts'
 
@@ -38,7 +39,7 @@ async function waitForJob(
   id: number,
   onProgress: NonNullable<RestoreOptions['onProgress']>,
 ): Promise<void> {
-  for (let reported = -1; ; await delay(POLL_MS)) {
+  for (let reported = -1; ; await delay(thread.env, POLL_MS)) {
     const job = await thread.call('snapshots.job', id)
     if (job.state === 'Failed')
       throw new HoldfastError({ code: 'restoreFailed', message: `restore job ${id} failed: ${job.reason}` })

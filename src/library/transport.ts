@@ -1,10 +1,14 @@
 /** The interface between the handles of a `Database` and its node, which runs in a worker thread or on another host. */
+
 import type { ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { ByteString } from '../base/bytes.ts'
+import type { ClientEnv } from '../client/client-env.ts'
 import type { RespReply } from '../client/resp-parser.ts'
 
 export interface Transport {
+  /** Handles take all time and randomness from here. */
+  readonly env: ClientEnv
   /** The arguments are copied before this returns. Rejects with a `HoldfastError`. */
   call<Name extends keyof Operations>(
     operation: Name,

@@ -2,9 +2,11 @@
  * The load of a drill: key writes, vector inserts and strong searches, each in a loop of its own through the failover
  * logic of `holdfast/client`. It records every acknowledged write, to check it afterwards.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Request } from '../../client/call.ts'
-import { Failover, SYSTEM_CLOCK } from '../../client/failover.ts'
+import { SYSTEM_ENV } from '../../client/client-env.ts'
+import { Failover } from '../../client/failover.ts'
 import type { Endpoint } from '../../client/host-pool.ts'
 import { classifyMilvus } from '../../client/milvus-errors.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
@@ -54,7 +56,7 @@ export class Workload {
       if (name === 'retry') this.#retries += 1
     }
     const failover = <Host extends Endpoint>(hosts: readonly Host[]): Failover<Host> =>
-      new Failover({ hosts, policy: POLICY, clock: SYSTEM_CLOCK, random: Math.random, emit })
+      new Failover({ hosts, policy: POLICY, ...SYSTEM_ENV, emit })
     this.#keys = failover(this.#keyHosts)
     this.#vectors = failover(this.#vectorHosts)
   }

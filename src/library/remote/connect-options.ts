@@ -1,14 +1,19 @@
 /** Validates the URL and the options of `connect()`. No message quotes the URL, because it may contain a password. */
+
+import { connect as connectTcp, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
 import type { ConnectOptions } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
+import { type ClientEnv, SYSTEM_ENV } from '../../client/client-env.ts'
 import { type FailoverPolicy, type HostAddress, parseHosts, resolvePolicy } from '../../client/policy.ts'
-import { type HostTls, resolveTls } from '../../client/tls.ts'
+import { resolveTls } from '../../client/tls.ts'
 
 export type RemoteSettings = {
   readonly addresses: readonly HostAddress[]
-  /** Null: TLS is off. */
-  readonly tlsOf: ((host: string) => HostTls) | null
+  readonly env: ClientEnv
+  /** Returns a socket that is still connecting. */
+  readonly openSocket: (address: HostAddress) => Socket
   /** The commands that start each connection. */
   readonly setup: readonly (readonly ByteString[])[]
   readonly database: ByteString
@@ -40,9 +45,12 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
     const login = [username, password].filter((word) => word !== undefined)
     if (login.some((word) => typeof word !== 'string'))
       throw new TypeError('username and password must be strings')
+    const tlsOf = secure === '' ? null : resolveTls(options.tls || true)
     return {
       addresses: parseHosts(hosts, REDIS_PORT),
-      tlsOf: secure === '' ? null : resolveTls(options.tls || true),
+      env: SYSTEM_ENV,
+      openSocket: ({ host, port }) =>
+        tlsOf === null ? connectTcp({ host, port }) : connectTls({ host, port, ...tlsOf(host) }),
       setup: [
         ...(password === undefined ? [] : [['auth', ...login.map(utf8ToBytes)]]),
         ...(redisDatabase === 0 ? [] : [['select', String(redisDatabase)]]),

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
@@ -35,6 +36,7 @@ function setUp(t: TestContext, deadlineMs = 60_000) {
   const host = { name: 'host', open: async () => opened[opened.push(new FakeConnection()) - 1] }
   const pipeline = new KeyPipeline({
     policy: { ...DEFAULT_POLICY, backoffMs: 1, deadlineMs },
+    env: SYSTEM_ENV,
     ids: new RequestIds(),
     findHost: async () => host as unknown as RemoteHost,
     hostCount: 1,

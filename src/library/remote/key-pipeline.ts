@@ -10,11 +10,12 @@
  * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
  * results keep arriving.
  */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
 import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { FailoverPolicy } from '../../client/policy.ts'
 import { Queue } from '../../client/queue.ts'
@@ -22,6 +23,8 @@ import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
+import type { Timer } from '../../env/clock.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { callWords, decodeOutcome, type EncodedCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteHost } from './remote-host.ts'
 
@@ -36,6 +39,7 @@ export type KeyRequest = {
 }
 
 export type KeyPipelineOptions = {
+  readonly env: ClientEnv
   readonly policy: FailoverPolicy
   readonly ids: RequestIds
   /** Resolves with a node that has just reached a quorum. */
@@ -77,7 +81,7 @@ export class KeyPipeline {
   /** Time is counted in timer callbacks, so that a stall of this process is not mistaken for a stall of the node. */
   #ticks = 0
   #progressTick = 0
-  #timer: NodeJS.Timeout | null = null
+  #timer: Timer | null = null
   #onIdle = (): void => {}
 
   constructor(options: KeyPipelineOptions) {
@@ -104,7 +108,7 @@ export class KeyPipeline {
         mayHaveExecuted: false,
         failure: undefined,
       })
-      this.#timer ??= setInterval(() => this.#tick(), this.#tickMs)
+      this.#timer ??= startPeriodicTask(this.#options.env.clock, this.#tickMs, () => this.#tick())
       this.#proceed()
     })
   }
@@ -231,11 +235,11 @@ export class KeyPipeline {
   }
 
   async #connect(preferred?: RemoteHost): Promise<void> {
-    const { policy, findHost } = this.#options
+    const { env, policy, findHost } = this.#options
     this.#isConnecting = true
     try {
       if (this.#rounds++ > 0)
-        await delay(Math.random() * backoff(policy.backoffMs, policy.backoffMaxMs, this.#rounds - 2))
+        await delay(env, env.random() * backoff(policy.backoffMs, policy.backoffMaxMs, this.#rounds - 2))
       const host = preferred ?? (await findHost())
       const connection = await host.open()
       if (connection.failure !== null) throw new NotSentError(connection.failure.message)
@@ -289,7 +293,7 @@ export class KeyPipeline {
   async #checkHost(): Promise<void> {
     const link = this.#link
     if (link === null) return
-    const { policy, findHost } = this.#options
+    const { env, policy, findHost } = this.#options
     const progressTick = this.#progressTick
     this.#isChecking = true
     let isHealthy = false
@@ -298,7 +302,9 @@ export class KeyPipeline {
       () => false,
     )
     const found = await findHost().catch(() => link.host)
-    await Promise.race([own, delay(policy.attemptTimeoutMs / 2, undefined, { ref: false })])
+    const probed = new AbortController()
+    void own.then(() => probed.abort())
+    await delay(env, policy.attemptTimeoutMs / 2, probed.signal)
     this.#isChecking = false
     if (isHealthy || found === link.host || this.#link !== link || this.#progressTick !== progressTick) return
     void this.#connect(found)
@@ -306,7 +312,7 @@ export class KeyPipeline {
   }
 
   #stopTimer(): void {
-    clearInterval(this.#timer ?? undefined)
+    this.#timer?.cancel()
     this.#timer = null
   }
 }

@@ -4,8 +4,7 @@
  * Failure model: it never resends. A call rejects with `NotSentError` if it was not written to a socket, with a `ReplyError`
  * if the login was refused, and with any other error if the connection failed while the call was in progress.
  */
-import { connect as connectTcp } from 'node:net'
-import { connect as connectTls } from 'node:tls'
+
 import type { Outcome } from '../../api/wire/protocol.ts'
 import type { Endpoint } from '../../client/host-pool.ts'
 import type { HostAddress } from '../../client/policy.ts'
@@ -14,6 +13,8 @@ import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import { describeFailure } from '../../client/tls-socket.ts'
+import type { Timer } from '../../env/clock.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
 
@@ -48,9 +49,8 @@ export class RemoteHost implements Endpoint {
   /** Opens a connection and logs in. */
   async open(): Promise<RespConnection> {
     if (this.#isClosed) throw new NotSentError('the database is closed')
-    const { tlsOf, setup, policy } = this.#settings
-    const { host, port } = this.#address
-    const socket = tlsOf === null ? connectTcp({ host, port }) : connectTls({ host, port, ...tlsOf(host) })
+    const { openSocket, setup, policy } = this.#settings
+    const socket = openSocket(this.#address)
     const connection = new RespConnection(socket).setTimeout(policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
     this.#connections.add(connection)
     socket.once('close', () => this.#connections.delete(connection))
@@ -114,7 +114,7 @@ export class RemoteHost implements Endpoint {
     const watchdog = this.#watch(connection)
     connection.onReply = (reply) => this.#receive(connection, reply)
     connection.onClose = (cause) => {
-      clearInterval(watchdog)
+      watchdog.cancel()
       this.#shared = null
       for (const { reject } of this.#pending.values()) reject(cause)
       this.#pending.clear()
@@ -138,11 +138,11 @@ export class RemoteHost implements Endpoint {
    * Pings a silent connection, and closes it if it stays silent. Counts timer intervals instead of elapsed time, so that a
    * stall of this process is not mistaken for a stall of the node.
    */
-  #watch(connection: RespConnection): NodeJS.Timeout {
-    const { addresses, policy } = this.#settings
+  #watch(connection: RespConnection): Timer {
+    const { addresses, policy, env } = this.#settings
     const { attemptTimeoutMs, deadlineMs } = policy
     let [seen, silentIntervals] = [0, 0]
-    return setInterval(() => {
+    return startPeriodicTask(env.clock, attemptTimeoutMs, () => {
       silentIntervals = connection.chunksReceived === seen && this.#pending.size > 0 ? silentIntervals + 1 : 0
       seen = connection.chunksReceived
       if (silentIntervals === 1) connection.send(PING)
@@ -151,7 +151,7 @@ export class RemoteHost implements Endpoint {
       const isBusy = [...this.#pending.values()].reduce((sum, { bytes }) => sum + bytes, 0) > BUSY_BYTES
       if ((!isBusy && addresses.length > 1) || silentIntervals * attemptTimeoutMs >= deadlineMs)
         connection.close(new Error(`${this.name} does not reply`))
-    }, attemptTimeoutMs)
+    })
   }
 }
 

@@ -2,12 +2,15 @@
  * One subscription of a remote database, on a connection of its own. When that connection fails, it subscribes again
  * through any node, for as long as it takes. Messages that are published in between are lost.
  */
+
 import { once } from 'node:events'
-import { setTimeout as delay } from 'node:timers/promises'
+import { delay } from '../../client/client-env.ts'
 import type { FailoverPolicy } from '../../client/policy.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { messageOf, type SubscriptionRequest } from '../transport.ts'
 import { toHoldfastError } from './call-frames.ts'
+import type { RemoteSettings } from './connect-options.ts'
 import { type RemoteHost, SILENT_ATTEMPTS_MAX } from './remote-host.ts'
 
 /** Runs `send` on one node after another until it succeeds, is refused or exceeds the deadline. */
@@ -17,15 +20,16 @@ export async function subscribeRemotely(
   request: SubscriptionRequest,
   signal: AbortSignal,
   onAnyHost: OnAnyHost,
-  policy: FailoverPolicy,
+  settings: RemoteSettings,
 ): Promise<void> {
+  const { policy, env } = settings
   const subscribe = (): Promise<RespConnection> => onAnyHost((host) => subscribeOn(host, request, policy))
   const keepSubscribed = async (first: RespConnection): Promise<void> => {
     let connection: RespConnection | null = first
     while (true) {
-      if (connection !== null) await untilClosed(connection, signal, policy)
+      if (connection !== null) await untilClosed(connection, signal, settings)
       if (signal.aborted) return
-      await delay(Math.random() * policy.backoffMs)
+      await delay(env, env.random() * policy.backoffMs)
       connection = await subscribe().catch((error: unknown) => {
         if (error instanceof ReplyError) throw error
         return null
@@ -63,19 +67,19 @@ async function subscribeOn(
 async function untilClosed(
   connection: RespConnection,
   signal: AbortSignal,
-  policy: FailoverPolicy,
+  { policy, env }: RemoteSettings,
 ): Promise<void> {
   const closed = new AbortController()
   connection.onClose = () => closed.abort()
   let [seen, silentIntervals] = [0, 0]
-  const watchdog = setInterval(() => {
+  const watchdog = startPeriodicTask(env.clock, policy.attemptTimeoutMs, () => {
     silentIntervals = connection.chunksReceived === seen ? silentIntervals + 1 : 0
     seen = connection.chunksReceived
     if (silentIntervals === 1) connection.send(['ping'])
     else if (silentIntervals >= SILENT_ATTEMPTS_MAX) connection.close()
-  }, policy.attemptTimeoutMs)
+  })
   const ended = AbortSignal.any([signal, closed.signal])
   if (!ended.aborted && connection.failure === null) await once(ended, 'abort')
-  clearInterval(watchdog)
+  watchdog.cancel()
   connection.close()
 }

@@ -2,14 +2,15 @@
  * The transport of `connect()`. Key calls go through one ordered pipeline, as plain Redis commands where possible. Other
  * operations go to the nodes in turn, with the retries and hedging of `holdfast/client`.
  */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations, Retry } from '../../api/operations/table.ts'
 import type { Hello, NativeCommand, Outcome } from '../../api/wire/protocol.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Request, Verdict } from '../../client/call.ts'
-import { Failover, SYSTEM_CLOCK } from '../../client/failover.ts'
+import { type ClientEnv, delay } from '../../client/client-env.ts'
+import { Failover } from '../../client/failover.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import { RequestIds } from '../../client/request-ids.ts'
@@ -40,14 +41,15 @@ const WAITS_MAX = 10_000
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
 
 export class RemoteTransport implements Transport {
+  readonly env: ClientEnv
   readonly #settings: RemoteSettings
   readonly #hosts: readonly RemoteHost[]
   readonly #failover: Failover<RemoteHost>
   readonly #keys: KeyPipeline
   /** The nodes' wall clock minus that of this host. */
   #clockOffsetMs = 0
-  readonly #wallMs = (): number => Date.now() + this.#clockOffsetMs
-  readonly #ids = new RequestIds(this.#wallMs)
+  readonly #wallMs = (): number => this.env.clock.wallMs() + this.#clockOffsetMs
+  readonly #ids: RequestIds
   readonly #admit = createRequestWindow(WINDOW_CALLS)
   readonly #calls = new Set<Promise<unknown>>()
   #operations = new Map<string, Hello['operations'][string]>()
@@ -59,14 +61,18 @@ export class RemoteTransport implements Transport {
     const hosts = settings.addresses.map((address) => new RemoteHost(address, settings))
     // Disable the failover limit on pending calls, because `WINDOW_CALLS` already bounds them.
     const policy = { ...settings.policy, pendingMax: Number.POSITIVE_INFINITY }
+    const { env } = settings
+    this.env = env
+    this.#ids = new RequestIds(this.#wallMs, env.uniqueId)
     this.#settings = settings
     this.#hosts = hosts
-    this.#failover = new Failover({ hosts, policy, clock: SYSTEM_CLOCK, random: Math.random, emit: () => {} })
+    this.#failover = new Failover({ hosts, policy, ...env, emit: () => {} })
     const findHost = (): Promise<RemoteHost> =>
       this.#onAnyHost('probe', 'read', (host) => host.probe().then(() => host))
     this.#keys = new KeyPipeline({
       policy,
-      ids: new RequestIds(this.#wallMs),
+      env,
+      ids: new RequestIds(this.#wallMs, env.uniqueId),
       findHost,
       hostCount: hosts.length,
     })
@@ -86,7 +92,7 @@ export class RemoteTransport implements Transport {
       send,
       classify: classifyOutcome,
     })) as Hello
-    this.#clockOffsetMs = hello.timeMs - Date.now()
+    this.#clockOffsetMs = hello.timeMs - this.env.clock.wallMs()
     this.#operations = new Map(Object.entries(hello.operations))
     this.#commands = new Map(Object.entries(hello.commands))
   }
@@ -116,17 +122,15 @@ export class RemoteTransport implements Transport {
       if (outcome?.[0] === 'answered' && !isError(outcome[1] as Reply)) return
     }
     // Back off and return. The next attempt of the command fails over or reports the error.
-    if (this.#closing === null)
-      await delay(Math.random() * policy.backoffMaxMs, undefined, { signal }).catch(() => null)
+    if (this.#closing === null) await delay(this.env, this.env.random() * policy.backoffMaxMs, signal)
   }
 
   subscribe(request: SubscriptionRequest, signal: AbortSignal): Promise<void> {
-    const { policy } = this.#settings
     return subscribeRemotely(
       request,
       signal,
       (send) => this.#onAnyHost('subscribe', 'idempotent', send),
-      policy,
+      this.#settings,
     ).catch((error: unknown) => Promise.reject(toHoldfastError(error)))
   }
 
@@ -171,7 +175,7 @@ export class RemoteTransport implements Transport {
     try {
       if (kind === 'read' || kind === 'once')
         return await this.#run({ operation, kind, send, classify: classifyOutcome })
-      const classify = classifyUntil(this.#settings.policy.deadlineMs)
+      const classify = classifyUntil(this.env, this.#settings.policy.deadlineMs)
       return await this.#run({ operation, kind, send, classify, deadlineMs: TIMER_MS_MAX })
     } finally {
       id?.release()
@@ -218,11 +222,13 @@ function classifyError(error: unknown): Verdict {
 }
 
 /** Stops the retries `deadlineMs` after the first failure. */
-function classifyUntil(deadlineMs: number): typeof classifyOutcome {
+function classifyUntil({ clock }: ClientEnv, deadlineMs: number): typeof classifyOutcome {
   let endMs: number | undefined
   return (result) => {
     const verdict = classifyOutcome(result)
-    endMs ??= performance.now() + deadlineMs
-    return verdict !== 'answered' && performance.now() > endMs && verdict !== 'unknown' ? 'rejected' : verdict
+    endMs ??= clock.monotonicMs() + deadlineMs
+    return verdict !== 'answered' && clock.monotonicMs() > endMs && verdict !== 'unknown'
+      ? 'rejected'
+      : verdict
   }
 }

@@ -1,0 +1,38 @@
+/** The sources of time and randomness of a client. The simulator substitutes seeded ones, so library code uses no others. */
+import { randomBytes } from 'node:crypto'
+import type { Clock } from '../env/clock.ts'
+
+export type ClientEnv = {
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs' | 'setTimer'>
+  /** Uniform in [0, 1). */
+  readonly random: () => number
+  /** 16 unpredictable bytes in hexadecimal. */
+  readonly uniqueId: () => string
+}
+
+export const SYSTEM_ENV: ClientEnv = {
+  clock: {
+    wallMs: () => Date.now(),
+    monotonicMs: () => performance.now(),
+    setTimer: (delayMs, run) => {
+      const timer = setTimeout(run, delayMs)
+      return { cancel: () => clearTimeout(timer) }
+    },
+  },
+  random: Math.random,
+  uniqueId: () => randomBytes(16).toString('hex'),
+}
+
+/** Resolves after `delayMs`, or as soon as `signal` aborts. Never rejects. */
+export function delay({ clock }: ClientEnv, delayMs: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted === true) return Promise.resolve()
+  return new Promise((resolve) => {
+    const end = (): void => {
+      timer.cancel()
+      signal?.removeEventListener('abort', end)
+      resolve()
+    }
+    const timer = clock.setTimer(delayMs, end)
+    signal?.addEventListener('abort', end)
+  })
+}
