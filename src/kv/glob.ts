@@ -6,6 +6,8 @@
  * exponential time.
  */
 import type { ByteString } from '../base/bytes.ts'
+import type { Slot } from '../base/ids.ts'
+import { slotOf } from './slot.ts'
 
 const STAR = 0x2a
 const QUESTION = 0x3f
@@ -47,6 +49,22 @@ export function matchesGlob(pattern: ByteString, subject: ByteString): boolean {
 /** True if the pattern matches everything, so that the caller can skip matching. */
 export function matchesEverything(pattern: ByteString): boolean {
   return pattern === '*'
+}
+
+/**
+ * The slot of every key that the pattern can match, or null if they may have several. A wildcard before the end of the hash
+ * tag could match a brace, so the tag must lie in the pattern's literal prefix.
+ */
+export function slotOfPattern(pattern: ByteString): Slot | null {
+  let prefix = ''
+  for (let at = 0; at < pattern.length; ) {
+    const first = pattern.charCodeAt(at)
+    if (first === STAR || first === QUESTION || first === OPENING)
+      return /^[^{]*\{[^}]+\}/.test(prefix) ? slotOf(prefix) : null
+    at = elementEnd(pattern, at)
+    prefix += pattern[at - 1]
+  }
+  return slotOf(prefix)
 }
 
 /** The index after the element (a class, an escape or one byte) that starts at `at`. */

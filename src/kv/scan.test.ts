@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
+import { matchesGlob, slotOfPattern } from './glob.ts'
 import { isError, type Reply } from './reply.ts'
 import { hashKey, slotOf } from './slot.ts'
 
@@ -114,4 +115,58 @@ test('keys and large hashes are read in few rounds', () => {
   client.call('hset', 'h', ...keys)
   assert.equal((client.call('hkeys', 'h') as readonly string[]).length, 3_000)
   assert(client.host.rounds <= 2)
+})
+
+test('every key that a pattern matches is in the slot of that pattern', () => {
+  const text = (units: string) => fc.string({ unit: fc.constantFrom(...units.split('')), maxLength: 7 })
+  let fixed = 0
+  const property = fc.property(text('{{}}ab*?\\[]'), text('{}ab'), (pattern, filler) => {
+    const key = pattern.replaceAll(/\\(.)|[*?]/g, (_, escaped) => escaped ?? filler)
+    if (slotOfPattern(pattern) === null || !matchesGlob(pattern, key)) return
+    fixed++
+    assert.equal(slotOf(key), slotOfPattern(pattern))
+  })
+  fc.assert(property, { seed: 1, numRuns: 5_000 })
+  assert(fixed > 500)
+  for (const pattern of ['{t}:*', 'app:{t}[ab]', '\\{t\\}?', 't'])
+    assert.equal(slotOfPattern(pattern), slotOf('t'))
+  for (const pattern of ['*{t}', '?{t}', '{t*}', '{}{t}*', 't*']) assert.equal(slotOfPattern(pattern), null)
+})
+
+function tenantKeys(tenant: number, count: number): string[] {
+  return Array.from({ length: count }, (_, at) => `{t${tenant}}:${at}`).sort()
+}
+
+function createTenants(tenants: number, keysEach: number): KvClient {
+  const client = createKvClient({ isCold: true })
+  for (let tenant = 0; tenant < tenants; tenant++)
+    client.call('mset', ...tenantKeys(tenant, keysEach).flatMap((key) => [key, 'v']))
+  return client
+}
+
+test('SCAN with a fixed hash tag examines only the keys of that slot', () => {
+  for (const tenants of [10, 100]) {
+    const client = createTenants(tenants, 20)
+    const first = page(client.call('scan', '0', 'match', '{t7}:*', 'count', '15'))
+    const second = page(client.call('scan', first.cursor, 'match', '{t7}:*', 'count', '15'))
+    assert.equal(second.cursor, '0')
+    assert.deepEqual([...first.keys, ...second.keys].sort(), tenantKeys(7, 20))
+    const before = client.call('holdfast.scan', '0', '1', 'match', '{t7}:*')
+    assert.deepEqual(before, [String(slotOf('t7') * 2 ** 32), []])
+  }
+})
+
+test('KEYS with a fixed hash tag returns the whole slot, small or large', () => {
+  for (const count of [20, 2_100]) {
+    const keys = createTenants(2, count).call('keys', '{t1}:*') as string[]
+    assert.deepEqual(keys.toSorted(), tenantKeys(1, count))
+  }
+})
+
+test('a logged SCAN skips other slots only from cluster version 5', () => {
+  const client = createTenants(10, 20)
+  const scan = ['scan', '0', 'match', '{t7}:*', 'count', '30']
+  assert.equal(page(client.log(scan)).cursor, '0')
+  client.machineVersion = 4
+  assert.equal(page(client.log(scan)).cursor, page(client.log(['scan', '0', 'count', '30'])).cursor)
 })

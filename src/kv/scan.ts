@@ -8,7 +8,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../base/machine.ts'
 import { INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX_ERROR } from './errors.ts'
-import { matchesEverything, matchesGlob } from './glob.ts'
+import { matchesEverything, matchesGlob, slotOfPattern } from './glob.ts'
 import { parseInteger } from './integers.ts'
 import {
   keyOfKeyRecord,
@@ -16,13 +16,16 @@ import {
   partitionOf,
   positionOfKeyRecord,
   SCAN_POSITION_END,
+  scanPositionOfSlot,
 } from './record-keys.ts'
 import type { ErrorReply, Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
 import type { KvTransaction } from './transaction.ts'
 import { typeName } from './types/generic/generic.ts'
-import { answerRange } from './whole-range.ts'
+import { answerRange, LONG_READ_RECORDS } from './whole-range.ts'
 
+/** From this state machine version, a logged SCAN or KEYS also reads only the slot of its pattern. */
+const PATTERN_SLOT_VERSION = 5
 const COUNT_DEFAULT = 10
 /** COUNT is a hint; one call reads at most this many records. */
 const COUNT_MAX = 5_000
@@ -58,10 +61,12 @@ export function scanKeys(
   if (cursor === null) return INVALID_CURSOR
   const options = parseScanOptions(args, optionsAt, 'keys')
   if ('kind' in options) return options
-  const after = end === SCAN_POSITION_END ? 0 : end
-  if (cursor >= end) return [String(after), []]
+  const [first, last] = positionsOf(transaction, options.pattern)
+  const [from, to] = [Math.max(cursor, first), Math.min(end, last)]
+  const after = end >= last ? 0 : Math.max(end, first)
+  if (from >= to) return [String(after), []]
   const page = readPositions(transaction, options.count, positionOfKeyRecord, (limit) =>
-    keyRecordRange(cursor, end, limit, transaction.database),
+    keyRecordRange(from, to, limit, transaction.database),
   )
   if (page === undefined) return undefined
   const keys = page.records.filter((record) => isWanted(transaction, record, options)).map(keyOf)
@@ -84,8 +89,26 @@ export function allKeys(transaction: KvTransaction, pattern: ByteString): Reply 
     keys.push(key)
     return replyBytes(key)
   }
-  const range = keyRecordRange(0, SCAN_POSITION_END, 1, transaction.database)
+  const [from, to] = positionsOf(transaction, pattern)
+  const range = keyRecordRange(from, to, LONG_READ_RECORDS, transaction.database)
+  if (to - from < SCAN_POSITION_END) {
+    // Keys are not counted per slot. Most slots fit in one page, and need neither an incremental scan nor the transaction limit.
+    const part = transaction.part({ ...range, bytesMax: transaction.limits.batchBytesMax })
+    if (part === undefined) return undefined
+    if (part.records.length < range.limit && !part.isTruncated) {
+      part.records.forEach(take)
+      return keys
+    }
+  }
   return answerRange(transaction, range, count, take, () => keys)
+}
+
+/** The positions [from, to) of the keys that a pattern can match. */
+function positionsOf(transaction: KvTransaction, pattern: ByteString | null): readonly [number, number] {
+  // Sessions store the reply of a logged command, so all replicas must compute the same cursor.
+  const mayNarrow = transaction.walks !== 'none' || transaction.machineVersion >= PATTERN_SLOT_VERSION
+  const slot = mayNarrow && pattern !== null ? slotOfPattern(pattern) : null
+  return slot === null ? [0, SCAN_POSITION_END] : [scanPositionOfSlot(slot), scanPositionOfSlot(slot + 1)]
 }
 
 /** An unexpired key near a position chosen by the seed; null if none is found nearby. */
@@ -145,9 +168,9 @@ export function readPositions(
 }
 
 function isWanted(transaction: KvTransaction, record: KeyValue, options: ScanOptions): boolean {
+  if (options.pattern !== null && !matchesGlob(options.pattern, keyOf(record))) return false
   if (!transaction.isVisible(record.value) || !transaction.isHere(partitionOf(record.key))) return false
-  if (options.type !== null && typeName(record.value) !== options.type) return false
-  return options.pattern === null || matchesGlob(options.pattern, keyOfKeyRecord(record.key))
+  return options.type === null || typeName(record.value) === options.type
 }
 
 function keyOf(record: KeyValue): ByteString {

@@ -12,7 +12,7 @@ import { runCommand } from './blocking-commands.ts'
 import { errorOf } from './reply-error.ts'
 import type { Transport } from './transport.ts'
 
-const SCAN_PAGE_KEYS = 1_000
+const SCAN_PAGE_KEYS = 5_000
 
 export function createKeys(thread: Transport): Keys {
   const send = (args: readonly Argument[]): Promise<Reply> => sendCommand(thread, args)

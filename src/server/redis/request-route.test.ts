@@ -96,6 +96,17 @@ test('SCAN visits the groups in turn and ends after the last', () => {
   assert.equal(groupOf(parsed('scan', 'x')), 1)
 })
 
+test('SCAN and KEYS with a fixed hash tag go only to the group of that tag', () => {
+  assert.equal(groupOf(parsed('scan', '0', 'match', '{foo}:*')), 3)
+  assert.equal(groupOf(parsed('scan', '0', 'match', '*{foo}')), 1)
+  const found = route(parsed('keys', '{foo}:*'))
+  assert.ok(found.kind === 'groups')
+  assert.deepEqual(
+    found.requests.map(({ group }) => group),
+    [3],
+  )
+})
+
 test('a command about a slot is routed to the group of that slot', () => {
   assert.equal(groupOf(parsed('cluster', 'countkeysinslot', '6000')), 2)
   assert.equal(groupOf(parsed('cluster', 'getkeysinslot', '16383', '1')), 3)

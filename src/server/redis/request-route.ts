@@ -3,12 +3,16 @@
  *
  * One group executes a request, so all its keys must belong to that group. Keyspace-wide commands (KEYS,
  * DBSIZE, FLUSHALL) go to every group, and the replies are merged; they are atomic per group, not across
- * groups. SCAN visits the groups in turn, because its cursor is a position in the slot space.
+ * groups. SCAN visits the groups in turn, because its cursor is a position in the slot space. A KEYS or SCAN whose
+ * pattern fixes the slot goes only to that slot's group.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
+import { slotOfPattern } from '../../kv/glob.ts'
+import { scanPositionOfSlot } from '../../kv/record-keys.ts'
 import { type ErrorReply, error, isError, OK, type Reply } from '../../kv/reply.ts'
+import { parseCursor, parseScanOptions } from '../../kv/scan.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { isAboutAllKeys, isScan, slotOfCursor, slotsOfCommand } from '../../kv/slots/command-slots.ts'
 import { OF_SLOTS } from '../../kv/slots/out-of-scope.ts'
@@ -56,7 +60,11 @@ export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | 
 
 /** Each request names the slots that its group is expected to own. If a slot has moved, the command is routed again. */
 function toAll(catalog: Catalog, request: ParsedCommand): RequestRoute {
-  const owners = catalog.groups.filter(({ slots }) => slots.length > 0)
+  const slot = request.info.name === 'keys' ? slotOfPattern(request.args[1] as ByteString) : null
+  const only = slot === null ? null : groupOfSlot(catalog, slot)
+  const owners = catalog.groups.filter(({ group, slots }) =>
+    only === null ? slots.length > 0 : group === only,
+  )
   const requests = owners.map(({ group, slots }) => {
     const text = formatSlots(slots)
     return {
@@ -89,15 +97,24 @@ function toSlot(catalog: Catalog, slot: number, request: DataRequest): RequestRo
 
 /** Routes to the group that owns the cursor's slot. The scan stops at the end of that slot range. */
 function routeOfScan(catalog: Catalog, request: ParsedCommand): RequestRoute | null {
-  const { args } = request
+  const optionsAt = request.info.name === 'scan' ? 2 : 3
+  const args = skipToPatternSlot(request.args, optionsAt)
   const slot = slotOfCursor(args)
   const group = groupOfSlot(catalog, slot)
   if (group === null) return null
   const slots = catalog.groups.find((one) => one.group === group)?.slots ?? []
   const end = (slots.find(([, last]) => last >= slot)?.[1] ?? slot) + 1
-  const options = args.slice(request.info.name === 'scan' ? 2 : 3)
-  const bounded = ['holdfast.scan', args[1] as ByteString, String(end), ...options]
+  const bounded = ['holdfast.scan', args[1] as ByteString, String(end), ...args.slice(optionsAt)]
   return { kind: 'group', group, request: { ...request, args: bounded } }
+}
+
+/** Advances the cursor to the slot that the pattern fixes. The state machine reports invalid arguments. */
+function skipToPatternSlot(args: readonly ByteString[], optionsAt: number): readonly ByteString[] {
+  const cursor = parseCursor(args[1] as ByteString)
+  const options = parseScanOptions(args, optionsAt, 'keys')
+  const slot = 'kind' in options || options.pattern === null ? null : slotOfPattern(options.pattern)
+  if (cursor === null || slot === null) return args
+  return args.with(1, String(Math.max(cursor, scanPositionOfSlot(slot))))
 }
 
 /** The slots that a request touches. */
