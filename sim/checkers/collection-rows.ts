@@ -7,7 +7,7 @@ import type { ByteString } from '../../src/base/bytes.ts'
 import { shardPrefix } from '../../src/kv/record-keys.ts'
 import { shardOfIndexFile } from '../../src/server/vector/collections/view/index-file-name.ts'
 import type { ViewRequest } from '../../src/server/vector/collections/view-messages.ts'
-import { COLLECTIONS_KEY, decodeCollections } from '../../src/vector/catalog/collections.ts'
+import { COLLECTIONS_KEY, decodeCollections } from '../../src/vector/catalog/catalog-records.ts'
 import type { Rows } from '../../src/vector/column.ts'
 import {
   decodeStoredBatch,
@@ -86,10 +86,8 @@ export function compareRecords(
 
 /** Returns the IDs of the existing collections. Throws if a dropped collection has not been cleaned up yet. */
 function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
-  const record = groups
-    .map(({ records }) => records.get(COLLECTIONS_KEY))
-    .find((found) => found !== undefined)
-  const { collections, dropped } = decodeCollections(record ?? null)
+  const control = groups.find(({ records }) => records.has(COLLECTIONS_KEY))?.records ?? []
+  const { collections, dropped } = decodeCollections([...control].map(([key, value]) => ({ key, value })))
   if (dropped.length > 0) throw new Error(`dropped collections were not removed: ${JSON.stringify(dropped)}`)
   return new Set(collections.map(({ id }) => id))
 }

@@ -136,8 +136,13 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/collections/collection-catalog.ts',
-        "    const { nextRowId } = await this.change({ kind: 'allocateRowIds', count: skipped + size })\n",
-        "    const nextRowId = (await this.read()).nextRowId + skipped + size\n    await this.change({ kind: 'allocateRowIds', count: skipped + size })\n",
+        "    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
+        "    const nextRowId = (await this.read()).nextRowId + skipped + size\n    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
+      ),
+      edit(
+        'src/server/vector/collections/collection-catalog.ts',
+        '    const { nextRowId } = updateIn(reply).header\n',
+        '',
       ),
     ],
   },

@@ -19,6 +19,7 @@
  *      One index per path of a JSON field; key lookups in shards that are not loaded.
  *      The log archive, for which every node retains and serves its log.
  *   5  Release 0.5.
+ *      One catalog record per collection, and more than 4,096 collections.
  */
 export const CLUSTER_VERSION_MAX = 5
 /** The oldest cluster version that this release can run. */
@@ -44,8 +45,8 @@ export const FORMAT_VERSIONS = {
   engineWitness: 1,
   /** The control group's record of nodes, groups and slots. Replicated: a change needs a cluster version. */
   clusterCatalog: 1,
-  /** The control group's record of databases and collections. Replicated. */
-  collectionCatalog: 1,
+  /** The control group's records of databases and collections. Replicated; 1 is written below cluster version 5. */
+  collectionCatalog: 2,
   /** First byte of a shard's head record. Replicated. */
   shardRecord: 1,
   /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */

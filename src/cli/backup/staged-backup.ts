@@ -20,6 +20,7 @@ import { shardPrefix } from '../../kv/record-keys.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
 import { STAGED_RESTORES } from '../../server/archive/expire-archive.ts'
 import type { ReplayPlan } from '../../server/archive/replay-plan.ts'
+import { collectionsIn } from '../../server/backup/backup-collections.ts'
 import { RestoredState } from '../../server/backup/restored-state.ts'
 import { refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import { partitionerOf } from '../../server/machines.ts'
@@ -30,7 +31,7 @@ import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { StateSource } from '../../storage/backup/write-group.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { objectsUnder, subStore } from '../../storage/objects/store-prefix.ts'
-import { COLLECTIONS_KEY, collectionNamed, decodeCollections } from '../../vector/catalog/collections.ts'
+import { collectionNamed } from '../../vector/catalog/collections.ts'
 import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
 import type { CommandContext } from '../command-context.ts'
 import { inDataDirectory } from '../start/in-data-directory.ts'
@@ -142,7 +143,7 @@ async function collectionSources(
   states: ReadonlyMap<GroupId, WholeState>,
   { database, collection: name }: QualifiedName,
 ): Promise<readonly StateSource[]> {
-  const collections = decodeCollections(await (states.get(CONTROL_GROUP) as WholeState).get(COLLECTIONS_KEY))
+  const collections = await collectionsIn((states.get(CONTROL_GROUP) as WholeState).pages())
   const collection = collectionNamed(collections, database, name)
   if (collection === null) {
     throw storageError('backupNotFound', {

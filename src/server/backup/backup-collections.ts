@@ -10,7 +10,8 @@ import { slotOf } from '../../kv/slot.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { Run } from '../../storage/objects/run-records.ts'
-import { COLLECTIONS_KEY, type Collections, decodeCollections } from '../../vector/catalog/collections.ts'
+import { CATALOG_RANGE, decodeCollections } from '../../vector/catalog/catalog-records.ts'
+import type { Collections } from '../../vector/catalog/collections.ts'
 import {
   batchKey,
   EMPTY_HEAD,
@@ -28,7 +29,17 @@ export type BackupShard = {
 
 export async function readBackupCollections(source: RunSource, manifest: Manifest): Promise<Collections> {
   refuseNewerBackup(manifest)
-  return decodeCollections(await readValue(source, runsOf(manifest, CONTROL_GROUP), COLLECTIONS_KEY))
+  return collectionsIn(readState(source, runsOf(manifest, CONTROL_GROUP), CATALOG_RANGE.from))
+}
+
+/** `pages`: the control group's records, by ascending key. */
+export async function collectionsIn(pages: AsyncIterable<readonly KeyValue[]>): Promise<Collections> {
+  const read: (readonly KeyValue[])[] = []
+  for await (const page of pages) {
+    read.push(page)
+    if (page.some(({ key }) => key >= CATALOG_RANGE.to)) break
+  }
+  return decodeCollections(read.flat())
 }
 
 /**

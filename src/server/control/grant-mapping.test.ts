@@ -1,13 +1,11 @@
 /** Tests how catalog changes affect grants in the control group's state machine. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { ControlState } from '../../../test/support/control-state.ts'
 import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
 import { ACCESS_LIMITS, type AccessState, findNamed } from '../../auth/model.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { CollectionsChange } from '../../vector/catalog/change.ts'
-import { COLLECTIONS_KEY, type Collections, decodeCollections } from '../../vector/catalog/collections.ts'
 import { controlCommandVersion } from '../upgrade/command-versions.ts'
-import { type ControlCommand, type ControlReply, createControlMachine } from './control-machine.ts'
+import type { ControlReply } from './control-machine.ts'
 
 /** Names are `database.collection`. */
 function nameOf(name: string): { readonly database: string; readonly collection: string } {
@@ -15,43 +13,19 @@ function nameOf(name: string): { readonly database: string; readonly collection:
   return { database, collection }
 }
 
-class Control {
-  machineVersion = 4
-  readonly #machine = createControlMachine()
-  readonly #records = new Map<ByteString, ByteString | null>()
-  #scope = ''
-
+class Control extends ControlState {
   constructor(...names: readonly string[]) {
+    super(4)
     this.change({ kind: 'createDatabase', database: 'other', properties: {}, request: 'other' })
     for (const name of names) this.create(name)
   }
 
   get access(): AccessState {
-    return decodeAccess(this.#records.get(ACCESS_KEY) ?? assert.fail('there are no users'))
-  }
-
-  get catalog(): Collections {
-    return decodeCollections(this.#records.get(COLLECTIONS_KEY) ?? null)
+    return decodeAccess(this.records.get(ACCESS_KEY) ?? assert.fail('there are no users'))
   }
 
   get granted(): readonly string[] | undefined {
     return findNamed(this.access.roles, 'role')?.grants.map((one) => `${one.database}.${one.objectName}`)
-  }
-
-  /** Every record starts outside the cache. */
-  execute(command: ControlCommand): ControlReply {
-    const cache = new Map<ByteString, ByteString | null>()
-    const view = { get: (key: ByteString) => cache.get(key), range: () => undefined }
-    const context = { timeMs: 0, seed: 0, machineVersion: this.machineVersion, scope: this.#scope }
-    for (;;) {
-      const outcome = this.#machine.execute(view, command, context)
-      if (outcome.kind === 'done') {
-        for (const { key, value } of outcome.writes) this.#records.set(key, value)
-        this.#scope = outcome.scope ?? this.#scope
-        return outcome.reply
-      }
-      for (const key of outcome.keys) cache.set(key, this.#records.get(key) ?? null)
-    }
   }
 
   grant(names: readonly string[], baseRevision = 0): ControlReply {
@@ -63,11 +37,7 @@ class Control {
       grantor: 'root',
     }))
     const edits = [{ kind: 'putRole', name: 'role', grants }] as const
-    return this.execute({ kind: 'changeAccess', baseRevision, request: names.join(), edits })
-  }
-
-  change(change: CollectionsChange, more: { readonly collectionId?: number } = {}): ControlReply {
-    return this.execute({ kind: 'changeCollections', change, setsScope: true, ...more })
+    return this.run({ kind: 'changeAccess', baseRevision, request: names.join(), edits })
   }
 
   create(name: string): void {

@@ -1,6 +1,7 @@
 /** The part of the control group's state machine that keeps snapshots and restore jobs (vector/snapshot). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import {
+  type Context,
   type Done,
   type MachineView,
   META_PARTITION,
@@ -10,12 +11,8 @@ import {
 } from '../../base/machine.ts'
 import { fromWideJson } from '../../base/wide-json.ts'
 import type { Refusal } from '../../vector/catalog/change.ts'
-import {
-  COLLECTIONS_KEY,
-  type Collection,
-  decodeCollections,
-  encodeCollections,
-} from '../../vector/catalog/collections.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import { type CatalogReference, readWorkingSet, writeWorkingSet } from '../../vector/catalog/working-set.ts'
 import { changeSnapshots, markDropped } from '../../vector/snapshot/change-snapshots.ts'
 import type { SnapshotChange } from '../../vector/snapshot/snapshot-change.ts'
 import {
@@ -46,7 +43,7 @@ export function isSnapshotCommand(command: { readonly kind: string }): command i
 export function executeSnapshotCommand(
   view: MachineView,
   command: CollectionSnapshotCommand,
-  timeMs: number,
+  context: Context,
 ): Done<CollectionSnapshotReply> | Need {
   const key = command.kind === 'readSnapshotDescriptor' ? descriptorKey(command.snapshot) : SNAPSHOTS_KEY
   const stored = view.get(key)
@@ -56,7 +53,7 @@ export function executeSnapshotCommand(
     return done({ kind: 'snapshotDescriptor', descriptor })
   }
   const state = decodeSnapshotState(stored)
-  if (command.kind === 'changeSnapshots') return change(view, state, command.change, timeMs)
+  if (command.kind === 'changeSnapshots') return change(view, state, command.change, context)
   return done({ kind: 'snapshots', state: state.version === command.known ? null : state })
 }
 
@@ -79,11 +76,11 @@ function change(
   view: MachineView,
   before: CollectionSnapshotState,
   wanted: SnapshotChange,
-  timeMs: number,
+  { timeMs, machineVersion }: Context,
 ): Done<CollectionSnapshotReply> | Need {
-  const stored = view.get(COLLECTIONS_KEY)
-  if (stored === undefined) return need(COLLECTIONS_KEY)
-  const outcome = changeSnapshots({ state: before, collections: decodeCollections(stored), timeMs }, wanted)
+  const workingSet = readWorkingSet(view, referencesOf(before, wanted), machineVersion)
+  if (workingSet.kind === 'need') return workingSet
+  const outcome = changeSnapshots({ state: before, collections: workingSet.collections, timeMs }, wanted)
   if ('refusal' in outcome) return done({ kind: 'refusedChange', ...outcome })
   if (outcome.state === before) return done({ kind: 'snapshots', state: before })
   const { collections, descriptor } = outcome
@@ -92,8 +89,27 @@ function change(
   if (descriptor !== undefined) writes.push(write(descriptorKey(descriptor.snapshot), descriptor.value))
   if (collections === undefined) return done({ kind: 'snapshots', state }, writes)
   const version = collections.version + 1
-  writes.push(write(COLLECTIONS_KEY, encodeCollections({ ...collections, version })))
-  return { ...done({ kind: 'snapshots', state }, writes), scope: String(version) }
+  const ofCatalog = writeWorkingSet(workingSet, { ...collections, version }).writes
+  return { ...done({ kind: 'snapshots', state }, [...writes, ...ofCatalog]), scope: String(version) }
+}
+
+function referencesOf(
+  { snapshots, jobs }: CollectionSnapshotState,
+  wanted: SnapshotChange,
+): readonly CatalogReference[] {
+  switch (wanted.kind) {
+    case 'begin':
+      return [wanted.collectionId]
+    case 'capture':
+      return snapshots.filter(({ id }) => id === wanted.snapshot).map(({ collectionId }) => collectionId)
+    case 'restore':
+      return [wanted.target]
+    case 'updateJob':
+    case 'publish':
+      return jobs.filter(({ id }) => id === wanted.job).flatMap((job) => [job.collectionId, job.target])
+    default:
+      return []
+  }
 }
 
 function descriptorKey(snapshot: number): ByteString {

@@ -46,7 +46,7 @@ export function wireGroupHost(
           node.snapshots?.refresh()
           node.refreshUsers()
         }
-        collections.onApplied(group, node.groupHere(group))
+        collections.onApplied(group)
       },
       onOutdated: (error) => node.fail(error),
       onStaleData: (cause, reason) => directory.report(cause, reason),

@@ -2,16 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../schema.ts'
+import { decodeHead, encodeSingleRecord } from './catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from './change.ts'
 import { changeCollections } from './change-collections.ts'
-import {
-  type Collection,
-  type Collections,
-  collectionNamed,
-  decodeCollections,
-  encodeCollections,
-  NO_COLLECTIONS,
-} from './collections.ts'
+import { type Collection, type Collections, collectionNamed, NO_COLLECTIONS } from './collections.ts'
 import { lifeSecondsOf } from './row-life.ts'
 
 const TIME_MS = 1_000
@@ -154,8 +148,8 @@ test('the row TTL must be a whole number of seconds', () => {
 
 test('the catalog round-trips through its encoding', () => {
   const state = changed(NO_COLLECTIONS, createOf('films', '1'), { kind: 'allocateRowIds', count: 1_000_000 })
-  assert.deepEqual(decodeCollections(encodeCollections(state)), state)
-  assert.deepEqual(decodeCollections(null), NO_COLLECTIONS)
+  assert.deepEqual(decodeHead(encodeSingleRecord(state)), state)
+  assert.deepEqual(decodeHead(null), NO_COLLECTIONS)
 })
 
 const films = { database: DATABASE, collection: 'films' } as const

@@ -4,6 +4,7 @@
  */
 import { unreachable } from '../../base/unreachable.ts'
 import { DataType, FIRST_FIELD_ID, type Field } from '../schema.ts'
+import { refuseAnotherCollection } from './catalog-limits.ts'
 import { type CollectionsChange, type Outcome, put, type Refusal, refuse, withProperties } from './change.ts'
 import { changeIndex } from './change-indexes.ts'
 import { changePartitions } from './change-partitions.ts'
@@ -18,8 +19,6 @@ import {
 import { allocateCollectionId } from './hash-tag.ts'
 import { refuseLife } from './row-life.ts'
 
-/** The number of collections is limited because the catalog is a single record that every change rewrites. */
-export const COLLECTIONS_MAX = 4_096
 const DATABASES_MAX = 64
 /** The maximum number of fields per collection, excluding the dynamic field. */
 export const FIELDS_MAX = 64
@@ -155,7 +154,10 @@ function changeDatabase(
     return { collections: { ...collections, databases } }
   }
   if (name === DEFAULT_DATABASE) return refuse('invalid', 'the database "default" cannot be dropped')
-  if (collections.collections.some(({ database }) => database === name))
+  if (
+    collections.collections.some(({ database }) => database === name) ||
+    collections.omitted?.counts.some(([database]) => database === name)
+  )
     return refuse('databaseNotEmpty', `database ${name} has collections; drop them first`)
   return {
     collections: { ...collections, databases: collections.databases.filter((one) => one !== known) },
@@ -175,12 +177,7 @@ function createCollection(
       ? { collections }
       : refuse('collectionExists', `collection already exists: ${name}; drop it first, or use another name`)
   }
-  if (collections.collections.length >= COLLECTIONS_MAX)
-    return refuse(
-      'limitExceeded',
-      `the cluster has reached its limit of ${COLLECTIONS_MAX} collections; drop one first`,
-    )
-  const refusal = refuseLife(change.properties)
+  const refusal = refuseAnotherCollection(collections) ?? refuseLife(change.properties)
   if (refusal !== null) return refusal
   const id = allocateCollectionId(collections, change.slot)
   if (typeof id !== 'number') return id

@@ -1,12 +1,4 @@
-/**
- * The collection catalog: the control group's state for vector databases and collections. It is small enough
- * to be one record. Rows are stored in shards.
- */
-import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { META_PREFIX } from '../../base/machine.ts'
-import { rememberLast } from '../../base/remember-last.ts'
-import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
+/** The collection catalog: the control group's state for vector databases and collections. Rows are stored in shards. */
 import type { Field, Schema } from '../schema.ts'
 
 export type Properties = Readonly<Record<string, string>>
@@ -69,7 +61,20 @@ export type Alias = { readonly database: string; readonly name: string; readonly
 /** A dropped collection whose shards still have records. */
 export type DroppedCollection = { readonly id: number; readonly shardCount: number }
 
-export type Collections = {
+/** What the catalog holds under one ID: a collection with its aliases, a tombstone, or nothing. */
+export type CatalogEntry = {
+  readonly id: number
+  readonly collection?: Collection
+  readonly aliases?: readonly Alias[]
+  readonly dropped?: DroppedCollection
+}
+
+export type CatalogIndex = {
+  readonly withId: (id: number) => CatalogEntry | undefined
+  readonly named: (database: string, name: string) => CatalogEntry | undefined
+}
+
+export type CatalogHeader = {
   /** Increases with every change. */
   readonly version: number
   /**
@@ -82,18 +87,22 @@ export type Collections = {
   /** All generated primary keys are below this. */
   readonly nextRowId: number
   readonly databases: readonly Database[]
+}
+
+/** A node's copy builds the lists on demand, in linear time. Use the lookups below for a single collection. */
+export type Collections = CatalogHeader & {
   readonly collections: readonly Collection[]
   readonly aliases: readonly Alias[]
   readonly dropped: readonly DroppedCollection[]
+  /** Set in a node's copy. */
+  readonly index?: CatalogIndex
+  /** Set in a working set (working-set.ts): the collections that the lists omit, by database, and the size of their entries. */
+  readonly omitted?: { readonly counts: readonly (readonly [string, number])[]; readonly bytes: number }
 }
 
-export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
-/** The maximum encoded size of the catalog, because the whole record is written, replicated and read at every change. */
-export const COLLECTIONS_BYTES_MAX: number = 16 * 1024 * 1024
 export const SHARDS_MAX = 16
 export const DEFAULT_DATABASE = 'default'
 export const DEFAULT_PARTITION = '_default'
-const FORMAT_VERSION = FORMAT_VERSIONS.collectionCatalog
 
 export const NO_COLLECTIONS: Collections = {
   version: 0,
@@ -105,35 +114,13 @@ export const NO_COLLECTIONS: Collections = {
   dropped: [],
 }
 
-export function encodeCollections(collections: Collections): ByteString {
-  return utf8ToBytes(toWideJson({ format: FORMAT_VERSION, ...collections }))
-}
-
-/** `stored` is null if the catalog has never been written. */
-export function decodeCollections(stored: ByteString | null): Collections {
-  return stored === null ? NO_COLLECTIONS : decodeStored(stored)
-}
-
-/**
- * Cached because a catalog can take megabytes. The state machine and its watchers read versions at most one
- * change apart.
- */
-const decodeStored = rememberLast(2, parseCollections)
-
-function parseCollections(stored: ByteString): Collections {
-  const { format, ...collections } = fromWideJson(bytesToUtf8(stored)) as Collections & {
-    readonly format: number
-  }
-  if (format !== FORMAT_VERSION) throw new Error(`collections in unknown format ${format}`)
-  return collections
-}
-
 export function databaseNamed({ databases }: Collections, name: string): Database | null {
   return databases.find((database) => database.name === name) ?? null
 }
 
 /** Resolves a collection name or an alias. */
 export function collectionNamed(collections: Collections, database: string, name: string): Collection | null {
+  if (collections.index !== undefined) return collections.index.named(database, name)?.collection ?? null
   const matches = (one: { readonly database: string; readonly name: string }): boolean =>
     one.database === database && one.name === name
   const alias = collections.aliases.find(matches)
@@ -141,8 +128,15 @@ export function collectionNamed(collections: Collections, database: string, name
   return collections.collections.find(matches) ?? null
 }
 
-export function collectionWithId({ collections }: Collections, id: number): Collection | null {
-  return collections.find((collection) => collection.id === id) ?? null
+export function collectionWithId(collections: Collections, id: number): Collection | null {
+  if (collections.index !== undefined) return collections.index.withId(id)?.collection ?? null
+  return collections.collections.find((collection) => collection.id === id) ?? null
+}
+
+export function aliasesOf(collections: Collections, { id }: Collection): readonly Alias[] {
+  return (
+    collections.index?.withId(id)?.aliases ?? collections.aliases.filter((alias) => alias.collection === id)
+  )
 }
 
 export function partitionNamed({ partitions }: Collection, name: string): Partition | null {

@@ -4,16 +4,11 @@
  * A job owns a collection id that no client can name. The entry that ends the job either publishes that id in the collection
  * catalog or adds it to the dropped collections, whose shards are then emptied and reject late imports.
  */
+
+import { exceededSize, refuseAnotherCollection } from '../catalog/catalog-limits.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
-import { COLLECTIONS_MAX, notFound } from '../catalog/change-collections.ts'
-import {
-  COLLECTIONS_BYTES_MAX,
-  type Collection,
-  type Collections,
-  collectionNamed,
-  databaseNamed,
-  encodeCollections,
-} from '../catalog/collections.ts'
+import { notFound } from '../catalog/change-collections.ts'
+import { type Collection, type Collections, collectionNamed, databaseNamed } from '../catalog/collections.ts'
 import { allocateCollectionId } from '../catalog/hash-tag.ts'
 import { completeJob, isActive, type JobUpdate, newJob, updateJob } from '../jobs/job.ts'
 import type { ChangeContext, ChangeOf, SnapshotOutcome } from './snapshot-change.ts'
@@ -91,7 +86,7 @@ export function publishRestore(
     nextRowId: Math.max(collections.nextRowId, descriptor.nextRowId),
     collections: [...collections.collections, restored],
   }
-  const refusal = refuseTarget(collections, job.target) ?? refuseOversized(published)
+  const refusal = refuseTarget(collections, job.target) ?? refuseOversized(collections, published)
   if (refusal !== null) return updateRestore(context, id, { kind: 'fail', epoch, reason: refusal.message })
   return {
     state: { ...state, published: state.published + 1, jobs: replaceById(state.jobs, job) },
@@ -116,19 +111,12 @@ function refuseTarget(collections: Collections, target: QualifiedName): Refusal 
   if (databaseNamed(collections, database) === null) return notFound(collections, database, collection)
   if (collectionNamed(collections, database, collection) !== null)
     return refuse('collectionExists', `${alreadyExists(target)}; restore under another name`)
-  if (collections.collections.length < COLLECTIONS_MAX) return null
-  return refuse(
-    'limitExceeded',
-    `the cluster has reached its limit of ${COLLECTIONS_MAX} collections; drop one first`,
-  )
+  return refuseAnotherCollection(collections)
 }
 
-function refuseOversized(collections: Collections): Refusal | null {
-  if (encodeCollections(collections).length <= COLLECTIONS_BYTES_MAX) return null
-  return refuse(
-    'limitExceeded',
-    `the collection catalog would exceed ${COLLECTIONS_BYTES_MAX} bytes; drop a collection first`,
-  )
+function refuseOversized(before: Collections, after: Collections): Refusal | null {
+  const exceeded = exceededSize(before, after)
+  return exceeded === null ? null : refuse('limitExceeded', `${exceeded}; drop a collection first`)
 }
 
 function alreadyExists({ database, collection }: QualifiedName): string {

@@ -5,23 +5,20 @@
  * Failure model: rejects with a `StorageError` if the control group is unavailable, and with `ChangeRefused`
  * if it refuses a change.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import assert from 'node:assert/strict'
+import { storageError } from '../../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../../base/ids.ts'
 import { toWideJson } from '../../../base/wide-json.ts'
-import type { StateStore } from '../../../replica/state/state-store.ts'
+import type { Group } from '../../../replica/group.ts'
+import { type CatalogUpdate, entriesOf, headerOf } from '../../../vector/catalog/catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from '../../../vector/catalog/change.ts'
-import {
-  COLLECTIONS_KEY,
-  type Collections,
-  decodeCollections,
-  NO_COLLECTIONS,
-} from '../../../vector/catalog/collections.ts'
+import type { Collections } from '../../../vector/catalog/collections.ts'
 import { type ControlCommand, type ControlReply, type ControlRouter } from '../../control/control-machine.ts'
-import { RecordWatcher } from '../../control/record-watcher.ts'
 import { failureError } from '../../routing/failure-error.ts'
+import { CatalogCopy } from './catalog-copy.ts'
 
 const COMMAND_BYTES = 4_096
-/** The maximum size of one change as JSON. It is limited because the whole catalog is one record, which every change rewrites. */
+/** The maximum size of one change as JSON. */
 const CHANGE_CHARS_MAX = 1_000_000
 /** Auto IDs are allocated from the control group in blocks of this size. */
 const ID_BLOCK = 1_000_000
@@ -41,25 +38,25 @@ export class ChangeRefused extends Error {
 export type CatalogSources = {
   /** Null until the node is serving. */
   readonly router: () => ControlRouter | null
-  readonly onChange: () => void
-  readonly onFailure: (error: unknown) => void
+  /** This node's replica of the control group. */
+  readonly replica: () => Pick<Group<ControlCommand, ControlReply>, 'peek'> | null
+  /** `ids`: the collections that were created, changed or dropped. */
+  readonly onChange: (ids: readonly number[]) => void
 }
 
 export class CollectionCatalog {
   readonly #sources: CatalogSources
-  readonly #watcher: RecordWatcher
-  #known: Collections = NO_COLLECTIONS
+  #known = new CatalogCopy()
+  /** The local replica may have a version that no successful or running read of it covers. */
+  #isStale = false
+  #isRefreshing = false
+  #catchingUp: Promise<number> | null = null
   /** The cached block of unused row ids, [next, end). */
   #ids = { next: 0, end: 0 }
   #allocating: Promise<void> | null = null
 
   constructor(sources: CatalogSources) {
     this.#sources = sources
-    this.#watcher = new RecordWatcher(
-      COLLECTIONS_KEY,
-      (record: ByteString) => this.#learn(decodeCollections(record)),
-      sources.onFailure,
-    )
   }
 
   /** The newest catalog that this node has seen. It may be stale. */
@@ -68,25 +65,62 @@ export class CollectionCatalog {
   }
 
   /** Call when the control group has applied entries. */
-  refresh(store: StateStore): void {
-    this.#watcher.refresh(store)
+  refresh(): void {
+    this.#isStale = true
+    this.retryRefresh()
+  }
+
+  /** Call periodically. A replica that cannot be read reports its own failure. */
+  retryRefresh(): void {
+    const replica = this.#sources.replica()
+    if (!this.#isStale || this.#isRefreshing || replica === null) return
+    this.#isStale = false
+    this.#isRefreshing = true
+    replica.peek(
+      { kind: 'readCollections', known: this.#known.version, mayScan: true },
+      {
+        reply: (reply) => {
+          this.#isRefreshing = false
+          this.#learn(reply)
+          this.retryRefresh()
+        },
+        fail: () => {
+          this.#isRefreshing = false
+          this.#isStale = true
+        },
+      },
+    )
   }
 
   /** A linearizable read. A sole voter answers it within the event loop iteration. */
   async read(): Promise<Collections> {
     const command: ControlCommand = { kind: 'readCollections', known: this.#known.version }
     const reply = this.#sources.router()?.immediateReads(CONTROL_GROUP)?.read(command)
-    return reply === undefined ? this.#ask(command, false) : this.#collectionsOf(reply)
+    const version = this.#learn(reply ?? (await this.#submit(command, false)))
+    if (version > this.#known.version) await this.#catchUp(version)
+    return this.#known
   }
 
-  /** With `collectionId`, which needs cluster version 4, the change applies only to that collection. */
+  /**
+   * Returns a catalog that includes the change, and possibly later ones. With `collectionId`, which needs cluster version 4,
+   * the change applies only to that collection.
+   */
   async change(change: CollectionsChange, collectionId?: number): Promise<Collections> {
+    const version = this.#learn(await this.#propose(change, collectionId))
+    // The change has been applied, so the error must not tell the client that a retry is safe.
+    await this.#catchUp(version).catch((cause: unknown) => {
+      throw storageError('outcomeUnknown', { cause })
+    })
+    return this.#known
+  }
+
+  #propose(change: CollectionsChange, collectionId?: number): Promise<ControlReply> {
     if (toWideJson(change).length > CHANGE_CHARS_MAX)
       throw new ChangeRefused(
         'invalid',
         `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
       )
-    return this.#ask(
+    return this.#submit(
       {
         kind: 'changeCollections',
         change,
@@ -113,26 +147,43 @@ export class CollectionCatalog {
   async #allocate(count: number, minRowId: number): Promise<void> {
     const size = Math.max(ID_BLOCK, count)
     const skipped = Math.max(0, minRowId - this.#known.nextRowId)
-    const { nextRowId } = await this.change({ kind: 'allocateRowIds', count: skipped + size })
+    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })
+    this.#learn(reply)
+    // Take the counter from the reply: the local copy may already include another node's allocation.
+    const { nextRowId } = updateIn(reply).header
     this.#ids = { next: nextRowId - size, end: nextRowId }
   }
 
-  #learn(collections: Collections): void {
-    if (collections.version <= this.#known.version) return
-    this.#known = collections
-    this.#sources.onChange()
+  /** Concurrent callers share one read, which may transfer the whole catalog. */
+  async #catchUp(version: number): Promise<void> {
+    while (this.#known.version < version) {
+      this.#catchingUp ??= this.#submit(
+        { kind: 'readCollections', known: this.#known.version, mayScan: true },
+        false,
+      )
+        .then((reply) => this.#learn(reply))
+        .finally(() => {
+          this.#catchingUp = null
+        })
+      await this.#catchingUp
+    }
   }
 
-  async #ask(command: ControlCommand, isWrite: boolean): Promise<Collections> {
-    return this.#collectionsOf(await this.#submit(command, isWrite))
-  }
-
-  #collectionsOf(reply: ControlReply): Collections {
+  /** Applies the reply to the local copy, unless changes between the two are missing. Returns the reply's version. */
+  #learn(reply: ControlReply): number {
+    const known = this.#known.version
+    if (reply.kind === 'knownCollections') return known
+    if (reply.kind === 'collectionsVersion') return reply.version
     if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
-    if (reply.kind === 'knownCollections') return this.#known
-    if (reply.kind !== 'collections') throw new Error(`the control group answered ${reply.kind}`)
-    this.#learn(reply.collections)
-    return reply.collections
+    if (reply.kind === 'collections' && reply.collections.version <= known) return reply.collections.version
+    const update = updateIn(reply)
+    const { version } = update.header
+    if (version > known && (update.since ?? 0) <= known) {
+      const { copy, ids } = this.#known.updated(update)
+      this.#known = copy
+      this.#sources.onChange(ids)
+    }
+    return version
   }
 
   #submit(command: ControlCommand, isWrite: boolean): Promise<ControlReply> {
@@ -146,4 +197,10 @@ export class CollectionCatalog {
       )
     })
   }
+}
+
+function updateIn(reply: ControlReply): CatalogUpdate {
+  if (reply.kind === 'collectionsUpdate') return reply
+  assert(reply.kind === 'collections', `the control group answered ${reply.kind}`)
+  return { since: null, header: headerOf(reply.collections), entries: entriesOf(reply.collections) }
 }

@@ -3,8 +3,9 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
 import type { Catalog } from '../../../cluster/catalog.ts'
-import type { Clock } from '../../../env/clock.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { Random } from '../../../env/random.ts'
 import { ATOMIC_VERSION } from '../../../kv/atomic-outcome.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
@@ -27,6 +28,7 @@ import { StoredCounts } from './stored-counts.ts'
 
 /** The cluster version that introduced guarded writes and the cancellation of remote reads. */
 const GUARDS_VERSION = 2
+const CATALOG_RETRY_MS = 200
 
 export type CollectionServiceSources = {
   readonly clock: Clock
@@ -62,6 +64,7 @@ export class CollectionService {
   readonly #expiry: FieldExpiry
   readonly #storedCounts: StoredCounts
   readonly #abandoned: AbandonedIndexes
+  #catalogRetry: Timer | null = null
 
   constructor(sources: CollectionServiceSources) {
     const { clock, random, logger, views, routers, groupHere } = sources
@@ -72,7 +75,7 @@ export class CollectionService {
     this.catalog = new CollectionCatalog({
       router: () => routers()?.cluster ?? null,
       onChange: () => this.feeds.keep(),
-      onFailure: (error) => logger.error('the catalog of collections could not be read', { error }),
+      replica: () => groupHere(CONTROL_GROUP),
     })
     this.router = new ShardRouter({
       clock,
@@ -159,11 +162,12 @@ export class CollectionService {
   }
 
   /** Call when a group has applied entries. Those of the control group may change the catalog. */
-  onApplied(group: GroupId, here: AnyGroup | null): void {
-    if (group === CONTROL_GROUP && here !== null) this.catalog.refresh(here.store)
+  onApplied(group: GroupId): void {
+    if (group === CONTROL_GROUP) this.catalog.refresh()
   }
 
   start(): void {
+    this.#catalogRetry = startPeriodicTask(this.clock, CATALOG_RETRY_MS, () => this.catalog.retryRefresh())
     this.feeds.start()
     this.#dropped.start()
     this.#merges.start()
@@ -172,6 +176,7 @@ export class CollectionService {
   }
 
   stop(): void {
+    this.#catalogRetry?.cancel()
     this.reader.stop()
     this.feeds.stop()
     this.#dropped.stop()

@@ -10,6 +10,7 @@ import { decodeSchema, encodeSchema, makeDynamicField } from '../../../milvus/sc
 import { MilvusError } from '../../../milvus/status.ts'
 import { PARTITIONS_MAX } from '../../../vector/catalog/change-partitions.ts'
 import {
+  aliasesOf,
   type Collection,
   type Collections,
   collectionNamed,
@@ -113,7 +114,7 @@ export const describeCollection: Method<OfCollection & { readonly collectionID: 
   request,
 ) => {
   const collections = await call.catalog.read()
-  const byId = collections.collections.find(({ id }) => String(id) === request.collectionID)
+  const byId = collectionWithId(collections, Number(request.collectionID)) ?? undefined
   const found =
     request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
   return describe(collections, found)
@@ -148,7 +149,7 @@ function describe(collections: Collections, collection: Collection): object {
     created_timestamp: String(hybridTime(createdMs)),
     created_utc_timestamp: String(createdMs),
     shards_num: shardCount,
-    aliases: collections.aliases.filter((alias) => alias.collection === id).map((alias) => alias.name),
+    aliases: aliasesOf(collections, collection).map((alias) => alias.name),
     consistency_level: collection.consistencyLevel,
     collection_name: name,
     properties: pairsOf(collection.properties),
@@ -263,9 +264,8 @@ export const dropAlias: Method<OfDatabase & { readonly alias: string }> = async 
 export const describeAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
   const collections = await call.catalog.read()
   const database = databaseOf(call, request)
-  const alias = collections.aliases.find((one) => one.database === database && one.name === request.alias)
-  const collection = collections.collections.find(({ id }) => id === alias?.collection)
-  if (collection === undefined)
+  const collection = collectionNamed(collections, database, request.alias)
+  if (collection === null || !aliasesOf(collections, collection).some(({ name }) => name === request.alias))
     throw new MilvusError('aliasNotFound', `alias not found[alias=${request.alias}]`)
   return { status: OK, db_name: database, alias: request.alias, collection: collection.name }
 }
@@ -274,14 +274,12 @@ export const listAliases: Method<OfCollection> = async (call, request) => {
   const collections = await call.catalog.read()
   const database = databaseOf(call, request)
   const { collection_name: name } = request
-  const wanted = name === '' ? null : (await describedCollection(call, request)).id
   const isShown = (id: number): boolean =>
-    wanted === null
-      ? callerRights(call).allows('ListAliases', database, collectionWithId(collections, id)?.name)
-      : id === wanted
-  const aliases = collections.aliases.filter(
-    (alias) => alias.database === database && isShown(alias.collection),
-  )
+    callerRights(call).allows('ListAliases', database, collectionWithId(collections, id)?.name)
+  const aliases =
+    name === ''
+      ? collections.aliases.filter((alias) => alias.database === database && isShown(alias.collection))
+      : aliasesOf(collections, await describedCollection(call, request))
   return { status: OK, db_name: database, collection_name: name, aliases: aliases.map((alias) => alias.name) }
 }
 

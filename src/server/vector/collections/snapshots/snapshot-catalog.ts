@@ -23,13 +23,18 @@ import { type CatalogSources, ChangeRefused } from '../collection-catalog.ts'
 const COMMAND_BYTES = 4_096
 const REQUEST_ID_BYTES = 8
 
+export type SnapshotCatalogSources = Pick<CatalogSources, 'router'> & {
+  readonly onChange: () => void
+  readonly onFailure: (error: unknown) => void
+}
+
 export class SnapshotCatalog {
-  readonly #sources: CatalogSources
+  readonly #sources: SnapshotCatalogSources
   readonly #random: Random
   readonly #watcher: RecordWatcher
   #known = NO_SNAPSHOTS
 
-  constructor(sources: CatalogSources, random: Random) {
+  constructor(sources: SnapshotCatalogSources, random: Random) {
     this.#sources = sources
     this.#random = random
     this.#watcher = new RecordWatcher(

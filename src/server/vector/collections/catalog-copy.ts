@@ -1,0 +1,113 @@
+/**
+ * One version of a node's copy of the catalog. It is immutable, so a request sees one catalog throughout. Lookups and updates do
+ * not visit other collections, and an unchanged `Collection` is the same object in the next version, so caches can key on it.
+ */
+import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
+import { PersistentMap } from '../../../base/persistent-map.ts'
+import { type CatalogUpdate, catalogOf } from '../../../vector/catalog/catalog-records.ts'
+import {
+  type CatalogEntry,
+  type CatalogHeader,
+  type CatalogIndex,
+  type Collections,
+  type DroppedCollection,
+  NO_COLLECTIONS,
+} from '../../../vector/catalog/collections.ts'
+
+type Tables = {
+  readonly byId: PersistentMap<CatalogEntry>
+  readonly byName: PersistentMap<CatalogEntry>
+  readonly dropped: PersistentMap<DroppedCollection>
+}
+
+const NO_TABLES: Tables = {
+  byId: new PersistentMap(),
+  byName: new PersistentMap(),
+  dropped: new PersistentMap(),
+}
+
+export class CatalogCopy implements Collections {
+  readonly version: number
+  readonly accessRevision: number
+  readonly nextId: number
+  readonly nextRowId: number
+  readonly databases: Collections['databases']
+  readonly index: CatalogIndex
+  readonly #tables: Tables
+  #lists: Collections | null = null
+
+  constructor(header: CatalogHeader = NO_COLLECTIONS, tables: Tables = NO_TABLES) {
+    this.version = header.version
+    this.accessRevision = header.accessRevision ?? 0
+    this.nextId = header.nextId
+    this.nextRowId = header.nextRowId
+    this.databases = header.databases
+    this.#tables = tables
+    this.index = {
+      withId: (id) => tables.byId.get(String(id)),
+      named: (database, name) => tables.byName.get(qualified(database, name)),
+    }
+  }
+
+  get collections(): Collections['collections'] {
+    return this.#listed().collections
+  }
+
+  get aliases(): Collections['aliases'] {
+    return this.#listed().aliases
+  }
+
+  get dropped(): Collections['dropped'] {
+    return this.#tables.dropped.values().sort(ascendingId)
+  }
+
+  /** Returns the newer version, and the IDs of the collections that differ in it. */
+  updated({ since, header, entries }: CatalogUpdate): {
+    readonly copy: CatalogCopy
+    readonly ids: readonly number[]
+  } {
+    assert(
+      (since ?? 0) <= this.version && this.version < header.version,
+      'the update must cover this version',
+    )
+    const { byId, byName, dropped } = this.#tables
+    const listed = new Set(entries.map(({ id }) => id))
+    const removed = since === null ? byId.values().flatMap(({ id }) => (listed.has(id) ? [] : { id })) : []
+    const changed: readonly CatalogEntry[] = [...entries, ...removed].filter(
+      (entry) => !isDeepStrictEqual(entry, this.index.withId(entry.id)),
+    )
+    const copy = new CatalogCopy(header, {
+      byId: byId.with(
+        changed.map((entry) => [String(entry.id), (entry.collection ?? entry.dropped) && entry]),
+      ),
+      // Remove all old names first, because a name may have moved between two of the entries.
+      byName: byName.with([
+        ...changed.flatMap(({ id }) =>
+          namesOf(this.index.withId(id)).map((name) => [name, undefined] as const),
+        ),
+        ...changed.flatMap((entry) => namesOf(entry).map((name) => [name, entry] as const)),
+      ]),
+      dropped: dropped.with(changed.map((entry) => [String(entry.id), entry.dropped])),
+    })
+    return { copy, ids: changed.map(({ id }) => id) }
+  }
+
+  #listed(): Collections {
+    this.#lists ??= catalogOf(this, this.#tables.byId.values().sort(ascendingId))
+    return this.#lists
+  }
+}
+
+function namesOf(entry: CatalogEntry | undefined): readonly string[] {
+  if (entry?.collection === undefined) return []
+  return [entry.collection, ...(entry.aliases ?? [])].map(({ database, name }) => qualified(database, name))
+}
+
+function qualified(database: string, name: string): string {
+  return `${database.length}:${database}${name}`
+}
+
+function ascendingId(left: { readonly id: number }, right: { readonly id: number }): number {
+  return left.id - right.id
+}

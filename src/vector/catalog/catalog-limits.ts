@@ -1,0 +1,31 @@
+/** The limits on the size of the collection catalog. They are lower for format 1, whose single record every change rewrites. */
+import { encodeSingleRecord } from './catalog-records.ts'
+import { type Refusal, refuse } from './change.ts'
+import type { Collections } from './collections.ts'
+
+const MIB = 1024 * 1024
+const SINGLE_RECORD_LIMITS = { collections: 4_096, bytes: 16 * MIB }
+/** Every node keeps the catalog in memory, and may receive all of it in one peer message. */
+const LIMITS = { collections: 16_384, bytes: 128 * MIB }
+/** Bounds the records that one change rewrites. It exceeds the limit of format 1, so that a full catalog can be migrated. */
+const WORKING_SET_BYTES_MAX = 32 * MIB
+
+export function refuseAnotherCollection({ collections, omitted }: Collections): Refusal | null {
+  const max = (omitted === undefined ? SINGLE_RECORD_LIMITS : LIMITS).collections
+  const count = (omitted?.counts ?? []).reduce((sum, [, more]) => sum + more, collections.length)
+  if (count < max) return null
+  return refuse('limitExceeded', `the cluster has reached its limit of ${max} collections; drop one first`)
+}
+
+/** Describes the limit that the catalog would grow beyond, or returns null. */
+export function exceededSize(before: Collections, after: Collections): string | null {
+  const { omitted } = after
+  const bytes = encodeSingleRecord(after).length
+  const max = (omitted === undefined ? SINGLE_RECORD_LIMITS : LIMITS).bytes
+  const isCatalogFull = bytes + (omitted?.bytes ?? 0) > max
+  if (!isCatalogFull && bytes <= WORKING_SET_BYTES_MAX) return null
+  if (bytes <= encodeSingleRecord(before).length) return null
+  return isCatalogFull
+    ? `the collection catalog would exceed ${max} bytes`
+    : `the definitions of the collection and the databases would exceed ${WORKING_SET_BYTES_MAX} bytes`
+}
