@@ -20,6 +20,7 @@ type Session = {
 }
 
 export type RequestId = {
+  readonly session: string
   /**
    * The HOLDFAST.ONCE prefix for the command. It includes the lowest unfinished sequence number, which acknowledges all
    * earlier replies.
@@ -49,6 +50,7 @@ export class RequestIds {
     const session = this.#session
     const sequence = session.next++
     return {
+      session: session.id,
       words: () => [
         'HOLDFAST.ONCE',
         session.id,

@@ -6,11 +6,14 @@
  * records, which only a duplicate reads.
  */
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../base/bytes.ts'
+import { SLOT_COUNT } from '../base/ids.ts'
 import { META_PARTITION } from '../base/machine.ts'
 import type { DedupTag } from './command.ts'
+import { ORDERED_SESSION_PREFIX, ORDERED_SESSIONS_VERSION, SESSION_OVERTAKEN } from './ordered-session.ts'
 import {
   parseSessionIdleKey,
   sessionIdleKey,
@@ -54,6 +57,7 @@ export const SESSION_FULL = error(
     'acknowledge replies or open a new session',
 )
 
+const ORDERED_PREFIX = bufferToBytes(Buffer.from(ORDERED_SESSION_PREFIX, 'hex'))
 const REPLY_BYTES_USUAL = 64
 /** The most common reply, as `encodeReply` writes it. */
 const STORED_OK: ByteString = '\x0f'
@@ -64,6 +68,17 @@ export type OpenDedupSession = {
   readonly slot: number
   readonly record: DedupSessionRecord
   readonly isNew: boolean
+  readonly watermark?: Watermark
+}
+
+/**
+ * The highest executed sequence of an ordered session, across slots. It is stored as `lowest` of a session record without
+ * replies, so it expires like a session.
+ */
+type Watermark = {
+  readonly id: ByteString
+  readonly key: ByteString
+  readonly record: DedupSessionRecord | null
 }
 
 export type DedupVerdict =
@@ -92,6 +107,31 @@ export function beginDedupSession(
   tag: DedupTag,
   slot: number,
 ): DedupVerdict | undefined {
+  const verdict = deduplicate(transaction, tag, slot)
+  const isOrdered =
+    transaction.machineVersion >= ORDERED_SESSIONS_VERSION && tag.id.startsWith(ORDERED_PREFIX)
+  if (!isOrdered || verdict?.kind === 'answer') return verdict
+  // Once slots can move, only each slot is ordered: a redirected write reaches its group after later writes to other slots.
+  const watermark = transaction.scope === null ? readWatermark(transaction, tag) : null
+  if (verdict === undefined || watermark === undefined) return undefined
+  const { record, isNew } = verdict.session
+  const isOvertaken =
+    countFrom(record.runs, tag.sequence) > 0 || (watermark?.record?.lowest ?? 0) > tag.sequence
+  if (isOvertaken) return { kind: 'answer', reply: SESSION_OVERTAKEN }
+  return watermark === null ? verdict : { kind: 'execute', session: { tag, slot, record, isNew, watermark } }
+}
+
+function readWatermark(transaction: KvTransaction, tag: DedupTag): Watermark | undefined {
+  // The ID differs from the session's own, under which this pseudo-slot stores the replies of keyless commands.
+  const id = `\xfe${tag.id.slice(1)}`
+  const key = sessionKey(SLOT_COUNT, id)
+  const stored = transaction.get(key)
+  return stored === undefined
+    ? undefined
+    : { id, key, record: stored === null ? null : parseDedupSession(stored) }
+}
+
+function deduplicate(transaction: KvTransaction, tag: DedupTag, slot: number): DedupVerdict | undefined {
   assert(tag.sequence >= 1 && tag.lowestUnacknowledged >= 1)
   const stored = transaction.get(sessionKey(slot, tag.id))
   if (stored === undefined) return undefined
@@ -124,7 +164,7 @@ export function finishDedupSession(
   session: OpenDedupSession,
   reply: Reply,
 ): void {
-  const { tag, slot, record } = session
+  const { tag, slot, record, watermark } = session
   const timeMs = transaction.timeMs
   const lowest = Math.max(record.lowest, tag.lowestUnacknowledged)
   forgetReplies(transaction, slot, tag.id, record.runs, lowest)
@@ -135,15 +175,32 @@ export function finishDedupSession(
   // value.
   if (!isInline) transaction.write(META_PARTITION, sessionReplyKey(slot, tag.id, tag.sequence), stored, null)
   const runs = withSequence(kept, tag.sequence, isInline ? stored : EMPTY_BYTES)
-  const isIndexed = !session.isNew && timeMs - record.indexedMs < IDLE_INDEX_LAG_MS
-  if (!isIndexed) {
-    if (!session.isNew) {
-      transaction.write(META_PARTITION, sessionIdleKey(record.indexedMs, slot, tag.id), null, '')
-    }
-    transaction.write(META_PARTITION, sessionIdleKey(timeMs, slot, tag.id), '', null)
-  }
-  const after = { lowest, activeMs: timeMs, indexedMs: isIndexed ? record.indexedMs : timeMs, runs }
+  const indexedMs = updateIdleIndex(transaction, slot, tag.id, session.isNew ? null : record)
+  const after = { lowest, activeMs: timeMs, indexedMs, runs }
   transaction.write(META_PARTITION, sessionKey(slot, tag.id), formatDedupSession(after))
+  if (watermark !== undefined) raiseWatermark(transaction, watermark, tag.sequence)
+}
+
+function raiseWatermark(transaction: KvTransaction, { id, key, record }: Watermark, sequence: number): void {
+  const indexedMs = updateIdleIndex(transaction, SLOT_COUNT, id, record)
+  const after = { lowest: sequence, activeMs: transaction.timeMs, indexedMs, runs: [] }
+  transaction.write(META_PARTITION, key, formatDedupSession(after))
+}
+
+/** Returns the time under which the idle index now holds the session. `before` is null for a new session. */
+function updateIdleIndex(
+  transaction: KvTransaction,
+  slot: number,
+  id: ByteString,
+  before: DedupSessionRecord | null,
+): number {
+  const { timeMs } = transaction
+  if (before !== null) {
+    if (timeMs - before.indexedMs < IDLE_INDEX_LAG_MS) return before.indexedMs
+    transaction.write(META_PARTITION, sessionIdleKey(before.indexedMs, slot, id), null, '')
+  }
+  transaction.write(META_PARTITION, sessionIdleKey(timeMs, slot, id), '', null)
+  return timeMs
 }
 
 /**

@@ -3,6 +3,7 @@
  * for data without taking any. So the handle's other calls proceed, and neither an abort nor a failover loses an element.
  */
 import { once } from 'node:events'
+import { HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { isError, type Reply } from '../kv/reply.ts'
 import { blockingTimeoutMs, isEmptyReply } from '../redis/blocking-request.ts'
@@ -33,8 +34,9 @@ async function block(
     if (isError(resolved)) return resolved
     if (Array.isArray(resolved)) args = resolved as ByteString[]
   }
+  const keepsWaiting = (): boolean => signal?.aborted !== true && clock.monotonicMs() < endMs
   while (true) {
-    const reply = await transport.call('command', args)
+    const reply = await attempt(transport, args, keepsWaiting, signal)
     if (!isEmptyReply(reply)) return reply
     signal?.throwIfAborted()
     const remainingMs = endMs - clock.monotonicMs()
@@ -42,6 +44,25 @@ async function block(
     const mayHaveData = await wait(transport, args, remainingMs, signal)
     signal?.throwIfAborted()
     if (!mayHaveData && remainingMs <= TIMER_MS_MAX) return reply
+  }
+}
+
+/** Repeats an attempt that was certainly not applied, such as one that a later write overtook. */
+async function attempt(
+  transport: Transport,
+  args: ByteString[],
+  keepsWaiting: () => boolean,
+  signal: AbortSignal | undefined,
+): Promise<Reply> {
+  if (transport.attempt === undefined) return transport.call('command', args)
+  while (true) {
+    try {
+      return await transport.attempt(args, keepsWaiting)
+    } catch (error) {
+      if (!(error instanceof HoldfastError && error.code === 'deadlineExceeded')) throw error
+      signal?.throwIfAborted()
+      if (!keepsWaiting()) throw error
+    }
   }
 }
 

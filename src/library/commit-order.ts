@@ -1,9 +1,11 @@
 /**
- * Orders atomic commits among the key calls of one `Database`. A node resolves collections before it logs a commit, and may plan it
- * again, so a key call that was sent later could overtake it. Each kind of call therefore waits until the earlier calls of the other
- * kind have ended. Consecutive commits run concurrently, as row writes do.
+ * Orders the commits that the node does not order among the key calls of one `Database`: those that delete by a filter, and
+ * all commits during an upgrade from release 0.4. A node may plan such a commit again, so a later key call could overtake it. Each
+ * kind of call therefore waits until the earlier calls of the other kind have ended. Consecutive commits of this kind run
+ * concurrently, so that they share WAL syncs.
  */
 import { HoldfastError } from '../api/holdfast-error.ts'
+import type { RowChange } from '../api/operations/atomic-operations.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
 type Kind = 'keys' | 'commit'
@@ -25,10 +27,32 @@ export function orderCommits(transport: Transport): Transport {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const kind = KINDS.get(operation)
     if (kind === undefined) return send(operation, ...args)
+    if (
+      kind === 'commit' &&
+      transport.isOrderEnforced !== false &&
+      !hasFilter(args[2] as readonly RowChange[])
+    )
+      return order.run('keys', () => send(operation, ...args, true))
     // The arguments cannot change while the call waits: key calls have only strings, and the builder copies a commit.
     return order.run(kind, () => send(operation, ...args))
   }
+  const attempt: Transport['attempt'] = (args, keepsWaiting) =>
+    new Promise((resolve, reject) => {
+      if (isClosing) throw new HoldfastError(CLOSED)
+      // An attempt that outlives its deadline stops holding later calls, which could otherwise never reach their own.
+      void order.run('keys', () => {
+        const ended = Promise.withResolvers<void>()
+        const onOverdue = (): boolean => {
+          ended.resolve()
+          return !isClosing && keepsWaiting()
+        }
+        const reply = transport.attempt?.(args, onOverdue) ?? transport.call('command', args)
+        void reply.then(resolve, reject).then(ended.resolve)
+        return ended.promise
+      })
+    })
   return {
+    attempt,
     env: transport.env,
     call: call as Transport['call'],
     wait: (args, signal) => transport.wait(args, signal),
@@ -38,6 +62,10 @@ export function orderCommits(transport: Transport): Transport {
       return order.started()?.then(() => transport.close()) ?? transport.close()
     },
   }
+}
+
+function hasFilter(changes: readonly RowChange[]): boolean {
+  return changes.some(([, , rows]) => !Array.isArray(rows))
 }
 
 class CommitOrder {

@@ -14,6 +14,13 @@ export interface Transport {
     operation: Name,
     ...args: Parameters<Operations[Name]>
   ): ReturnType<Operations[Name]>
+  /**
+   * Attempts a blocking command, in a transport whose calls have a deadline. After the deadline, the attempt continues for as
+   * long as `keepsWaiting` returns true.
+   */
+  attempt?(args: ByteString[], keepsWaiting: () => boolean): ReturnType<Operations['command']>
+  /** False while the cluster may have nodes that do not order commits among key calls. Absent: true. */
+  readonly isOrderEnforced?: boolean
   /** Resolves when a blocking command should be retried, when `signal` aborts, or on `close`. The wait delays no other call. */
   wait(args: ByteString[], signal: AbortSignal): Promise<void>
   /** Resolves once the node delivers the messages. `signal` ends the subscription. */

@@ -4,7 +4,7 @@ import type { ByteString } from '../base/bytes.ts'
 import type { ErrorReply, Reply } from '../kv/reply.ts'
 import type { BlockingRequest } from './blocking-request.ts'
 import type { ParsedCall } from './commands/holdfast-call.ts'
-import type { DataRequest } from './data-request.ts'
+import type { DataRequest, ReservePosition } from './data-request.ts'
 
 /** Resolves with the encoded outcome, and never rejects. */
 export type CallHandler = (call: ParsedCall, signal: AbortSignal) => Promise<ByteString>
@@ -29,6 +29,8 @@ export type KeySession = {
    * To deduplicate the request, set its `tag` to the request ID; one ID covers one request.
    */
   execute(request: DataRequest): Promise<Reply>
+  /** Absent if the session only reads. */
+  readonly reserve?: ReservePosition | undefined
   /**
    * Waits until a blocking command may find data, without consuming any. Resolves with the arguments for the next attempt,
    * with an error, or with null if the wait was interrupted.

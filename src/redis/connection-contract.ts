@@ -6,7 +6,7 @@ import type { BlockedCommand, BlockingRequest } from './blocking-request.ts'
 import type { CallHandlerFactory } from './call-handler.ts'
 import type { CommandTable, TableEntry } from './command-table.ts'
 import type { ConnectionMemory, MemoryLimits } from './connection-memory.ts'
-import type { DataRequest } from './data-request.ts'
+import type { DataRequest, ReservePosition } from './data-request.ts'
 import type { ImmediateReads } from './immediate-answers.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
@@ -17,6 +17,7 @@ export type RedisConnectionOptions = {
   readonly table: CommandTable
   /** Executes a request on the state machine. Calls `respond` exactly once, synchronously or later. */
   readonly execute: (request: DataRequest, respond: (reply: Reply) => void) => void
+  readonly reserve?: ReservePosition
   /** Repeats a blocking command until it finds data. Calls `respond` exactly once, after returning. */
   readonly block: (
     request: BlockingRequest,

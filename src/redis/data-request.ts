@@ -1,9 +1,10 @@
 /** The requests that a connection sends to the state machine. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { ClientCommand, DedupTag, ScriptCaller, WatchedKey } from '../kv/command.ts'
+import type { AtomicCommand, ClientCommand, DedupTag, ScriptCaller, WatchedKey } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { kvCommands } from '../kv/command-table.ts'
+import type { Reply } from '../kv/reply.ts'
 
 export type ParsedCommand = {
   readonly kind: 'command'
@@ -17,6 +18,10 @@ export type ParsedCommand = {
   /** The client's request id (HOLDFAST.ONCE). */
   readonly tag?: DedupTag
   readonly caller?: ScriptCaller
+  /** For a read: receives its reply, in command order. If it returns true, the read is repeated in place through the log. */
+  readonly needsLog?: (reply: Reply) => boolean
+  /** For a read: the command that replaces it in the log. It must need no further privilege. */
+  readonly logged?: Pick<ParsedCommand, 'info' | 'args'>
 }
 
 /** The request of EXEC. The reply is an array with one reply per command, a nil array, or one error for the transaction. */
@@ -27,9 +32,33 @@ export type ParsedTransaction = {
   /** The client's request id (HOLDFAST.ONCE). */
   readonly tag?: DedupTag
   readonly caller?: ScriptCaller
+  /** Set for an atomic commit, whose reply is an encoded `AtomicOutcome`. */
+  readonly atomic?: AtomicCommand['atomic']
 }
 
 export type DataRequest = ParsedCommand | ParsedTransaction
+
+/** A position in a connection's command order. Later requests wait until it is released. */
+export type ReservedPosition = {
+  /** Resolves when all earlier requests are submitted. */
+  readonly reached: Promise<void>
+  /** Whether no later position has been reserved. */
+  isLast(): boolean
+  /** Submits an authorized request. Call it between `reached` and `release`. */
+  execute(request: DataRequest): Promise<Reply>
+  release(): void
+}
+
+/** Reserves the next position until `use` releases it or ends. */
+export type ReservePosition = <Result>(
+  use: (position: ReservedPosition) => Promise<Result>,
+) => Promise<Result>
+
+export function rowBytesOf({ atomic }: ParsedTransaction): number {
+  let bytes = 0
+  for (const { args } of atomic?.shards ?? []) for (const { length } of args) bytes += length
+  return bytes
+}
 
 export function clientCommandOf({ args, database = 0, tag, caller }: ParsedCommand): ClientCommand {
   const session = tag ?? null

@@ -117,6 +117,7 @@ export class LibraryCalls {
             options.execute(withCaller(inDatabase(request, session.database), session), resolve)
           else resolve(refusal)
         }),
+      reserve: options.reserve,
       awaitData: async (request, signal) => {
         const refusal = refusalOf(options, request.command)
         if (refusal !== null || options.awaitData === undefined || signal?.aborted === true) return refusal

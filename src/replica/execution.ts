@@ -45,6 +45,14 @@ export class ExecutionView implements MachineView {
     return this.#fetchedBytes
   }
 
+  /** The total size of the fetched values and ranges. */
+  get retainedBytes(): number {
+    let bytes = this.#fetchedBytes
+    for (const { records } of this.#fetched?.ranges ?? NO_RANGES)
+      for (const { key, value } of records) bytes += key.length + value.length
+    return bytes
+  }
+
   get(key: ByteString): ByteString | null | undefined {
     if (this.#store.isPartlyWritten) return undefined
     const known = this.#store.get(key)

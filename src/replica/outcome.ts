@@ -25,6 +25,8 @@ export type Failure =
 
 /** Either `reply` or `fail` is called, exactly once, and never inside the call that receives the responder. */
 export interface Responder<Reply> {
+  /** Reads with the same lane execute in arrival order (read/read-lanes.ts). */
+  readonly readLane?: number | undefined
   /** May be called first, to signal that a long read has started and will run to completion. */
   begun?(): void
   reply(reply: Reply): void

@@ -199,6 +199,8 @@ export interface RunningNode extends NodeStatusSource {
   readonly dashboard: { state(): Promise<DashboardState> }
   /** Makes a backup at `url`, or at the scheduled destination if that is null. */
   backup(url: string | null, isFull: boolean): Promise<FinishedBackup>
+  /** 0 until the node serves. */
+  clusterVersion(): number
   openKeySession(): KeySession
   /** Resolves once messages are delivered. */
   subscribe(subscription: LocalSubscription): Promise<void>

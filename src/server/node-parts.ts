@@ -326,6 +326,10 @@ export class NodeParts implements RunningNode {
     return this.#backups.run(url, isFull)
   }
 
+  clusterVersion(): number {
+    return this.isServing ? this.upgrade.clusterVersion : 0
+  }
+
   openKeySession(): KeySession {
     return this.#redis.service.openKeySession()
   }

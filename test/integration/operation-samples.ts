@@ -16,6 +16,7 @@ export function sampleCalls(
   const row = { id: 1, vector: [1, 2] }
   return {
     command: [['rpush', key, 'v']],
+    unorderedCommand: [['rpush', key, 'v']],
     transaction: [[['rpush', key, 'v']]],
     wait: [['blpop', key, '0'], true],
     revision: [key],

@@ -4,7 +4,12 @@ import { ABSENT_REVISION } from '../../kv/atomic-outcome.ts'
 import type { WatchedKey } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
-import { internalCommand, type ParsedCommand, type ParsedTransaction } from '../../redis/data-request.ts'
+import {
+  internalCommand,
+  type ParsedCommand,
+  type ParsedTransaction,
+  type ReservedPosition,
+} from '../../redis/data-request.ts'
 import {
   type CommitResult,
   ROW_CHANGES_MAX,
@@ -25,10 +30,12 @@ export type RowChange =
 
 export type AtomicOperations = {
   revision(key: ByteString): Promise<Reply>
+  /** `isOrdered`: the commit takes its position among the caller's key commands. */
   commit(
     checks: readonly Check[],
     commands: readonly (readonly ByteString[])[],
     changes: readonly RowChange[],
+    isOrdered?: boolean,
   ): Promise<CommitResult>
 }
 
@@ -38,17 +45,24 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
     async revision(key) {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
       // Check existence separately, because a key that was watched keeps a revision even while it does not exist.
-      const [revisions, exists] = await Promise.all([
-        keys.execute(internalCommand(['holdfast.revisions', key])),
-        keys.execute(internalCommand(['exists', key])),
+      let isPresent = false
+      const notePresence = (reply: Reply): boolean => {
+        isPresent = reply === 1
+        return false
+      }
+      const { info, args } = internalCommand(['holdfast.watch', key])
+      const replies = await Promise.all([
+        keys.execute({ ...internalCommand(['exists', key]), needsLog: notePresence }),
+        // A hash with expired fields has no revision until `holdfast.watch` has deleted them.
+        keys.execute({
+          ...internalCommand(['holdfast.revisions', key]),
+          needsLog: (reply) => isPresent && !isError(reply) && firstOf(reply) === null,
+          logged: { info, args },
+        }),
       ])
-      const failure = [revisions, exists].find(isError)
-      if (failure !== undefined || exists === 0) return failure ?? null
-      // A hash with expired fields has no revision until they are deleted, so fall back to `holdfast.watch`.
-      const reply = firstOf(revisions) ?? (await keys.execute(internalCommand(['holdfast.watch', key])))
-      return Array.isArray(reply) ? firstOf(reply) : reply
+      return replies.find(isError) ?? (replies[0] === 0 ? null : firstOf(replies[1]))
     },
-    async commit(checks, given, changes) {
+    async commit(checks, given, changes, isOrdered) {
       if (![checks, given, changes].every(Array.isArray))
         throw invalidArgument('a commit takes arrays of checks, commands and row changes')
       if (changes.length > ROW_CHANGES_MAX)
@@ -66,8 +80,18 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if (refusal !== null) return refusal
       const placed = inDatabase(request, keys.database) as ParsedTransaction
       const { milvus } = context
-      const rows = await Promise.all(changes.map((change) => requestOf(milvus, change)))
-      return milvus.commit({ checks: placed.watches, commands: placed.commands, rows, tag: requestId })
+      const send = async (position?: ReservedPosition): Promise<CommitResult> => {
+        const rows = await Promise.all(changes.map((change) => requestOf(milvus, change)))
+        return milvus.commit({
+          checks: placed.watches,
+          commands: placed.commands,
+          rows,
+          tag: requestId,
+          position,
+        })
+      }
+      // Nothing before this line may await, or a later command would take the position.
+      return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send) : send()
     },
   }
 }

@@ -13,6 +13,8 @@ import type { OperationContext } from './context.ts'
 
 export type KeyOperations = {
   command(args: ByteString[]): Promise<Reply>
+  /** As `command`, but outside the handle's call order, so that no slow call delays it. */
+  unorderedCommand(args: ByteString[]): Promise<Reply>
   transaction(commands: ByteString[][]): Promise<Reply>
   /**
    * Waits until a blocking command may find data (see `KeySession.awaitData`). With `isBrief`, it checks once and does not
@@ -24,14 +26,14 @@ export type KeyOperations = {
 export function keyOperations({ keys, requestId, signal }: OperationContext): KeyOperations {
   const submit = (request: DataRequest): Promise<Reply> =>
     keys.execute(requestId === null ? request : { ...request, tag: requestId })
+  const command: KeyOperations['command'] = async (args) => {
+    const entry = resolveCommand(args)
+    if (entry.kind === 'error') return entry
+    return isDeduplicated(entry) ? submit(parseCommand(entry, args)) : keys.execute(parseCommand(entry, args))
+  }
   return {
-    async command(args) {
-      const entry = resolveCommand(args)
-      if (entry.kind === 'error') return entry
-      return isDeduplicated(entry)
-        ? submit(parseCommand(entry, args))
-        : keys.execute(parseCommand(entry, args))
-    },
+    command,
+    unorderedCommand: command,
     async wait(args, isBrief) {
       const entry = resolveCommand(args)
       if (entry.kind === 'error') return entry

@@ -90,6 +90,8 @@ export function createMilvusCaller(
       checkName(change.collection_name)
     }
     const execute = (): Promise<CommitResult> => service.commit(request, metadata, context)
+    // Bypass the window: later commits could fill it while they wait for this one.
+    if (request.position !== undefined) return execute()
     const readsRows = request.rows.some(({ method }) => READS_ROWS.has(method))
     const bytes = sizeOf([request.commands.map(({ args }) => args), request.rows])
     return admit(bytes, readsRows ? () => retryWhileLoading(execute) : execute)

@@ -81,6 +81,7 @@ const snapshots = (retry: Retry): Declaration<SnapshotOperations> => ({
 
 export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick<Operations, Name>> } = {
   command: keys('once'),
+  unorderedCommand: keys('once'),
   transaction: keys('once'),
   wait: keys('read'),
   revision: { retry: 'read', privilege: { commands: true }, bind: atomicOperations },

@@ -12,6 +12,8 @@ export const CALL_BYTES_MAX = 160 * 1024 * 1024
 export type Hello = {
   /** The node's wall clock. A node refuses request IDs whose time is far from its own. */
   readonly timeMs: number
+  /** Absent before release 0.5. */
+  readonly clusterVersion?: number
   /**
    * `isOrdered` means that the operation executes only Redis commands, so the client sends it in order with its other key
    * calls.

@@ -47,8 +47,8 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
             requestId,
             signal,
           })
-        else if (operation === 'hello') result = hello()
-        else if (operation === 'probe') await probe(node)
+        else if (operation === 'hello') result = { ...hello(), clusterVersion: node.clusterVersion() }
+        else if (operation === 'probe') result = await probe(node)
         else throw unknownOperation(operation)
         return encodeOutcome(['answered', result])
       } catch (error) {
@@ -88,8 +88,8 @@ function unknownOperation(name: string): HoldfastError {
   })
 }
 
-/** Resolves if the node reaches a quorum of the control group or of a data group. */
-async function probe(node: RunningNode): Promise<void> {
+/** Resolves with the cluster version if the node reaches a quorum of the control group or of a data group. */
+async function probe(node: RunningNode): Promise<number> {
   const readKey = async (): Promise<void> => {
     const reply = await node.openKeySession().execute(internalCommand(['exists', 'holdfast:probe']))
     if (isError(reply)) throw new Error(reply.text)
@@ -97,6 +97,7 @@ async function probe(node: RunningNode): Promise<void> {
   await Promise.any([node.access.read(), readKey()]).catch((cause: unknown) => {
     throw storageError('groupUnavailable', { message: 'the node cannot reach a quorum', cause })
   })
+  return node.clusterVersion()
 }
 
 let tables: Omit<Hello, 'timeMs'> | undefined
@@ -108,7 +109,11 @@ function hello(): Hello {
         name,
         {
           retry,
-          isOrdered: privilege !== 'admin' && privilege.commands === true && privilege.methods === undefined,
+          isOrdered:
+            name !== 'unorderedCommand' &&
+            privilege !== 'admin' &&
+            privilege.commands === true &&
+            privilege.methods === undefined,
         },
       ]),
     ),

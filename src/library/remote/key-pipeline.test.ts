@@ -5,6 +5,7 @@ import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
+import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
 import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
 import type { RemoteHost } from './remote-host.ts'
 
@@ -31,7 +32,7 @@ class FakeConnection {
   }
 }
 
-function setUp(t: TestContext, deadlineMs = 60_000) {
+function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
   const opened: FakeConnection[] = []
   const host = { name: 'host', open: async () => opened[opened.push(new FakeConnection()) - 1] }
   const pipeline = new KeyPipeline({
@@ -39,6 +40,7 @@ function setUp(t: TestContext, deadlineMs = 60_000) {
     env: SYSTEM_ENV,
     ids: new RequestIds(),
     findHost: async () => host as unknown as RemoteHost,
+    isOrderEnforced: () => isOrderEnforced,
     hostCount: 1,
   })
   t.after(() => pipeline.drain())
@@ -63,12 +65,16 @@ test('after a lost connection, calls are resent in order under their request IDs
     add('read', 'get', 'b'),
   ]
   const first = await connection(0)
-  assert.deepEqual(first.sent, ['incr a 1', 'incr b 2', 'publish', 'get b'])
+  assert.deepEqual(first.sent, ['incr a 1', 'incr b 2'])
   first.reply(1)
   first.close()
   const second = await connection(1)
-  assert.deepEqual(second.sent, ['incr b 2', 'get b'])
-  second.reply(2, '2')
+  second.reply(2)
+  assert.deepEqual(second.sent, ['incr b 2', 'publish', 'get b'])
+  second.close()
+  const third = await connection(2)
+  assert.deepEqual(third.sent, ['get b'])
+  third.reply('2')
   assert.deepEqual(await Promise.all(results), [1, 2, 'outcomeUnknown', '2'])
 })
 
@@ -99,8 +105,17 @@ test('a read that follows a failed write is resent after that write', async (t) 
   assert.deepEqual(await Promise.all(results), ['OK', 'new'])
 })
 
-test('a failed write is not resent once a later write has been applied', async (t) => {
+test('failed writes are resent after a later one was applied, and the cluster decides their outcome', async (t) => {
   const { add, connection } = setUp(t)
+  const unknown = { kind: 'error', text: 'ERR 8004 outcomeUnknown: no reply' } as const
+  const results = [add('once', 'lpop', 'q'), add('once', 'set', 'a'), add('once', 'set', 'a')]
+  ;(await connection(0)).reply(unknown, unknown, 'OK')
+  ;(await connection(1)).reply('job', SESSION_OVERTAKEN)
+  assert.deepEqual(await Promise.all(results), ['job', 'deadlineExceeded', 'OK'])
+})
+
+test('without ordered sessions, a failed write is not resent once a later write has been applied', async (t) => {
+  const { add, connection } = setUp(t, 60_000, false)
   const results = [add('once', 'set', 'a'), add('once', 'set', 'a')]
   ;(await connection(0)).reply(UNAVAILABLE, 'OK')
   assert.deepEqual(await Promise.all(results), ['noLeader', 'OK'])

@@ -1,11 +1,12 @@
 /**
  * Sends the key calls of one handle to one node at a time, in call order and without waiting for replies.
  *
- * After a failure, the calls without a result are resent in order to a node that answers, and request IDs deduplicate the
- * writes. Three rules preserve the call order when calls are resent:
- * - A write waits for earlier reads that may touch its keys, because a resent read must not see it.
- * - A read that follows a failed call is resent with it.
- * - A failed write is not resent once a later write has been applied. It rejects instead.
+ * After a failure, the calls without a result are resent in order to a node that answers. The writes belong to an ordered
+ * session, so the cluster returns the recorded result of each, executes it in order, or refuses it as overtaken
+ * (docs/internals/design/call-order.md). The pipeline covers what the session does not record:
+ * - A write waits for earlier reads that may touch its keys, and a read that follows a failed call is resent with it.
+ * - A write waits for earlier writes of another session, or of none.
+ * - A failed write that the cluster does not order rejects once a later write has been applied.
  *
  * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
  * results keep arriving.
@@ -15,16 +16,17 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
 import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { Queue } from '../../base/queue.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { FailoverPolicy } from '../../client/policy.ts'
-import { Queue } from '../../client/queue.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
 import { callWords, decodeOutcome, type EncodedCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteHost } from './remote-host.ts'
 
@@ -36,12 +38,18 @@ export type KeyRequest = {
   readonly retry: 'read' | 'once' | 'unsafe'
   /** The only key that the request accesses. Null if it may access any key. */
   readonly key: ByteString | null
+  /** For a write without `key`: a superset of the keys that it changes, if one is known. */
+  readonly possibleKeys?: readonly ByteString[]
+  /** While this returns true, the call outlives its deadline. */
+  readonly keepsWaiting?: (() => boolean) | undefined
 }
 
 export type KeyPipelineOptions = {
   readonly env: ClientEnv
   readonly policy: FailoverPolicy
   readonly ids: RequestIds
+  /** Whether the cluster version has ordered sessions. */
+  readonly isOrderEnforced: () => boolean
   /** Resolves with a node that has just reached a quorum. */
   readonly findHost: () => Promise<RemoteHost>
   readonly hostCount: number
@@ -71,6 +79,9 @@ export class KeyPipeline {
   /** To be resent once `#sent` is empty. */
   #failed: Entry[] = []
   #sentBytes = 0
+  #sentWrites = 0
+  /** The session of all sent writes. Undefined if they have no request IDs. */
+  #sentSession: string | undefined
   /** The number of sent reads by key. */
   readonly #reads = new Map<ByteString | null, number>()
   #link: { readonly host: RemoteHost; readonly connection: RespConnection } | null = null
@@ -81,6 +92,7 @@ export class KeyPipeline {
   /** Time is counted in timer callbacks, so that a stall of this process is not mistaken for a stall of the node. */
   #ticks = 0
   #progressTick = 0
+  #connectedTick = 0
   #timer: Timer | null = null
   #onIdle = (): void => {}
 
@@ -141,16 +153,25 @@ export class KeyPipeline {
     } else if (this.#sent.length === 0) connection.close(this.#failed[0]?.failure)
   }
 
-  #maySend({ request: { retry, key } }: Entry): boolean {
+  #maySend(entry: Entry): boolean {
+    const { retry, key, possibleKeys } = entry.request
     if (this.#sent.length >= WINDOW_REQUESTS || this.#sentBytes >= WINDOW_BYTES) return false
+    if (retry === 'read') return true
+    if (retry === 'once') entry.id ??= this.#options.ids.next()
+    if (this.#sentWrites > 0 && entry.id?.session !== this.#sentSession) return false
     const reads = this.#reads
-    return retry === 'read' || reads.size === 0 || (key !== null && !reads.has(key) && !reads.has(null))
+    if (reads.size === 0) return true
+    if (reads.has(null)) return false
+    return key === null ? possibleKeys?.some((each) => reads.has(each)) === false : !reads.has(key)
   }
 
   #send(connection: RespConnection, entry: Entry): void {
     const { message, bytes, retry, key } = entry.request
-    if (retry === 'once') entry.id ??= this.#options.ids.next()
-    else if (retry === 'read') this.#reads.set(key, (this.#reads.get(key) ?? 0) + 1)
+    if (retry === 'read') this.#reads.set(key, (this.#reads.get(key) ?? 0) + 1)
+    else {
+      this.#sentWrites += 1
+      this.#sentSession = entry.id?.session
+    }
     this.#sent.push(entry)
     this.#sentBytes += bytes
     if ('operation' in message) connection.send(callWords(0, message, entry.id))
@@ -161,7 +182,10 @@ export class KeyPipeline {
     const entry = this.#sent.shift() as Entry
     const { bytes, retry, key } = entry.request
     this.#sentBytes -= bytes
-    if (retry !== 'read') return entry
+    if (retry !== 'read') {
+      this.#sentWrites -= 1
+      return entry
+    }
     const count = this.#reads.get(key) as number
     if (count === 1) this.#reads.delete(key)
     else this.#reads.set(key, count - 1)
@@ -180,7 +204,8 @@ export class KeyPipeline {
     else {
       const { text } = result as RespError
       const verdict = classifyErrorReply(text)
-      if (verdict !== 'answered') this.#fail(entry, verdict, new ReplyError(text))
+      if (text === SESSION_OVERTAKEN.text) this.#rejectOvertaken(entry)
+      else if (verdict !== 'answered') this.#fail(entry, verdict, new ReplyError(text))
       else if (isOperation && result === reply) this.#fail(entry, 'rejected', new ReplyError(text))
       else this.#succeed(entry, result)
     }
@@ -193,14 +218,24 @@ export class KeyPipeline {
         this.#failed.push(entry)
         return
       }
-      const overtaken = this.#failed.filter(({ request }) => request.retry !== 'read')
-      this.#failed = this.#failed.filter(({ request }) => request.retry === 'read')
-      for (const write of overtaken) this.#giveUp(write, 'a later call was applied first', write.failure)
+      if (entry.id === null || !this.#options.isOrderEnforced()) this.#abandonFailedWrites()
     }
     this.#rounds = 0
     this.#progressTick = this.#ticks
     entry.id?.release()
     entry.resolve(result)
+  }
+
+  #abandonFailedWrites(): void {
+    const writes = this.#failed.filter(({ request }) => request.retry !== 'read')
+    this.#failed = this.#failed.filter(({ request }) => request.retry === 'read')
+    for (const write of writes) this.#giveUp(write, 'a later call was applied first', write.failure)
+  }
+
+  #rejectOvertaken(entry: Entry): void {
+    const message = `${entry.request.name} was not applied, because a later call was applied first`
+    entry.mayHaveExecuted = false
+    this.#fail(entry, 'rejected', new FailoverError('deadlineExceeded', message, entry.failure))
   }
 
   #fail(entry: Entry, verdict: 'unavailable' | 'unknown' | 'rejected', failure: Error): void {
@@ -246,6 +281,7 @@ export class KeyPipeline {
       connection.onReply = (reply) => this.#receive(reply)
       connection.onClose = (cause) => this.#disconnected(cause)
       this.#link = { host, connection }
+      this.#connectedTick = this.#ticks
     } catch (error) {
       this.#lastFailure = error as Error
       // The login was refused.
@@ -262,20 +298,30 @@ export class KeyPipeline {
     const stalledTicks = this.#ticks - this.#progressTick
     if (this.#isIdle) this.#stopTimer()
     else if (stalledTicks * this.#tickMs > policy.deadlineMs) this.#expire()
-    else if (stalledTicks > TICKS_PER_ATTEMPT && hostCount > 1 && !this.#isChecking) void this.#checkHost()
+    if (!this.#isIdle && stalledTicks > TICKS_PER_ATTEMPT && hostCount > 1 && !this.#isChecking)
+      void this.#checkHost()
   }
 
   #expire(): void {
     const { deadlineMs } = this.#options.policy
-    const isExpired = (entry: Entry | undefined): boolean =>
-      entry !== undefined && (this.#ticks - entry.startedTick) * this.#tickMs > deadlineMs
+    const isOverdue = (tick: number): boolean => (this.#ticks - tick) * this.#tickMs > deadlineMs
+    const isExpired = ({ startedTick, request }: Entry): boolean =>
+      isOverdue(startedTick) && request.keepsWaiting?.() !== true
     const reason = `no reply within ${deadlineMs} ms`
-    if (isExpired(this.#failed[0] ?? this.#sent.first))
+    // Also replace a silent connection whose calls all keep waiting.
+    if (
+      isOverdue(this.#connectedTick) ||
+      this.#failed.some(isExpired) ||
+      this.#sent.toArray().some(isExpired)
+    )
       this.#link?.connection.close(
         this.#failed[0]?.failure ?? new Error(`${this.#link.host.name} does not reply`),
       )
-    while (isExpired(this.#unsent.first)) {
-      const entry = this.#unsent.shift() as Entry
+    for (const entry of this.#unsent.takeAll()) {
+      if (!isExpired(entry)) {
+        this.#unsent.push(entry)
+        continue
+      }
       entry.failure ??= this.#lastFailure
       this.#giveUp(
         entry,

@@ -31,6 +31,8 @@ type Pending = PromiseWithResolvers<Outcome> & { readonly bytes: number }
 
 export class RemoteHost implements Endpoint {
   readonly name: string
+  /** As of the last probe; 0 if the node reported none. */
+  clusterVersion = 0
   readonly #address: HostAddress
   readonly #settings: RemoteSettings
   readonly #connections = new Set<RespConnection>()
@@ -79,8 +81,9 @@ export class RemoteHost implements Endpoint {
   }
 
   async probe(): Promise<void> {
-    const [verdict, failure] = await this.call(controlCall('probe'), null)
-    if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${failure.message}`)
+    const [verdict, result] = await this.call(controlCall('probe'), null)
+    if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${result.message}`)
+    if (typeof result === 'number') this.clusterVersion = result
   }
 
   close(): void {

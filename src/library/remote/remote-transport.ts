@@ -15,11 +15,12 @@ import { FailoverError } from '../../client/failover-error.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
+import { ORDERED_SESSION_PREFIX, ORDERED_SESSIONS_VERSION } from '../../kv/ordered-session.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from '../transport.ts'
 import { CHUNK_BYTES, controlCall, type EncodedCall, encodeCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
-import { KeyPipeline } from './key-pipeline.ts'
+import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
 import { RemoteHost, UntrustedHostError } from './remote-host.ts'
 import { subscribeRemotely } from './remote-subscription.ts'
 
@@ -38,6 +39,10 @@ const TIMER_MS_MAX = 2 ** 31 - 1
  * within the node's per-connection limit.
  */
 const WAITS_MAX = 10_000
+/** How often a handle in use asks whether a rolling upgrade has finished. */
+const VERSION_POLL_MS = 5_000
+/** A larger commit is assumed to write any key. */
+const COMMIT_WORDS_MAX = 256
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
 
 export class RemoteTransport implements Transport {
@@ -55,6 +60,8 @@ export class RemoteTransport implements Transport {
   #operations = new Map<string, Hello['operations'][string]>()
   #commands = new Map<string, NativeCommand>()
   #waits = 0
+  #isOrderEnforced = false
+  #nextVersionPollMs = 0
   #closing: Promise<void> | null = null
 
   constructor(settings: RemoteSettings) {
@@ -72,10 +79,21 @@ export class RemoteTransport implements Transport {
     this.#keys = new KeyPipeline({
       policy,
       env,
-      ids: new RequestIds(this.#wallMs, env.uniqueId),
+      ids: new RequestIds(
+        this.#wallMs,
+        () => ORDERED_SESSION_PREFIX + env.uniqueId().slice(ORDERED_SESSION_PREFIX.length),
+      ),
+      isOrderEnforced: () => this.isOrderEnforced,
       findHost,
       hostCount: hosts.length,
     })
+  }
+
+  get isOrderEnforced(): boolean {
+    this.#isOrderEnforced ||= this.#hosts.some(
+      ({ clusterVersion }) => clusterVersion >= ORDERED_SESSIONS_VERSION,
+    )
+    return this.#isOrderEnforced
   }
 
   /** Resolves when one node has accepted the login. */
@@ -93,6 +111,7 @@ export class RemoteTransport implements Transport {
       classify: classifyOutcome,
     })) as Hello
     this.#clockOffsetMs = hello.timeMs - this.env.clock.wallMs()
+    this.#isOrderEnforced = (hello.clusterVersion ?? 0) >= ORDERED_SESSIONS_VERSION
     this.#operations = new Map(Object.entries(hello.operations))
     this.#commands = new Map(Object.entries(hello.commands))
   }
@@ -104,12 +123,18 @@ export class RemoteTransport implements Transport {
     let result: Promise<unknown>
     try {
       if (this.#closing !== null) throw new HoldfastError(CLOSED)
+      if (!this.isOrderEnforced) this.#pollVersion()
       result =
         operation === 'command' ? this.#command(args[0] as ByteString[]) : this.#operation(operation, args)
     } catch (error) {
       result = Promise.reject(toHoldfastError(error))
     }
     return result as ReturnType<Operations[Name]>
+  }
+
+  async attempt(args: ByteString[], keepsWaiting: () => boolean): Promise<Reply> {
+    if (this.#closing !== null) throw new HoldfastError(CLOSED)
+    return this.#command(args, keepsWaiting) as Promise<Reply>
   }
 
   async wait(args: ByteString[], signal: AbortSignal): Promise<void> {
@@ -142,25 +167,33 @@ export class RemoteTransport implements Transport {
     return this.#closing
   }
 
-  #command(words: readonly ByteString[]): Promise<unknown> {
+  #pollVersion(): void {
+    const nowMs = this.env.clock.monotonicMs()
+    if (nowMs < this.#nextVersionPollMs) return
+    this.#nextVersionPollMs = nowMs + VERSION_POLL_MS
+    // The next poll repeats a failed probe.
+    void Promise.allSettled([this.#keys.host?.probe()])
+  }
+
+  #command(words: readonly ByteString[], keepsWaiting?: () => boolean): Promise<unknown> {
     const name = (words[0] as ByteString).toLowerCase()
     const native = this.#commands.get(name) ?? this.#commands.get(`${name}|${words[1]?.toLowerCase()}`)
     let bytes = 0
     for (const { length } of words) bytes += length
-    const retry = native?.retry ?? 'once'
+    const retry = native?.retry ?? (name === 'xread' ? 'read' : 'once')
     const key = native?.hasOneKey === true ? (words[1] ?? null) : null
     // Send a large command as an operation: a node closes the connection if a plain command exceeds `proto-max-bulk-len`, but
     // answers an operation with an error.
     const isNative = native !== undefined && bytes <= CHUNK_BYTES
     const message = isNative ? words : encodeCall('command', this.#settings.database, [words])
-    return this.#keys.add({ name, message, bytes, retry, key })
+    return this.#keys.add({ name, message, bytes, retry, key, keepsWaiting })
   }
 
   #operation(name: string, args: readonly unknown[]): Promise<unknown> {
     const call = encodeCall(name, this.#settings.database, args)
     const { retry, isOrdered } = this.#operations.get(name) ?? UNKNOWN_OPERATION
-    if (isOrdered && retry !== 'idempotent')
-      return this.#keys.add({ name, message: call, bytes: call.bytes, retry, key: null })
+    if ((isOrdered || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
+      return this.#keys.add({ name, message: call, bytes: call.bytes, retry, ...keysOf(name, args) })
     const result = this.#admit(call.bytes, () => this.#send(call, retry))
     const forget = (): boolean => this.#calls.delete(result)
     this.#calls.add(result)
@@ -209,6 +242,15 @@ export class RemoteTransport implements Transport {
       result.status === 'fulfilled' ? 'answered' : classifyError(result.reason)
     return this.#failover.run({ operation, kind, send, classify })
   }
+}
+
+function keysOf(operation: string, args: readonly unknown[]): Pick<KeyRequest, 'key' | 'possibleKeys'> {
+  if (operation === 'revision') return { key: args[0] as ByteString }
+  // A commit has no scripts, so it writes only keys that are among the words of its commands.
+  const words = operation === 'commit' ? (args[1] as ByteString[][]).flat() : null
+  return words === null || words.length > COMMIT_WORDS_MAX
+    ? { key: null }
+    : { key: null, possibleKeys: words }
 }
 
 function classifyOutcome(result: PromiseSettledResult<Outcome>): Verdict {

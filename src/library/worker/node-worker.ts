@@ -27,6 +27,8 @@ const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const post = (message: FromWorker): void => port.postMessage(message)
 let runtime: Runtime | null = null
 let executor: Executor = () => assert.fail('the node has not started')
+/** Has a key session of its own, in which no ordered call waits. */
+let unorderedExecutor = executor
 
 const lifecycle = {
   async start(options: OpenOptions): Promise<Endpoints> {
@@ -35,8 +37,9 @@ const lifecycle = {
     runtime = await startRuntime(resolved, { processId: process.pid, logger, isPretty: true, listeners })
     const { node } = runtime
     const origin = { protocol: 'milvus', address: '' } as const
-    const keys = windowedKeys(node.openKeySession())
-    executor = createExecutor({ node, toStoreUrl, principal: node.access.system, origin, keys })
+    const caller = { node, toStoreUrl, principal: node.access.system, origin }
+    executor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
+    unorderedExecutor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
     void node.failed.then((error) => post({ kind: 'failed', error: fieldsOf(error) }))
     // Flush the compile cache now. Node.js would write it only on a clean exit, and many applications never exit cleanly.
     setImmediate(flushCompileCache)
@@ -72,6 +75,7 @@ async function execute(request: ToWorker): Promise<void> {
 function run({ id, operation, args }: ToWorker): Promise<unknown> {
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as OpenOptions)
+  if (operation === 'unorderedCommand') return unorderedExecutor(operation, args, CALL_OPTIONS)
   if (operation !== 'wait' && operation !== 'subscribe')
     return executor(operation as keyof Operations, args, CALL_OPTIONS)
   const controller = new AbortController()

@@ -5,7 +5,12 @@ import type { DataRequest } from '../../redis/data-request.ts'
 
 export function windowedKeys(session: KeySession): KeySession {
   const admit = createRequestWindow()
-  return { ...session, execute: (request) => admit(bytesOf(request), () => session.execute(request)) }
+  const { reserve } = session
+  return {
+    ...session,
+    reserve: reserve && ((use) => admit(0, () => reserve(use))),
+    execute: (request) => admit(bytesOf(request), () => session.execute(request)),
+  }
 }
 
 function bytesOf(request: DataRequest): number {

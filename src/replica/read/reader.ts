@@ -4,7 +4,7 @@
  *
  * A granted read runs as soon as its read index is applied. A read whose result depends on a later logical
  * time (`needTime`) waits until the leader has advanced it. A read that takes longer than one turn (`walk`)
- * continues in the background (long-read-runner.ts).
+ * continues in the background (long-read-runner.ts). Later reads of its lane wait for it (read-lanes.ts).
  *
  * Failure model: an engine failure is reported to the replica (`onFailure`). If the machine throws on a
  * query, only that read fails, because it would throw on every replica that the read is retried on.
@@ -20,8 +20,9 @@ import { ExecutionView } from '../execution.ts'
 import type { Failure, Responder } from '../outcome.ts'
 import { toReplicaFault } from '../replica-fault.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { atReaderClock, type LongRead, LongReadRunner } from './long-read-runner.ts'
+import { atReaderClock, LongReadRunner } from './long-read-runner.ts'
 import { ReadBatcher } from './read-batcher.ts'
+import { ReadLanes } from './read-lanes.ts'
 import { nextSeed } from './read-seed.ts'
 
 /** How long one slice of granted reads may block the event loop. */
@@ -55,6 +56,7 @@ type PendingRead<Command, Reply> = {
    * reading, each rerun would have to wait for a later logical time.
    */
   readonly clockMs?: number
+  isAnswered?: boolean
 }
 
 type ReadContext = Omit<QueryContext, 'seed'>
@@ -96,6 +98,11 @@ export class Reader<Command, Reply> {
   readonly #memoryView: ExecutionView
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
+  readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
+    view?.refresh()
+    if (view === null) this.#run(read, this.#context())
+    else this.#runFetched(read, this.#world.clock.wallMs(), view)
+  })
   #waiting: PendingRead<Command, Reply>[] = []
   #onIndex: ((index: LogIndex) => void) | null = null
   #asked: Round<Command, Reply> | null = null
@@ -157,15 +164,15 @@ export class Reader<Command, Reply> {
   peek(command: Command, responder: Responder<Reply>): boolean {
     if (this.#readsOpen >= this.#readsMax) return false
     this.#readsOpen += 1
-    const read = { command, responder, isPeek: true, seed: this.#nextSeed() }
-    this.#world.clock.endOfTurn(() => this.#run(read, this.#context()))
+    const read = { command, responder, isPeek: true, seed: this.#nextSeed(), isAnswered: false }
+    this.#world.clock.endOfTurn(() => this.#start(read, this.#context()))
     return true
   }
 
   add(command: Command, responder: Responder<Reply>): boolean {
     if (this.#readsOpen >= this.#readsMax) return false
     this.#readsOpen += 1
-    this.#waiting.push({ command, responder, isPeek: false, seed: this.#nextSeed() })
+    this.#waiting.push({ command, responder, isPeek: false, seed: this.#nextSeed(), isAnswered: false })
     return true
   }
 
@@ -259,6 +266,7 @@ export class Reader<Command, Reply> {
     this.#asked = null
     const waiting = this.#waiting
     this.#waiting = []
+    this.#failReads(this.#lanes.takeParked(), failure)
     for (const round of rounds) this.#failReads(round.reads.slice(round.nextRead), failure)
     this.#failReads(waiting, failure)
     this.#failReads(this.#walker.takeAll(), failure)
@@ -270,9 +278,10 @@ export class Reader<Command, Reply> {
   }
 
   #failReads(reads: readonly PendingRead<Command, Reply>[], failure: Failure): void {
-    for (const { responder } of reads) {
+    for (const read of reads) {
       this.#readsOpen -= 1
-      responder.fail(failure)
+      read.responder.fail(failure)
+      this.#lanes.finish(read)
     }
   }
 
@@ -291,7 +300,7 @@ export class Reader<Command, Reply> {
         continue
       }
       round.nextRead += 1
-      this.#run(read, context)
+      this.#start(read, context)
       untilClockRead -= 1
       if (untilClockRead > 0) continue
       untilClockRead = READS_PER_CLOCK_READ
@@ -322,6 +331,12 @@ export class Reader<Command, Reply> {
     return { timeMs, machineVersion, scope, clockMs }
   }
 
+  #start(read: PendingRead<Command, Reply>, now: ReadContext): void {
+    const isQueued = this.#lanes.join(read)
+    this.#run(read, now)
+    if (!isQueued && read.isAnswered !== true) this.#lanes.stall(read)
+  }
+
   #run(read: PendingRead<Command, Reply>, now: ReadContext): void {
     const context = read.clockMs === undefined ? now : { ...now, clockMs: read.clockMs }
     const outcome = this.#query(read, this.#memoryView, context)
@@ -338,7 +353,7 @@ export class Reader<Command, Reply> {
     // The fetched records led to further misses, so the read continues outside the batch.
     if (outcome.kind === 'need') void this.#runWithFetches(read, clockMs)
     else if (outcome.kind === 'walk') this.#walk(read, clockMs)
-    else this.#settle(read, outcome)
+    else this.#settle(read, outcome, view)
   }
 
   /** Never rejects. */
@@ -368,7 +383,7 @@ export class Reader<Command, Reply> {
       // writes the read might never have all of them.
       if (outcome.kind === 'walk' || (outcome.kind === 'need' && ioBatches === IO_BATCHES_MAX))
         return this.#walk(read, clockMs)
-      if (outcome.kind !== 'need') return this.#settle(read, outcome)
+      if (outcome.kind !== 'need') return this.#settle(read, outcome, view)
       try {
         await view.fulfil(outcome.keys, outcome.ranges)
       } catch (error) {
@@ -378,9 +393,10 @@ export class Reader<Command, Reply> {
     }
   }
 
-  #walk({ command, responder, isPeek, seed }: PendingRead<Command, Reply>, clockMs: number): void {
-    const long: LongRead<Command, Reply> = { command, responder, isPeek, clockMs, seed }
-    this.#walker.add(long)
+  #walk(read: PendingRead<Command, Reply>, clockMs: number): void {
+    if (this.#lanes.park(read, null)) return
+    this.#lanes.suspendTimeouts(read)
+    this.#walker.add(Object.assign(read, { clockMs }))
   }
 
   /** Returns null if the machine threw. The read has then been failed. */
@@ -406,10 +422,16 @@ export class Reader<Command, Reply> {
     else this.#world.logger.error('a read failed', { error })
   }
 
-  #settle(read: PendingRead<Command, Reply>, outcome: Done<Reply> | NeedTime): void {
+  #settle(
+    read: PendingRead<Command, Reply>,
+    outcome: Done<Reply> | NeedTime,
+    view: ExecutionView | null = null,
+  ): void {
+    if (this.#lanes.park(read, view)) return
     if (outcome.kind === 'done') {
       this.#readsOpen -= 1
       read.responder.reply(outcome.reply)
+      this.#lanes.finish(read)
       return
     }
     this.#untilTime.push({ timeMs: outcome.timeMs, read })

@@ -8,7 +8,7 @@ import type { Clock } from '../../env/clock.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { estimateReplyBytes } from '../../kv/reply-size.ts'
 import { needsLua } from '../../kv/script/script-names.ts'
-import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
+import { type DataRequest, type ParsedCommand, rowBytesOf } from '../../redis/data-request.ts'
 import { CommandWindow } from './command-window.ts'
 import { ScriptPacing, type ScriptRun } from './script-pacing.ts'
 
@@ -88,7 +88,11 @@ export class CommandFlow {
     const { request, isWrite, forecast } = command
     let units = Math.floor(forecast.bytes / BYTES_PER_UNIT)
     if (request.kind === 'command') units += unitsOf(request)
-    else units += request.commands.reduce((sum, each) => sum + unitsOf(each), 1)
+    else
+      units += request.commands.reduce(
+        (sum, each) => sum + unitsOf(each),
+        1 + Math.floor(rowBytesOf(request) / BYTES_PER_UNIT),
+      )
     command.units = units
     if (isWrite) command.script = this.#scripts.start(request)
     ;(isWrite ? this.#writes : this.#reads).start(command, units)

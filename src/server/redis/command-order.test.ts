@@ -25,6 +25,7 @@ class Harness {
   isCrowded = false
   isBacklogged = false
   readonly order = new CommandOrder({
+    readLane: 1,
     submit: (command) => this.#submit(command),
     refusal,
     clock: createSimClock(this.#scheduler),
@@ -111,6 +112,7 @@ test('thousands of held commands that are refused at once do not exhaust the sta
     else command.fail({ kind: 'overloaded' })
   }
   const order = new CommandOrder({
+    readLane: 1,
     submit,
     refusal: ({ kind }) => kind,
     clock: createSimClock(createScheduler()),

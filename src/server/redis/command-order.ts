@@ -1,12 +1,13 @@
 /**
- * Preserves the order of one connection's commands, although only writes go through the log: a read waits for
- * earlier writes, and a write for earlier reads. Consecutive commands of the same kind run concurrently, so a
- * pipeline costs one quorum round. The router orders writes among themselves (routing/write-lane.ts).
+ * Preserves the order of one connection's commands (docs/internals/design/call-order.md): a read waits for earlier writes, and
+ * a write for earlier reads. Consecutive commands of the same kind run concurrently, so a pipeline costs one quorum round.
+ * routing/write-lane.ts orders writes among themselves, and read-order.ts reads.
  *
- * Commands also wait here for flow control (command-flow.ts). When it discards the reply of a read, that read and all later
- * ones in flight are repeated, so that the connection never sees an older state after a newer one.
+ * Commands also wait here for flow control (command-flow.ts).
  */
 import assert from 'node:assert/strict'
+import type { GroupId } from '../../base/ids.ts'
+import { Queue } from '../../base/queue.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { ErrorReply, Reply } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
@@ -14,9 +15,12 @@ import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import type { OperationFailure, OperationResponder } from '../routing/operation.ts'
 import { CommandFlow, type FlowCommand, type FlowSources, type ReplyForecast } from './command-flow.ts'
+import { type OrderedRead, ReadOrder } from './read-order.ts'
 
-/** Started commands leave the queue's array in batches of this size. */
-const COMPACT_AT = 1_024
+/** The longest run of reads that goes through the log so that the commits around it share a WAL sync. */
+const LOGGED_READS_MAX = 256
+/** Every replica executes a logged read, so one with a larger expected reply waits instead. */
+const LOGGED_REPLY_BYTES_MAX = 16 * 1024
 
 /** Resubmits the commands that a group refused because their slots had moved (moved-commands.ts). */
 export interface RedirectQueue {
@@ -27,9 +31,15 @@ export interface RedirectQueue {
 }
 
 /** One command of a connection, from parsing to reply. A single object serves its whole lifetime. */
-export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
-  readonly request: DataRequest
-  readonly isWrite: boolean
+export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, OrderedRead {
+  request: DataRequest
+  /** The command goes through the log. */
+  isWrite: boolean
+  isOpen = false
+  held: OrderedRead['held'] = null
+  /** When a group first refused the command because its slots had moved. */
+  firstRefusedMs: number | null = null
+  #isLoggedRead = false
   /** The command's position in the connection's order. */
   readonly serial: number
   /** For a write that spans groups: the groups that executed it, each with its slots. Null: none can have executed it. */
@@ -55,14 +65,33 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
     this.#respond = respond
   }
 
+  get readLane(): number {
+    return this.#order.readLane
+  }
+
+  /** Turns a read that is not open into a command that goes through the log. */
+  moveToLog(): void {
+    const { request } = this
+    assert(!this.isOpen && request.kind === 'command')
+    this.request = { ...request, ...request.logged }
+    this.isWrite = true
+    this.#isLoggedRead = true
+  }
+
+  dispatched(group: GroupId, route: number): void {
+    this.#order.reads.dispatched(this, group, route)
+  }
+
   reply(reply: Reply, marked?: unknown): void {
     if (isOutOfScope(reply)) this.#order.refused(this, reply, marked)
-    else if (this.#order.accept(this, reply)) this.end(reply)
+    else this.#order.answered(this, reply)
   }
 
   fail(failure: OperationFailure): void {
     this.#order.flow.failed()
-    this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
+    // To its client, a logged read has no effect that could be unknown.
+    if (this.#isLoggedRead && failure.kind === 'unknown') this.end(this.#order.refusal({ kind: 'noLeader' }))
+    else this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
   }
 
   /**
@@ -79,11 +108,14 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
   end(reply: Reply): void {
     this.#order.close(this)
     this.#respond(reply)
+    if (!this.isWrite) this.#order.reads.advance()
     this.#order.release()
   }
 }
 
 export type CommandOrderOptions = FlowSources & {
+  /** Positive, and unique on this node. */
+  readonly readLane: number
   readonly submit: (command: OrderedCommand) => void
   readonly refusal: (failure: OperationFailure) => Reply
   readonly moved: RedirectQueue
@@ -94,14 +126,18 @@ export type CommandOrderOptions = FlowSources & {
 export class CommandOrder {
   readonly refusal: (failure: OperationFailure) => Reply
   readonly flow: CommandFlow
+  readonly readLane: number
+  readonly reads = new ReadOrder<OrderedCommand>({
+    accept: (read, reply) => this.#accept(read, reply),
+    close: (read) => this.close(read),
+  })
+  readonly #clock: FlowSources['clock']
   readonly #moved: RedirectQueue
   readonly #configuration: () => number
   readonly #submit: (command: OrderedCommand) => void
-  #held: OrderedCommand[] = []
-  #heldHead = 0
-  /** Reads to repeat once no read is in flight, and the lowest serial among them. */
-  #discarded: OrderedCommand[] = []
-  #discardedFrom = Number.POSITIVE_INFINITY
+  readonly #held = new Queue<OrderedCommand>()
+  /** The serials of the atomic commits that have not started. */
+  readonly #commits = new Queue<number>()
   #lastSerial = 0
   #openWrites = 0
   #openReads = 0
@@ -115,6 +151,8 @@ export class CommandOrder {
   constructor(options: CommandOrderOptions) {
     this.refusal = options.refusal
     this.flow = new CommandFlow(options)
+    this.readLane = options.readLane
+    this.#clock = options.clock
     this.#moved = options.moved
     this.#configuration = options.configuration
     this.#submit = options.submit
@@ -123,62 +161,86 @@ export class CommandOrder {
   add(request: DataRequest, isWrite: boolean, respond: (reply: Reply) => void): void {
     this.#lastSerial += 1
     const command = new OrderedCommand(request, isWrite, this.#lastSerial, this, respond)
-    if (this.#heldHead < this.#held.length || this.#mustWait(command)) this.#held.push(command)
+    const isCommit = request.kind === 'transaction' && request.atomic !== undefined
+    if (isCommit) this.#commits.push(command.serial)
+    if (this.#held.length > 0 || this.#mustWait(command)) this.#held.push(command)
     else this.#start(command)
+    if (isCommit) this.release()
   }
 
   /** No command is in flight or held. */
   get isIdle(): boolean {
-    return this.#openWrites === 0 && this.#openReads === 0 && this.#heldHead === this.#held.length
+    return this.#openWrites === 0 && this.#openReads === 0 && this.#held.length === 0
   }
 
-  /** False: the reply is discarded, and the read will be submitted again. */
-  accept(command: OrderedCommand, reply: Reply): boolean {
-    const hasOthers = this.#openWrites + this.#openReads > 1
-    if (this.flow.accept(command, reply, hasOthers) && command.serial < this.#discardedFrom) return true
-    assert(!command.isWrite, 'only reads are repeated')
-    this.#discarded.push(command)
-    this.#discardedFrom = Math.min(this.#discardedFrom, command.serial)
-    this.close(command)
-    this.release()
-    return false
+  answered(command: OrderedCommand, reply: Reply): void {
+    const fits = this.flow.accept(command, reply, this.#openWrites + this.#openReads > 1)
+    if (command.isWrite) command.end(reply)
+    else if (fits) this.reads.answered(command, reply, command.forecast.bytes)
+    else this.reads.discard(command)
+    if (!command.isWrite) this.release()
   }
 
   /** Marks a command as answered. Call `release` once its reply is queued. */
   close(command: OrderedCommand): void {
+    command.isOpen = false
     if (this.#moved.isBusy) this.#moved.answered(command)
     if (this.#alone === command) this.#alone = null
     if (command.isWrite) this.#openWrites -= 1
     else this.#openReads -= 1
     assert(this.#openWrites >= 0 && this.#openReads >= 0, 'a command was answered twice')
     this.flow.finish(command)
-    if (this.#openReads === 0 && this.#discarded.length > 0) this.#requeueDiscarded()
+    const discarded = !command.isWrite && this.#openReads === 0 ? this.reads.takeDiscarded() : null
+    if (discarded !== null) this.#held.prepend(discarded)
     if (this.#moved.isBusy) this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
   /** The target group does not serve the command's slots, so it is resubmitted to another group. */
   refused(command: OrderedCommand, refusal: ErrorReply, marked: unknown): void {
+    command.firstRefusedMs ??= this.#clock.monotonicMs()
+    if (!command.isWrite && this.reads.mustRepeat(command)) {
+      this.reads.discard(command)
+      this.release()
+      return
+    }
+    if (!command.isWrite) this.reads.repeatFrom(command.serial + 1)
     this.#moved.take(command, refusal, marked as KvCommand | undefined)
     this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
   /** Starts the commands that need not wait any longer. Also call it when the client has read replies. */
   release(): void {
-    if (this.#heldHead < this.#held.length && !this.#isReleasing) this.#releaseHeld()
+    if (this.#held.length > 0 && !this.#isReleasing) this.#releaseHeld()
   }
 
-  #requeueDiscarded(): void {
-    const discarded = this.#discarded.toSorted((left, right) => left.serial - right.serial)
-    this.#held = [...discarded, ...this.#held.slice(this.#heldHead)]
-    this.#heldHead = 0
-    this.#discarded = []
-    this.#discardedFrom = Number.POSITIVE_INFINITY
+  #accept(read: OrderedCommand, reply: Reply): void {
+    const { request } = read
+    if (request.kind === 'command' && request.needsLog?.(reply) === true) {
+      this.reads.discard(read)
+      read.moveToLog()
+      this.release()
+    } else read.end(reply)
+  }
+
+  /** Whether the command is a cheap read that would make a commit wait for the WAL sync of earlier writes. */
+  #delaysCommit({ isWrite, serial, request, forecast }: OrderedCommand): boolean {
+    const commit = this.#commits.first
+    if (commit === undefined || isWrite || this.#openWrites === 0 || request.kind !== 'command') return false
+    const { info, args } = request
+    const isCheap = info.flags.includes('fast') && info.flags.includes('readonly') && info.keys !== null
+    const readsOneValue = args.length === 2 || (args.length === 3 && info.keys?.last === 1)
+    return (
+      isCheap &&
+      readsOneValue &&
+      commit - serial <= LOGGED_READS_MAX &&
+      forecast.bytes <= LOGGED_REPLY_BYTES_MAX
+    )
   }
 
   #mustWait(command: OrderedCommand): boolean {
     // A command sent to a slot's new owner must not overtake one that is in flight to the old owner.
     const configuration = this.#configuration()
-    if (this.#moved.isBusy || this.#alone !== null || this.#discarded.length > 0) return true
+    if (this.#moved.isBusy || this.#alone !== null || this.reads.hasDiscarded) return true
     if (configuration !== this.#sentBy) {
       if (this.#openWrites + this.#openReads > 0) return true
       this.#sentBy = configuration
@@ -190,8 +252,13 @@ export class CommandOrder {
   #start(command: OrderedCommand): void {
     const { request } = command
     if (request.kind === 'command' && isAboutAllKeys(request.info)) this.#alone = command
+    if (request.kind === 'transaction' && request.atomic !== undefined) this.#commits.shift()
+    command.isOpen = true
     if (command.isWrite) this.#openWrites += 1
-    else this.#openReads += 1
+    else {
+      this.#openReads += 1
+      this.reads.start(command)
+    }
     this.flow.start(command)
     this.#submit(command)
   }
@@ -200,17 +267,14 @@ export class CommandOrder {
   #releaseHeld(): void {
     this.#isReleasing = true
     try {
-      let next = this.#held[this.#heldHead]
-      while (next !== undefined && !this.#mustWait(next)) {
-        this.#heldHead += 1
+      for (let next = this.#held.first; next !== undefined; next = this.#held.first) {
+        if (this.#delaysCommit(next)) next.moveToLog()
+        if (this.#mustWait(next)) break
+        this.#held.shift()
         this.#start(next)
-        next = this.#held[this.#heldHead]
       }
     } finally {
       this.#isReleasing = false
     }
-    if (this.#heldHead < Math.min(this.#held.length, Math.max(COMPACT_AT, this.#held.length / 2))) return
-    this.#held = this.#held.slice(this.#heldHead)
-    this.#heldHead = 0
   }
 }

@@ -20,7 +20,8 @@ function gather(isWrite: boolean): {
   const order = {
     refusal: ({ kind }: OperationFailure) => `!${kind}`,
     flow: { forecastOf: () => ({ bytes: 0 }), failed: () => {} },
-    accept: () => true,
+    answered: (command: OrderedCommand, reply: Reply) => command.end(reply),
+    reads: { advance: () => {} },
     close: () => {},
     release: () => {},
   }

@@ -28,6 +28,8 @@ export class GatheredReplies {
   from(part: string): OperationResponder<Reply> {
     const { command, giveUp } = this.#options
     return {
+      readLane: command.readLane,
+      dispatched: (group, route) => command.dispatched(group, route),
       reply: (reply, marked) => {
         if (isOutOfScope(reply) && marked !== undefined) {
           giveUp(marked as KvCommand)

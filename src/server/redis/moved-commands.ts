@@ -73,7 +73,7 @@ export class MovedCommands implements RedirectQueue {
     const peer = peerOfRefusal(refusal)
     const first = this.#commands[0]
     if (!this.#isSending || first?.command !== command) {
-      const untilMs = clock.monotonicMs() + TIMEOUT_MS
+      const untilMs = (command.firstRefusedMs as number) + TIMEOUT_MS
       this.#commands.push({ command, untilMs, refusal, to: { peer, marked }, pauseMs: 0 })
       return
     }

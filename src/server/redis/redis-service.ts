@@ -19,7 +19,13 @@ import { needsAuthentication } from '../../redis/authentication.ts'
 import type { CallHandlerFactory, KeySession } from '../../redis/call-handler.ts'
 import type { CommandTable, TableEntry } from '../../redis/command-table.ts'
 import type { RedisConnection } from '../../redis/connection-contract.ts'
-import { clientCommandOf, type DataRequest, isPublish, type ParsedCommand } from '../../redis/data-request.ts'
+import {
+  clientCommandOf,
+  type DataRequest,
+  isPublish,
+  type ParsedCommand,
+  rowBytesOf,
+} from '../../redis/data-request.ts'
 import type { ImmediateReads } from '../../redis/immediate-answers.ts'
 import { createRedisConnection } from '../../redis/redis-connection.ts'
 import { createRedisSession, type RedisSession } from '../../redis/redis-session.ts'
@@ -36,6 +42,7 @@ import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { flushDatabase } from './flush-database.ts'
 import { GatheredReplies } from './gathered-replies.ts'
 import { ANYWHERE, type Destination, MovedCommands } from './moved-commands.ts'
+import { PositionGate } from './position-gate.ts'
 import type { MessageBus } from './pubsub/message-bus.ts'
 import { ReadAhead } from './read-ahead.ts'
 import { mergeReplies, type RequestRoute, routeOf } from './request-route.ts'
@@ -90,6 +97,7 @@ export class RedisService {
   readonly #clients = new Map<number, Client>()
   #listener: Listener | null = null
   #lastId = 0
+  #lastReadLane = 0
   #isDraining = false
   #idleTimer: Timer | null = null
   #parked: Parked[] = []
@@ -123,6 +131,7 @@ export class RedisService {
       database: 0,
       refusalOf: () => null,
       execute: (request) => new Promise((resolve) => gate.add(request, resolve)),
+      reserve: (use) => gate.reserve(use),
       awaitData: (request, signal) => this.#options.blocked.awaitData(request, gate.add.bind(gate), signal),
     }
   }
@@ -264,6 +273,7 @@ export class RedisService {
     const { clock } = this.#options
     const lanes = new WriteLanes()
     return new CommandOrder({
+      readLane: ++this.#lastReadLane,
       clock,
       isBacklogged,
       isCrowded: () => this.#options.router()?.isCrowded === true,
@@ -280,10 +290,11 @@ export class RedisService {
     })
   }
 
-  #makeGate(order: CommandOrder): PopGate {
-    return new PopGate(this.#options.blocked, (request, respond) =>
+  #makeGate(order: CommandOrder): PositionGate {
+    const pops = new PopGate(this.#options.blocked, (request, respond) =>
       order.add(request, isWriteRequest(request), respond),
     )
+    return new PositionGate(pops)
   }
 
   /** Starts the command and returns true if the gateway executes it, instead of routing it to a group. */
@@ -315,6 +326,7 @@ export class RedisService {
       server: facts,
       table,
       execute: (command, respond) => gate.add(command, respond),
+      reserve: (use) => gate.reserve(use),
       block: (request, respond, isClientGone) =>
         this.#options.blocked.block(request, gate.add.bind(gate), respond, isClientGone),
       awaitData: (request, signal) => this.#options.blocked.awaitData(request, gate.add.bind(gate), signal),
@@ -451,12 +463,20 @@ function operationOf(
   const { watches } = request
   const commands = request.commands.map(({ args }) => args)
   let bytes = bytesOf(watches.map(({ key }) => key)) + watches.length * WATCH_OVERHEAD_BYTES
-  bytes += callerBytes(request)
+  bytes += callerBytes(request) + rowBytesOf(request)
   for (const args of commands) bytes += bytesOf(args)
   if (marked !== undefined) return { group, isWrite, command: marked, bytes, lane, isTagged: true }
   const databases = request.commands.map(({ database = 0 }) => database)
   const caller = request.caller === undefined ? {} : { caller: request.caller }
-  const command = { kind: 'transaction', watches, commands, session: request.tag ?? null, ...caller } as const
+  const atomic = request.atomic === undefined ? {} : { atomic: request.atomic }
+  const command = {
+    kind: 'transaction',
+    watches,
+    commands,
+    session: request.tag ?? null,
+    ...caller,
+    ...atomic,
+  } as const
   return {
     group,
     isWrite,

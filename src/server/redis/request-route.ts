@@ -38,7 +38,7 @@ const MERGES: ReadonlyMap<string, Merge> = new Map<string, Merge>([
   ['randomkey', pickOne],
 ])
 
-const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
+export const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
 
 /** `catalog` must have more than one data group. Null: no group serves a slot of the request. */
 export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | null {
@@ -121,6 +121,7 @@ function skipToPatternSlot(args: readonly ByteString[], optionsAt: number): read
 export function* slotsOf(request: DataRequest): Iterable<number | 'all'> {
   if (request.kind === 'transaction') {
     for (const { key } of request.watches) yield slotOf(key)
+    for (const { shard } of request.atomic?.shards ?? []) yield slotOf(shard)
     for (const command of request.commands) yield* slotsOf(command)
   } else if (isAboutAllKeys(request.info) || isScan(request.info)) yield 'all'
   else yield* slotsOfCommand(request.info, request.args)

@@ -2,7 +2,8 @@
  * Encodes commands forwarded to another node, and their outcomes (request kind `forward`).
  *
  *   request  = group varint, isWrite u8, term varint, count varint,
- *              count × command in the machine's encoding
+ *              count × command in the machine's encoding,
+ *              for reads: count × lane varint (0: none), which releases before 0.5 omit and ignore
  *   response = term varint, leader varint (0: unknown), both as currently known to the responder,
  *              then count × outcome in the order of the request
  *   outcome  = 0, reply in the machine's encoding | 1 not leader | 2 not committed | 3 unknown

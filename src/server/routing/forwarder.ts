@@ -30,6 +30,8 @@ const REQUEST_WRITES_MAX = 1_024
 /** The limit on reads per request. It is lower than for writes, because each read waits for the slowest one in its request. */
 const REQUEST_READS_MAX = 64
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
+/** Separates the read lanes of different gateways. A collision only orders unrelated reads. */
+const LANES_PER_NODE = 2 ** 32
 
 export type ForwarderOptions<Command, Reply> = {
   readonly clock: Clock
@@ -88,6 +90,7 @@ export class Forwarder<Command, Reply> {
     const write = (writer: ByteWriter): void => {
       writeRequestHeader(writer, header, operations.length)
       for (const { command } of operations) codec.machine.encode(command, writer)
+      if (!header.isWrite) for (const { readLane = 0 } of operations) writer.varint(readLane)
     }
     const failAll = (): void => {
       operations.forEach((operation, at) => operation.failSent(attempts[at] as number, { kind: 'unknown' }))
@@ -109,7 +112,7 @@ export class Forwarder<Command, Reply> {
   }
 
   /** Executes a request from another node's forwarder. */
-  serve(body: ByteReader, respond: Respond): void {
+  serve(from: ReplicaId | null, body: ByteReader, respond: Respond): void {
     const { header, count } = readRequestHeader(body)
     const { isWrite, term } = header
     const limit = isWrite ? REQUEST_WRITES_MAX : REQUEST_READS_MAX
@@ -133,19 +136,23 @@ export class Forwarder<Command, Reply> {
     }
     // Either all writes are proposed in the term that the sender knew, or none is: see write-lane.ts.
     const isDeposed = isWrite && term !== group.raft.term
-    for (let at = 0; at < count; at++) {
+    const commands = answers.map(() => {
       const start = body.position
-      const command = machine.decode(body)
+      return { command: machine.decode(body), bytes: body.position - start }
+    })
+    for (const [at, { command, bytes }] of commands.entries()) {
       if (isDeposed) {
         answer(at, { kind: 'notLeader', leader: group.raft.leader })
         continue
       }
+      const lane = body.remaining > 0 ? body.varint() : 0
       const responder = {
+        readLane: lane === 0 ? undefined : (from ?? 0) * LANES_PER_NODE + lane,
         reply: (reply: Reply): void => answer(at, { kind: 'reply', reply }),
         fail: (failure: Exclude<Answer<Reply>, { kind: 'reply' | 'replyTooLarge' }>): void =>
           answer(at, failure),
       }
-      if (isWrite) group.propose(command, body.position - start, responder)
+      if (isWrite) group.propose(command, bytes, responder)
       else group.query(command, responder)
     }
   }

@@ -310,12 +310,12 @@ export class GroupRouter<Command, Reply> {
     const isHealthy = group?.servesReads === true
     const isFirstTry = operation.attempt === 0
     if (operation.mayBeStale && group?.isRecent === true && this.#options.mayBeStale(group)) {
-      this.#begin(operation, 'local')
+      operation.begin('local')
       group.peek(operation.command, operation)
       return
     }
     if (!isWrite && isHealthy && (group.isLeader || (isFirstTry && group.readsPromptly))) {
-      this.#begin(operation, 'local')
+      operation.begin('local')
       if (!group.isLeader) this.#limit(operation)
       group.query(operation.command, operation)
       return
@@ -341,12 +341,12 @@ export class GroupRouter<Command, Reply> {
       this.#block(operation)
     else if (isHere) {
       assert(group?.isLeader === true)
-      this.#begin(operation, 'local')
+      operation.begin('local')
       group.propose(operation.command, operation.bytes, operation)
     } else if (isFollowed) {
-      this.#begin(operation, 'sent')
       operation.sentTo = leader
       operation.sentTerm = term
+      operation.begin('sent')
       this.#options.proposals.send(operation, group as Group<Command, Reply>)
     } else this.#forward(operation, leader, term)
   }
@@ -373,17 +373,12 @@ export class GroupRouter<Command, Reply> {
       operation.command = tagged
       operation.isTagged = true
     }
-    this.#begin(operation, 'sent')
     operation.sentTo = to
     operation.sentTerm = term
+    operation.begin('sent')
     // An operation that cannot be retried has no attempt timeout, only its deadline.
     if (operation.isTagged || !mayTakeEffect(operation)) this.#limit(operation)
     this.#options.forwarder.send(operation)
-  }
-
-  #begin(operation: Operation<Command, Reply>, state: 'local' | 'sent'): void {
-    operation.state = state
-    operation.attempt += 1
   }
 
   /** Sets the attempt timeout. It grows with the operation's age, because early retries add load to a slow cluster. */

@@ -8,6 +8,8 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Failure, Responder } from '../../replica/outcome.ts'
 import type { WriteLane } from './write-lane.ts'
 
+const ROUTES_PER_TERM = 2 ** 20
+
 /** How an operation ends if no attempt got a reply. Except for `unknown`, nothing was executed. */
 export type OperationFailure =
   /** No leader was found, or reached, in time. */
@@ -25,6 +27,10 @@ export type OperationFailure =
 
 /** Either `reply` or `fail` is called, exactly once, possibly before the call that receives the responder returns. */
 export interface OperationResponder<Reply> {
+  /** A positive number. Reads with the same lane execute in dispatch order, if they take the same route. */
+  readonly readLane?: number
+  /** Called for each attempt of a read. `route` changes whenever the path to the replica does. */
+  dispatched?(group: GroupId, route: number): void
   /** `marked`: the command with its session tag, if it was sent with one. */
   reply(reply: Reply, marked?: unknown): void
   fail(failure: OperationFailure): void
@@ -113,6 +119,19 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     this.serial = serial
     this.#owner = owner
     this.#responder = responder
+  }
+
+  get readLane(): number | undefined {
+    return this.#responder.readLane
+  }
+
+  /** Starts an attempt. If it is `sent`, set `sentTo` and `sentTerm` first. */
+  begin(state: 'local' | 'sent'): void {
+    this.state = state
+    this.attempt += 1
+    if (this.isWrite) return
+    const route = state === 'local' ? 0 : this.sentTerm * ROUTES_PER_TERM + (this.sentTo as ReplicaId)
+    this.#responder.dispatched?.(this.group, route)
   }
 
   extendTo(untilMs: number): void {

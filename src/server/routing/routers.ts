@@ -84,9 +84,9 @@ export class Routers {
       if (body.peekVarint() === CONTROL_GROUP) this.#clusterProposals.serve(from, body, respond)
       else this.#keysProposals.serve(from, body, respond)
     })
-    transport.handle(RequestKind.forward, (_from, body: ByteReader, respond: Respond) => {
-      if (body.peekVarint() === CONTROL_GROUP) clusterForwarder.serve(body, respond)
-      else keysForwarder.serve(body, respond)
+    transport.handle(RequestKind.forward, (from, body: ByteReader, respond: Respond) => {
+      if (body.peekVarint() === CONTROL_GROUP) clusterForwarder.serve(from, body, respond)
+      else keysForwarder.serve(from, body, respond)
     })
     // Control commands have no session tags: they are idempotent, or are submitted as `isOnce`.
     const idempotent: RouterOptions<ControlCommand, ControlReply> = {

@@ -6,10 +6,13 @@
 import { storageError } from '../../../base/errors/errors.ts'
 import { type AtomicOutcome, outcomeOfReply } from '../../../kv/atomic-outcome.ts'
 import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../../kv/command.ts'
+import { SESSION_OVERTAKEN } from '../../../kv/ordered-session.ts'
 import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { slotsOfCommand } from '../../../kv/slots/command-slots.ts'
-import type { ParsedCommand } from '../../../redis/data-request.ts'
+import { isOutOfScope } from '../../../kv/slots/out-of-scope.ts'
+import type { ParsedCommand, ReservedPosition } from '../../../redis/data-request.ts'
+import { CROSS_SLOT } from '../../redis/request-route.ts'
 import type { ShardRouter } from './shard-router.ts'
 
 export type Commit = {
@@ -22,18 +25,20 @@ export type Commit = {
    * reply.
    */
   readonly tag: DedupTag | null
+  /** If set, the commit is submitted there, in the order of its connection. */
+  readonly position?: ReservedPosition | undefined
 }
 
 export type CommitOutcome =
   | Exclude<AtomicOutcome, { readonly kind: 'fenced' }>
-  /** The commit exceeds a limit of transactions. */
+  /** The commit exceeds a limit of transactions, or has a position and failed as a Redis command would. */
   | ErrorReply
   /** No single group owns all the slots. The commit was not applied, and never will be. */
   | { readonly kind: 'split' }
 
 export async function sendCommit(
   router: Pick<ShardRouter, 'send'>,
-  { checks, shards, commands, tag }: Commit,
+  { checks, shards, commands, tag, position }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of commands) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
@@ -49,7 +54,9 @@ export async function sendCommit(
     session: tag,
     atomic: { slot, shards, reusesTag: tag !== null },
   }
-  const sent = await router.send([...slots.add(slot)], command, false)
+  const sent = await (position === undefined
+    ? router.send([...slots.add(slot)], command, false)
+    : sendAt(position, command, commands))
   if (sent.kind === 'reply') return interpret(sent.reply)
   const { session } = sent.command as AtomicCommand
   if (session === null) return { kind: 'split' }
@@ -63,13 +70,36 @@ export async function sendCommit(
     atomic: { slot, shards: [], reusesTag: false },
   }
   const answer = await router.send([slot], fence, true)
-  return answer.kind === 'reply' ? interpret(answer.reply) : answer
+  return answer.kind === 'reply' && !isOvertaken(answer.reply) ? interpret(answer.reply) : { kind: 'split' }
+}
+
+/** Submits the commit synchronously. */
+async function sendAt(
+  position: ReservedPosition,
+  command: AtomicCommand,
+  commands: Commit['commands'],
+): ReturnType<ShardRouter['send']> {
+  const { watches, session, atomic } = command
+  const reply = await position.execute({
+    kind: 'transaction',
+    watches,
+    commands: commands.map((each) => ({ ...each, kind: 'command', mayBeStale: false })),
+    atomic,
+    ...(session === null ? {} : { tag: session }),
+  })
+  if (reply === CROSS_SLOT) return { kind: 'split', command }
+  if (isOutOfScope(reply)) throw storageError('slotMoving')
+  return { kind: 'reply', reply }
+}
+
+function isOvertaken(reply: Reply): boolean {
+  return isError(reply) && reply.text === SESSION_OVERTAKEN.text
 }
 
 function interpret(reply: Reply): CommitOutcome {
   const outcome = outcomeOfReply(reply)
   if (outcome !== null) return outcome.kind === 'fenced' ? { kind: 'split' } : outcome
-  if (isError(reply) && !reply.text.startsWith('SESSION')) return reply
+  if (isError(reply) && (isOvertaken(reply) || !reply.text.startsWith('SESSION'))) return reply
   const reason = isError(reply) ? reply.text : 'the request ID was used for another command'
   throw storageError('outcomeUnknown', { message: `the group answered: ${reason}` })
 }

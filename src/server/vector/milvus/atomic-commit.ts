@@ -46,7 +46,7 @@ const PLANNERS = { Upsert: planUpsert, Delete: planDelete } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
-  const { checks, commands, rows, tag } = request
+  const { checks, commands, rows, tag, position } = request
   const { clock } = call
   const startedMs = clock.monotonicMs()
   // True if a tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and
@@ -54,12 +54,21 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
   let mayApplyLater = false
   try {
     for (let nowMs = startedMs; nowMs - startedMs < CONFLICT_TIMEOUT_MS; nowMs = clock.monotonicMs()) {
-      const shards = await planShards(call, rows, nowMs - startedMs >= LEASE_MS_MAX)
+      const writes = await planShards(call, rows)
+      await position?.reached
+      const isPipelined = mayPipeline(position, writes)
+      const ignoresReservation = isPipelined || nowMs - startedMs >= LEASE_MS_MAX
+      const shards = writes.map((write) =>
+        guardedStep(write, ignoresReservation ? { ignoresReservation } : {}),
+      )
       // Do not send an empty commit: the group would interpret it as a fence.
       if (checks.length + commands.length + shards.length === 0)
         return { kind: 'committed', shardReplies: [], replies: [] }
       requireWithinLimit(request, shards)
-      const outcome = await sendCommit(call.router, { checks, commands, shards, tag })
+      const sent = sendCommit(call.router, { checks, commands, shards, tag, position })
+      if (isPipelined) position?.release()
+      const outcome = await sent
+      if (outcome.kind === 'error' && mayApplyLater) throw new Error(outcome.text)
       if (outcome.kind !== 'shardRefused') {
         mayApplyLater = false
         if (outcome.kind === 'split') throw storageError('crossGroup')
@@ -78,6 +87,15 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
   } catch (error) {
     throw mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
   }
+}
+
+/**
+ * Whether later commands may follow the commit into the log before its outcome is known. It must then never be planned again, so
+ * it ignores row reservations. The last commit of a burst honours them, so that a stream of commits does not starve an update.
+ */
+function mayPipeline(position: Commit['position'], writes: readonly ShardWrite[]): boolean {
+  if (position === undefined || (writes.length > 0 && position.isLast())) return false
+  return writes.every(({ guards }) => guards.unchangedSince === undefined)
 }
 
 function validate({ clusterVersion }: Call, { checks, commands, rows }: CommitRequest): void {
@@ -114,11 +132,7 @@ function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonl
 }
 
 /** Plans one write for each affected shard. Every attempt resolves the collections and checks the grants again. */
-async function planShards(
-  call: Call,
-  rows: readonly RowRequest[],
-  ignoresReservation: boolean,
-): Promise<readonly ShardStep[]> {
+async function planShards(call: Call, rows: readonly RowRequest[]): Promise<readonly ShardWrite[]> {
   const planned = await Promise.all(
     rows.map(({ method, request }) => {
       const plan = PLANNERS[method] as Method<unknown>
@@ -127,7 +141,7 @@ async function planShards(
     }),
   )
   return [...Map.groupBy(planned.flat(), ({ shard }) => shard)].map(([shard, writes]) =>
-    guardedStep(combine(shard, writes), ignoresReservation ? { ignoresReservation } : {}),
+    combine(shard, writes),
   )
 }
 

@@ -31,8 +31,12 @@ export class Queue<Item> {
     this.#head = 0
   }
 
+  toArray(): Item[] {
+    return this.#items.slice(this.#head) as Item[]
+  }
+
   takeAll(): Item[] {
-    const items = this.#items.slice(this.#head) as Item[]
+    const items = this.toArray()
     this.#items = []
     this.#head = 0
     return items

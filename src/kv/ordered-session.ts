@@ -1,0 +1,15 @@
+/**
+ * The protocol of ordered sessions, whose writes a group executes only in increasing sequence order
+ * (docs/internals/formats/keyspace.md, "Ordered sessions"). The client shares this module; session.ts enforces the rule.
+ */
+import { error } from './reply.ts'
+
+/** The cluster version from which groups enforce the order. Before it, an ordered session is an ordinary one. */
+export const ORDERED_SESSIONS_VERSION = 5
+
+/** The first bytes of an ordered session's ID, in hexadecimal. */
+export const ORDERED_SESSION_PREFIX = 'ff6f726401'
+
+export const SESSION_OVERTAKEN = error(
+  'SESSIONOVERTAKEN a later write of the session was executed first: the command was not executed',
+)
