@@ -20,6 +20,7 @@ const TITLES: Readonly<Record<CommandInfo['docs']['group'], string>> = {
   set: 'Sets',
   'sorted-set': 'Sorted sets',
   stream: 'Streams',
+  queue: 'Job queues',
   geo: 'Geospatial indexes',
   bitmap: 'Bitmaps',
   hyperloglog: 'HyperLogLog',

@@ -20,6 +20,7 @@
  *      The log archive, for which every node retains and serves its log.
  *   5  Release 0.5.
  *      One catalog record per collection, and more than 4,096 collections.
+ *      Job queues.
  */
 export const CLUSTER_VERSION_MAX = 5
 /** The oldest cluster version that this release can run. */

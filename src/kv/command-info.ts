@@ -27,7 +27,7 @@ export type CommandFlag =
 /** Positions as in COMMAND INFO: first key, last key (negative: from the end), step. */
 export type KeyPositions = { readonly first: number; readonly last: number; readonly step: number }
 
-type AggregateGroup = 'list' | 'set' | 'sorted-set' | 'stream' | 'geo'
+type AggregateGroup = 'list' | 'set' | 'sorted-set' | 'stream' | 'queue' | 'geo'
 
 export type CommandDocs = {
   readonly summary: string

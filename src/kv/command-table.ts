@@ -24,6 +24,7 @@ import { GEO_COMMANDS } from './types/geo/geo-commands.ts'
 import { HASH_COMMANDS } from './types/hash/hash-commands.ts'
 import { HYPERLOGLOG_COMMANDS } from './types/hyperloglog/hyperloglog-commands.ts'
 import { LIST_COMMANDS } from './types/list/list-commands.ts'
+import { QUEUE_COMMANDS } from './types/queue/queue-commands.ts'
 import { SET_COMMANDS } from './types/set/set-commands.ts'
 import { SORTED_SET_COMMANDS } from './types/sorted-set/sorted-set-commands.ts'
 import { STREAM_COMMANDS } from './types/stream/stream-commands.ts'
@@ -36,6 +37,7 @@ const SPECS: readonly KvCommandSpec[] = [
   ...HASH_COMMANDS,
   ...HYPERLOGLOG_COMMANDS,
   ...LIST_COMMANDS,
+  ...QUEUE_COMMANDS,
   ...SCRIPT_COMMANDS,
   ...SET_COMMANDS,
   ...SORTED_SET_COMMANDS,

@@ -9,10 +9,10 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from './record-keys.ts'
 
-export const ValueType = { string: 1, hash: 2, list: 3, set: 4, sortedSet: 5, stream: 6 } as const
+export const ValueType = { string: 1, hash: 2, list: 3, set: 4, sortedSet: 5, stream: 6, queue: 7 } as const
 export type ValueType = (typeof ValueType)[keyof typeof ValueType]
 export type AggregateType = Exclude<ValueType, typeof ValueType.string>
-const { string: STRING, hash: HASH, stream: LAST_TYPE } = ValueType
+const { string: STRING, hash: HASH, queue: LAST_TYPE } = ValueType
 
 /** A tombstone: the key does not exist, but a client watches it (docs/internals/design/watch.md). */
 const TOMBSTONE = 0
@@ -151,13 +151,17 @@ export type AggregateRecord = {
   readonly fieldExpiry: FieldExpiryRecord | null
 }
 
+export function canBeEmpty(type: AggregateType): boolean {
+  return type === ValueType.stream || type === ValueType.queue
+}
+
 export function makeAggregateRecord(
   type: AggregateType,
   collection: AggregateRecord,
   expireMs: number,
 ): ByteString {
   const { version, count, body, fieldExpiry } = collection
-  assert(count > 0 || type === ValueType.stream, 'only a stream can be empty')
+  assert(count > 0 || canBeEmpty(type), 'only a stream or a queue can be empty')
   const value = u64Bytes(version) + u32Bytes(count)
   if (fieldExpiry === null) return makeHeader(type, expireMs) + value + body
   const { firstMs, lastMs, body: tree } = fieldExpiry

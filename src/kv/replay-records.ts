@@ -3,7 +3,7 @@
  * running cluster. Pure.
  *
  * Records must come in key order, so key records precede member records. The replay holds the key records of all large
- * aggregates, and the pages of one list or stream at a time.
+ * aggregates, and the pages of one list, stream or queue at a time.
  */
 import type { ByteString } from '../base/bytes.ts'
 import { formatDouble } from '../base/format-double.ts'
@@ -41,7 +41,7 @@ const NONE: readonly Command[] = []
 export class RecordReplay {
   readonly #prefix: ByteString
   readonly #scope: Scope | null
-  /** Key records by member prefix. A list or stream leaves this map when its commands are produced. */
+  /** Key records by member prefix. A list, stream or queue leaves this map when its commands are produced. */
   readonly #collections = new Map<ByteString, KeyValue>()
   /** The number of members not yet replayed, for each hash, set and sorted set whose replay has begun. */
   readonly #remaining = new Map<ByteString, number>()
@@ -153,5 +153,6 @@ export class RecordReplay {
 }
 
 function isTree({ value }: KeyValue): boolean {
-  return recordType(value) === ValueType.list || recordType(value) === ValueType.stream
+  const type = recordType(value)
+  return type === ValueType.list || type === ValueType.stream || type === ValueType.queue
 }

@@ -1,13 +1,16 @@
-/** The commands that recreate an aggregate from its key record and, for a list or a stream, its pages. Pure. */
+/** The commands that recreate an aggregate from its key record and, for a list, stream or queue, its pages. Pure. */
 import type { ByteString } from '../base/bytes.ts'
 import { formatDouble } from '../base/format-double.ts'
 import { COMMAND_READ_BYTES_MAX, type MachineView } from '../base/machine.ts'
 import { NO_EXPIRY, recordType, ValueType } from './record.ts'
+import { u64Bytes } from './record-keys.ts'
 import { KvTransaction } from './transaction.ts'
 import { AGGREGATES_VERSION } from './types/aggregate/aggregate-key.ts'
 import type { Tree } from './types/aggregate/tree.ts'
 import { hashOf } from './types/hash/hashes.ts'
 import { List } from './types/list/list.ts'
+import { JobQueue } from './types/queue/queue.ts'
+import { parseJob, parseSchedule, Section, scheduleDataKey } from './types/queue/queue-records.ts'
 import { nameOf, setOf } from './types/set/sets.ts'
 import { scoreOf } from './types/sorted-set/scores.ts'
 import { SortedSet } from './types/sorted-set/sorted-set.ts'
@@ -50,8 +53,12 @@ export function replayAggregate(
     }
     case ValueType.list:
       return replayList(new List(transaction, entry), key)
-    default:
+    case ValueType.stream:
       return replayStream(new Stream(transaction, entry), key)
+    case ValueType.queue:
+      return replayQueue(new JobQueue(transaction, entry), key)
+    case ValueType.string:
+      throw new Error('a string is not an aggregate')
   }
 }
 
@@ -113,4 +120,26 @@ function replayGroup(
       return ['XCLAIM', key, name, consumer, '0', formatId(id), ...options]
     }),
   ]
+}
+
+/** Jobs keep their IDs. An active job becomes waiting and gets its attempt back, and the count of completed jobs restarts. */
+function replayQueue(queue: JobQueue, key: ByteString): Command[] {
+  const commands = Array.from(elementsOf(queue.jobs), (element) => {
+    const { id, section, runAtMs, priority, maxAttempts, attempt, error, dedupeKey, orderKey } =
+      parseJob(element)
+    return [
+      ['HOLDFAST.QADD', key, queue.data(u64Bytes(id)), 'ID', id, 'AT', runAtMs, 'PRIORITY', priority],
+      ['ATTEMPTS', maxAttempts, 'USED', section === Section.leased ? attempt - 1 : attempt],
+      [section === Section.failed ? 'FAILED' : 'ERROR', error],
+      dedupeKey === '' ? [] : ['DEDUPE', dedupeKey],
+      orderKey === '' ? [] : ['ORDER', orderKey],
+    ].flatMap((words) => words.map(String))
+  })
+  const { from, to } = queue.range(Section.schedule)
+  for (let rank = from; rank < to; rank++) {
+    const { name, cron, timeZone, nextMs } = parseSchedule(queue.index.at(rank))
+    const data = queue.data(scheduleDataKey(name))
+    commands.push(['HOLDFAST.QSCHEDULE', key, name, cron, timeZone, String(nextMs), data])
+  }
+  return commands
 }

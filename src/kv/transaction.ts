@@ -64,8 +64,8 @@ import { encodeScope, type Scope, type SlotRange, scopeOf } from './slots/scope.
 
 export type { KeyEntry }
 
-/** Redis' keyspace notification classes: generic, string, list, set, hash, sorted set, stream, expired and new key. */
-type EventClass = 'g' | '$' | 'l' | 's' | 'h' | 'z' | 't' | 'x' | 'n'
+/** Redis' keyspace notification classes: generic, string, list, set, hash, sorted set, stream, module (queues), expired and new key. */
+type EventClass = 'g' | '$' | 'l' | 's' | 'h' | 'z' | 't' | 'd' | 'x' | 'n'
 
 /** A read that spans event loop iterations (`Walk` in base/machine.ts). `KvTransaction` handles the wait for logical time. */
 export type KvWalk = {

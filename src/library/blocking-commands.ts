@@ -9,7 +9,7 @@ import { isError, type Reply } from '../kv/reply.ts'
 import { blockingTimeoutMs, isEmptyReply } from '../redis/blocking-request.ts'
 import type { Transport } from './transport.ts'
 
-const BLOCKING = /^(b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpop(min|max)|xread(group)?)$/i
+const BLOCKING = /^(b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpop(min|max)|xread(group)?|holdfast\.qwait)$/i
 const TIMER_MS_MAX = 2 ** 31 - 1
 
 /** Sends any command. If `signal` aborts while the command waits, this rejects with its reason; an attempt that has started completes. */

@@ -9,7 +9,7 @@ import { lowerCase } from './lower-case.ts'
 
 export type BlockingRequest = {
   readonly command: ParsedCommand
-  readonly type: 'list' | 'zset' | 'stream'
+  readonly type: 'list' | 'zset' | 'stream' | 'queue'
   readonly keys: readonly ByteString[]
   /** 0: no timeout. */
   readonly timeoutMs: number
@@ -27,10 +27,12 @@ export function blockingRequestOf(command: ParsedCommand): BlockingRequest | nul
   const { args } = command
   const { name } = command.info
   if (name === 'xread' || name === 'xreadgroup') return streamRequestOf(command)
-  const type = name.startsWith('bz') ? 'zset' : 'list'
+  const type = name === 'holdfast.qwait' ? 'queue' : name.startsWith('bz') ? 'zset' : 'list'
   const hasKeyCount = name === 'blmpop' || name === 'bzmpop'
   const isMove = name === 'blmove' || name === 'brpoplpush'
-  const keys = hasKeyCount ? args.slice(3, 3 + Number(args[2])) : args.slice(1, isMove ? 2 : -1)
+  const keys = hasKeyCount
+    ? args.slice(3, 3 + Number(args[2]))
+    : args.slice(1, isMove || type === 'queue' ? 2 : -1)
   return { command, type, keys, timeoutMs: blockingTimeoutMs(args) as number, consumerGroup: null }
 }
 

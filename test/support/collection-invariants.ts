@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 
-const [HASH, LIST, SET, SORTED_SET] = [2, 3, 4, 5]
+const [HASH, LIST, SET, SORTED_SET, QUEUE] = [2, 3, 4, 5, 7]
 
 export function uint(bytes: ByteString, at: number, length: number): number {
   const value = Number.parseInt(Buffer.from(bytes.slice(at, at + length), 'latin1').toString('hex'), 16)
@@ -66,6 +66,38 @@ function countStream(members: Members, body: ByteString): number {
   return readTree(members, entries).length
 }
 
+function item(bytes: ByteString): ByteString {
+  const { length } = bytes
+  return String.fromCharCode(...(length < 0xff ? [length] : [0xff, 0, 0, length >> 8, length & 0xff])) + bytes
+}
+
+/** Derives the index and the payload keys from the jobs and schedules, and compares them with the stored ones. */
+function countQueue(members: Members, body: ByteString): number {
+  const [payloads = [], jobs = [], index = []] = items(body.slice(24)).map((root) => readTree(members, root))
+  const schedules = index.filter((entry) => entry.startsWith('\x08'))
+  const expected = schedules.flatMap((entry, at) => {
+    const [name = '', numbers = ''] = items(entry.slice(1))
+    assert(payloads[at]?.startsWith('\0'.repeat(8) + item(name)), 'a schedule has no payload')
+    return [entry, `\x09${numbers.slice(8)}${item(name)}`]
+  })
+  assert.equal(payloads.length, schedules.length + jobs.length, 'a payload has no owner')
+  const stored = new Set(index)
+  for (const [at, job] of jobs.entries()) {
+    const [id, section, payload] = [job.slice(0, 8), job.charAt(8), payloads[schedules.length + at] ?? '']
+    const [dedupeKey = '', orderKey = ''] = items(job.slice(49))
+    assert(id <= body.slice(8, 16), 'a job ID exceeds the counter')
+    assert(payload.startsWith(id) && payload.length === 8 + uint(job, 45, 4), 'a job has a wrong payload')
+    const priority = section === '\x01' ? job.slice(41, 45) : ''
+    expected.push(section + (section === '\x03' ? item(orderKey) : priority + job.slice(9, 17)) + id)
+    if (section === '\x03') assert(stored.has(`\x06${item(orderKey)}`), 'a job is blocked by no other job')
+    else if (orderKey !== '' && section !== '\x05') expected.push(`\x06${item(orderKey)}`)
+    if (dedupeKey !== '') expected.push(`\x07${item(dedupeKey)}${id}`)
+    assert(dedupeKey === '' || uint(job, 17, 8) === 0, 'a started job has a deduplication key')
+  }
+  assert.deepEqual(index, expected.sort(), 'the index of a queue')
+  return jobs.length
+}
+
 /** `value`: version, count and body. `garbagePages`: the subtrees of this version that await garbage collection. */
 export function checkCollection(
   type: number,
@@ -82,7 +114,11 @@ export function checkCollection(
   const elements =
     type === LIST || type === SORTED_SET ? readTree(members, body.slice(8), type !== LIST) : null
   assert(elements === null || count > 0, 'an empty collection')
-  assert.equal(elements?.length ?? countStream(members, body), count, 'the count of a tree')
+  assert.equal(
+    elements?.length ?? (type === QUEUE ? countQueue : countStream)(members, body),
+    count,
+    'the count of a tree',
+  )
   for (const page of garbagePages) readPage(members, page, false)
   const rest = [...members].map(([suffix, score]) =>
     suffix.startsWith('i') ? score.slice(1) + suffix.slice(5) : suffix,

@@ -139,4 +139,13 @@ export const CLUSTER_ERRORS = {
     what: 'The keys and collections of an atomic commit are in different groups, so nothing was written.',
     hint: "Co-locate them: name every key with one hash tag, as in '{app}:doc:7', and create each collection with hashTag: 'app' (the property hash_tag).",
   },
+  leaseLost: {
+    code: 8020,
+    type: 'permanent',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 409,
+    what: 'The worker no longer holds the lease on the job; nothing was changed.',
+    hint: 'Let the handler end. If this is frequent, raise leaseMs or stop blocking the event loop.',
+  },
 } as const satisfies Record<string, ErrorRow>

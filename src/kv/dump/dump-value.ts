@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { STRING_TOO_LONG } from '../errors.ts'
 import { hasFieldExpiry, NO_EXPIRY, parseAggregate, recordType, stringValue, ValueType } from '../record.ts'
-import type { Reply } from '../reply.ts'
+import { error, type Reply } from '../reply.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
 import type { Dictionary } from '../types/aggregate/dictionary.ts'
 import type { Member } from '../types/aggregate/member-index.ts'
@@ -20,6 +20,7 @@ import { dumpStream } from './stream-dump.ts'
 
 /** Checksumming more than this takes too long for one event loop turn. */
 const LONG_VALUE_BYTES = 512 * 1024
+const NO_QUEUE_FORMAT = error('ERR the DUMP format cannot hold a queue; use COPY or a backup')
 const RDB_TYPES = {
   [ValueType.hash]: RdbType.hash,
   [ValueType.set]: RdbType.set,
@@ -30,6 +31,7 @@ const RDB_TYPES = {
 export function dumpValue(transaction: KvTransaction, entry: KeyEntry): Reply | undefined {
   if (entry.live === null) return null
   const type = recordType(entry.live)
+  if (type === ValueType.queue) return NO_QUEUE_FORMAT
   if (type === ValueType.string) {
     const plain = new DumpWriter(RdbType.string)
     plain.addString(stringValue(entry.live))

@@ -115,6 +115,7 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     'xreadgroup xrevrange zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex',
     'zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion',
     'geodist geohash geopos georadius_ro georadiusbymember_ro geosearch hexpiretime hpexpiretime hpttl httl',
+    'holdfast.qget holdfast.qlist holdfast.qstats holdfast.qwait',
     subcommands('xinfo', 'consumers groups stream'),
   ],
   [
@@ -123,13 +124,15 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     'pexpire pexpireat pfadd psetex restore rpush rpushx sadd setex setnx setrange srem unlink xack xadd',
     'xautoclaim xclaim xdel xsetid xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore',
     'geoadd hexpire hexpireat hpersist hpexpire hpexpireat hsetex',
+    'holdfast.qadd holdfast.qcomplete holdfast.qfire holdfast.qrelease holdfast.qremove holdfast.qrenew',
+    'holdfast.qretry holdfast.qschedule holdfast.qunschedule',
     subcommands('xgroup', 'create createconsumer delconsumer destroy setid'),
   ],
   [
     keys(readWrite),
     'blmpop blpop brpop bzmpop bzpopmax bzpopmin decr decrby eval evalsha fcall getdel getex getset hincrby',
     'hincrbyfloat incr incrby incrbyfloat lmpop lpop move rpop setbit spop zincrby zmpop zpopmax zpopmin',
-    'hgetdel hgetex',
+    'hgetdel hgetex holdfast.qclaim',
   ],
   [keys(read, write), 'copy georadius georadiusbymember'],
   [

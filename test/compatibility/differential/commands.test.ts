@@ -30,8 +30,9 @@ const WITHOUT_GENERATOR = new Set([
 ])
 
 test('every key command has a random call generator', () => {
-  // Scripts need a real node: see scripts.test.ts and node-commands.test.ts.
-  const isCoveredElsewhere = (name: string): boolean => kvCommands.get(name)?.info.docs.group === 'scripting'
+  // Scripts need a real node: see scripts.test.ts and node-commands.test.ts. Redis has no queues.
+  const isCoveredElsewhere = (name: string): boolean =>
+    ['scripting', 'queue'].includes(kvCommands.get(name)?.info.docs.group ?? '')
   const missing = [...kvCommands.keys()].filter(
     (name) =>
       !(name in GENERATORS) &&

@@ -4,6 +4,7 @@ import { WRONG_TYPE } from '../../errors.ts'
 import {
   type AggregateRecord,
   type AggregateType,
+  canBeEmpty,
   type FieldExpiryRecord,
   makeAggregateRecord,
   NO_EXPIRY,
@@ -29,6 +30,7 @@ const EVENT_CLASSES = {
   [ValueType.set]: 's',
   [ValueType.sortedSet]: 'z',
   [ValueType.stream]: 't',
+  [ValueType.queue]: 'd',
 } as const
 
 export class AggregateKey {
@@ -69,7 +71,7 @@ export class AggregateKey {
     return this.#prefix
   }
 
-  /** Writes the key record and emits the events. An empty aggregate is deleted, unless it is a stream. */
+  /** Writes the key record and emits the events. An empty aggregate is deleted, unless it is a stream or a queue. */
   save(
     count: number,
     body: ByteString,
@@ -77,7 +79,7 @@ export class AggregateKey {
     fieldExpiry: FieldExpiryRecord | null = null,
   ): void {
     const { transaction, entry, type } = this
-    if (count > 0 || type === ValueType.stream) {
+    if (count > 0 || canBeEmpty(type)) {
       const record = makeAggregateRecord(
         type,
         { version: this.#version, count, body, fieldExpiry },

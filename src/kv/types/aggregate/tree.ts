@@ -1,5 +1,5 @@
 /**
- * A counted B+ tree of byte strings: the storage of lists, sorted sets and streams.
+ * A counted B+ tree of byte strings: the storage of lists, sorted sets, streams and queues.
  *
  * The root is stored inline by its owner, so a small aggregate is one record. Every reference carries the element count
  * of its subtree, which gives O(log N) access by rank. An ordered tree is also searchable by key. All reads are point

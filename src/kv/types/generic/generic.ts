@@ -15,6 +15,7 @@ const TYPE_NAMES: Readonly<Record<ValueType, string>> = {
   [ValueType.set]: 'set',
   [ValueType.sortedSet]: 'zset',
   [ValueType.stream]: 'stream',
+  [ValueType.queue]: 'queue',
 }
 
 /** The type name that TYPE returns. */

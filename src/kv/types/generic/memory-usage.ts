@@ -18,6 +18,7 @@ import { guarded, loaded } from '../aggregate/control-flow.ts'
 import { packedLength } from '../aggregate/packing.ts'
 import type { Tree } from '../aggregate/tree.ts'
 import { List } from '../list/list.ts'
+import { JobQueue } from '../queue/queue.ts'
 import { SortedSet } from '../sorted-set/sorted-set.ts'
 import { Stream } from '../stream/stream.ts'
 
@@ -40,6 +41,14 @@ function estimateBytes(transaction: KvTransaction, args: readonly ByteString[]):
   if (memberVersion(entry.live) === NO_MEMBERS) return bytes
   const { version, count } = parseAggregate(entry.live)
   const type = recordType(entry.live)
+  if (type === ValueType.queue) {
+    const { payloads, jobs, index } = new JobQueue(transaction, entry)
+    for (const tree of [payloads, jobs, index].filter(({ isInline }) => !isInline)) {
+      const sampled = tree.slice(Math.max(0, tree.count - samples), tree.count)
+      bytes += Math.round((packedLength(sampled) / sampled.length) * tree.count)
+    }
+    return bytes
+  }
   const elements = treeOf(transaction, entry)
   if (elements !== null) {
     const sampled = elements.slice(0, Math.min(samples, count))

@@ -25,6 +25,7 @@ export const encodingOf = guarded((transaction, key: ByteString): Reply => {
   const type = recordType(entry.live)
   if (type === ValueType.string) return stringEncoding(stringValue(entry.live))
   if (type === ValueType.stream) return 'stream'
+  if (type === ValueType.queue) return 'queue'
   if (type === ValueType.list)
     return new List(transaction, entry).elements.isInline ? 'listpack' : 'quicklist'
   if (type === ValueType.set) return setEncoding(transaction, entry)

@@ -83,8 +83,9 @@ export class BlockedClient implements BlockedCommand {
       if (readiness !== true) return { reply: readiness, isServed: false }
       const watchers = this.#watchers.length
       reply = await this.#host.execute(this.#command)
-      // Keep waiting if the key has another type, unless the command reads from a consumer group.
-      if (isWrongType(reply) && this.#request.consumerGroup === null && !(await this.#hasWantedType()))
+      // Keep waiting if the key has another type, unless the command reads from a queue or a consumer group.
+      const { type, consumerGroup } = this.#request
+      if (isWrongType(reply) && type !== 'queue' && consumerGroup === null && !(await this.#hasWantedType()))
         reply = null
       if (isEmptyReply(reply)) for (const resolve of this.#watchers.splice(0, watchers)) resolve(false)
     }
@@ -119,6 +120,8 @@ export class BlockedClient implements BlockedCommand {
   async #check(): Promise<Reply | true> {
     if (this.#end !== null || this.#signal === 'wake') return null
     const { type } = this.#request
+    // An empty queue exists, so its type says nothing. The command itself only reads.
+    if (type === 'queue') return !isEmptyReply(await this.#host.execute(this.#command)) || null
     const states = await (type === 'stream' ? this.#lastIds() : this.#types())
     const failure = states.find(isError)
     if (failure !== undefined) return failure

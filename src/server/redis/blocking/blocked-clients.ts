@@ -118,7 +118,7 @@ export class BlockedClients {
       new Promise((resolve) => submit(command, resolve, id))
     // Only list and sorted set pops need exactly-once execution. A stream keeps its entries, so a lost reply loses no data.
     const execute = (command: ParsedCommand): Promise<Reply> =>
-      command === request.command && request.type !== 'stream'
+      command === request.command && (request.type === 'list' || request.type === 'zset')
         ? this.#pops.execute(command, once, isClientGone)
         : once(command)
     const waiter = this.#start(request, execute, respond)
@@ -236,13 +236,14 @@ export class BlockedClients {
 
 /** XREAD consumes nothing, so each such client has a queue of its own. */
 function labelOf({ id, startMs, request: { type, consumerGroup } }: Waiter): string {
+  if (type === 'queue') return 'd'
   if (type !== 'stream') return type === 'list' ? 'l' : 'z'
   return consumerGroup === null ? `t${startMs}.${id}` : `t:${consumerGroup}`
 }
 
-/** The names of the keys that the request consumes data from. Empty for XREAD, which consumes nothing. */
+/** The names of the keys that the request consumes data from. Empty for XREAD and QWAIT, which consume nothing. */
 function sourcesOf({ command, type, keys, consumerGroup }: BlockingRequest): readonly string[] {
-  if (type === 'stream' && consumerGroup === null) return []
+  if (type === 'queue' || (type === 'stream' && consumerGroup === null)) return []
   return keys.map((key) => nameOf({ database: command.database ?? 0, key, type, consumerGroup }))
 }
 

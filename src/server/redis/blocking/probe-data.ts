@@ -22,7 +22,7 @@ export async function probeData(
   // The client keeps the resolved IDs, so that it misses no entry if it has to wait on another node.
   if (command !== request.command) return command.args
   const read = (...args: ByteString[]): Promise<Reply> => execute(internalCommand(args, command.database))
-  if (type === 'stream' && consumerGroup === null)
+  if (type === 'queue' || (type === 'stream' && consumerGroup === null))
     return isEmptyReply(await execute(command)) ? null : command.args
   const hasData = async (key: ByteString): Promise<boolean> => {
     if (consumerGroup !== null) return hasUndelivered(key, consumerGroup, read)

@@ -1,0 +1,148 @@
+/**
+ * The commands that read a queue. A delayed job counts as waiting once it is due, even if no claim has promoted it. Logical
+ * time does not advance in an idle group, so these reads use `transaction.nowMs`, which needs no log entry.
+ */
+import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { INVALID_CURSOR, SYNTAX_ERROR } from '../../errors.ts'
+import { readU64, u64Bytes } from '../../record-keys.ts'
+import { error, type Reply } from '../../reply.ts'
+import type { KvTransaction } from '../../transaction.ts'
+import { checkTimeout } from '../aggregate/arguments.ts'
+import { fail, mapTogether } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
+import { skipPacked } from '../aggregate/packing.ts'
+import type { RankRange } from '../aggregate/tree.ts'
+import { type JobQueue, openQueue } from './queue.ts'
+import { bounded, identifier } from './queue-arguments.ts'
+import { BATCH_JOBS_MAX, JOB_DATA_BYTES_MAX } from './queue-limits.ts'
+import {
+  POSITIONS_PER_MS,
+  parseSchedule,
+  READY_PREFIX_BYTES,
+  Section,
+  type StoredJob,
+  scheduleDataKey,
+} from './queue-records.ts'
+
+const BAD_STATE = error('ERR the state must be waiting, delayed, active, failed or schedules')
+/** The size of a schedule's data is unknown until it is read, so a page has few schedules. */
+const PAGE_SCHEDULES_MAX = 16
+/** The search for the oldest job examines this many distinct priorities: the lowest, whose jobs wait longest. */
+const EXAMINED_PRIORITIES_MAX = 100
+
+/** The first jobs of a range that fit one reply (at least one), with their payloads in memory. */
+export function loadBatch(queue: JobQueue, range: RankRange): StoredJob[] {
+  let bytes = 0
+  const jobs = queue.jobsIn(range).filter((job, at) => {
+    bytes += job.dataBytes + job.error.length
+    return at === 0 || bytes <= JOB_DATA_BYTES_MAX
+  })
+  queue.payloads.prefetch(jobs.map(({ id }) => u64Bytes(id)))
+  return jobs
+}
+
+export function jobReply(queue: JobQueue, job: StoredJob): Reply {
+  const { id, attempt, runAtMs } = job
+  const state = stateOf(job, queue.transaction.nowMs)
+  return [String(id), queue.data(u64Bytes(id)), state, attempt, runAtMs, job.error === '' ? null : job.error]
+}
+
+function stateOf({ section, position }: StoredJob, nowMs: number): string {
+  if (section === Section.leased) return 'active'
+  if (section === Section.failed) return 'failed'
+  return section === Section.delayed && position > nowMs ? 'delayed' : 'waiting'
+}
+
+/** The index ranges of a state, in ascending order. */
+function rangesOf(queue: JobQueue, state: string): readonly RankRange[] {
+  if (state === 'active') return [queue.range(Section.leased)]
+  if (state === 'failed') return [queue.range(Section.failed)]
+  if (state === 'schedules') return [queue.range(Section.schedule)]
+  const due = queue.range(Section.delayed, undefined, queue.transaction.nowMs)
+  const blocked = queue.range(Section.blocked)
+  if (state === 'delayed') return [{ from: due.to, to: blocked.from }]
+  return state === 'waiting' ? [{ from: 0, to: due.to }, blocked] : fail(BAD_STATE)
+}
+
+/** QGET key id */
+export function qget(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const job = queue.job(identifier(args[2]))
+  return job === null ? null : jobReply(queue, job)
+}
+
+/** QLIST key state [cursor [count]]. The cursor is 0 at both ends, and otherwise the key of the next index entry in hex. */
+export function qlist(transaction: KvTransaction, args: Args): Reply {
+  if (args.length > 5) fail(SYNTAX_ERROR)
+  const [state, cursor] = [args[2].toLowerCase(), args.at(3) ?? '0']
+  if (!/^[0-9a-f]{1,4096}$/.test(cursor)) fail(INVALID_CURSOR)
+  const count = bounded('the count', args.at(4) ?? '100', 1, BATCH_JOBS_MAX)
+  const queue = openQueue(transaction, args[1])
+  const ranges = rangesOf(queue, state)
+  const rangeFrom = (rank: number): RankRange | undefined =>
+    ranges.map(({ from, to }) => ({ from: Math.max(from, rank), to })).find(({ from, to }) => from < to)
+  const start = String.fromCharCode(...(cursor.match(/../g) ?? []).map((byte) => Number.parseInt(byte, 16)))
+  const range = rangeFrom(queue.index.rankOf(start))
+  if (range === undefined) return ['0', []]
+  const page = { from: range.from, to: Math.min(range.to, range.from + count) }
+  const items =
+    state === 'schedules'
+      ? listSchedules(queue, page)
+      : loadBatch(queue, page).map((job) => jobReply(queue, job))
+  const rest = rangeFrom(page.from + items.length)
+  if (rest === undefined) return ['0', items]
+  const next = queue.index.at(rest.from)
+  const key = state === 'schedules' ? next.slice(0, skipPacked(next, 1)) : next
+  return [bytesToBuffer(key).toString('hex'), items]
+}
+
+function listSchedules(queue: JobQueue, { from, to }: RankRange): Reply[] {
+  const entries = queue.index.slice(from, Math.min(to, from + PAGE_SCHEDULES_MAX))
+  return mapTogether(queue.transaction, entries, (entry) => {
+    const { name, cron, timeZone, nextMs } = parseSchedule(entry)
+    return [name, cron, timeZone, nextMs, queue.data(scheduleDataKey(name))]
+  })
+}
+
+/** QSTATS key */
+export function qstats(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const count = (state: string): readonly [ByteString, number] => [
+    state,
+    rangesOf(queue, state).reduce((sum, { from, to }) => sum + to - from, 0),
+  ]
+  return {
+    kind: 'map',
+    entries: [
+      ...['waiting', 'delayed', 'active', 'failed'].map(count),
+      ['completed', queue.completed],
+      ['oldest-waiting-ms', oldestWaitingMs(queue)],
+      ['time-ms', transaction.nowMs],
+      ['next-ms', queue.nextMs()],
+    ],
+  }
+}
+
+/** The longest time for which a job has been claimable. */
+function oldestWaitingMs(queue: JobQueue): number {
+  const { index, transaction } = queue
+  const delayed = queue.first(Section.delayed)
+  let sinceMs = delayed === null ? transaction.nowMs : readU64(delayed, 1)
+  let rank = queue.range(Section.ready).to
+  for (let examined = 0; rank > 0 && examined < EXAMINED_PRIORITIES_MAX; examined++) {
+    rank = index.rankOf(index.at(rank - 1).slice(0, READY_PREFIX_BYTES))
+    sinceMs = Math.min(sinceMs, Math.floor(readU64(index.at(rank), READY_PREFIX_BYTES) / POSITIONS_PER_MS))
+  }
+  return Math.max(0, transaction.nowMs - sinceMs)
+}
+
+/**
+ * QWAIT key beforeMs timeout. Replies with the next due time if it is earlier than `beforeMs` (0: any time). Otherwise the
+ * gateway blocks.
+ */
+export function qwait(transaction: KvTransaction, args: Args): Reply {
+  const beforeMs = bounded('the time', args[2], 0, Number.MAX_SAFE_INTEGER)
+  checkTimeout(args[3])
+  const nextMs = openQueue(transaction, args[1]).nextMs()
+  return nextMs !== null && (beforeMs === 0 || nextMs < beforeMs) ? nextMs : null
+}

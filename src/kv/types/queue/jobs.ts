@@ -1,0 +1,76 @@
+/** The commands that add, retry and remove jobs. */
+import { SYNTAX_ERROR } from '../../errors.ts'
+import { error, type Reply } from '../../reply.ts'
+import type { KvTransaction } from '../../transaction.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
+import { type NewJob, openQueue } from './queue.ts'
+import { bounded, checkedData, checkedName, identifier } from './queue-arguments.ts'
+import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
+import { positionAt, Section } from './queue-records.ts'
+
+const ID_IN_USE = error('ERR the queue already has a job with this ID')
+
+/**
+ * QADD key data [DELAY ms | AT ms] [PRIORITY n] [ATTEMPTS n] [DEDUPE key] [ORDER key]
+ *
+ * A restore also passes ID id, USED attempts, and ERROR message or FAILED message.
+ */
+export function qadd(transaction: KvTransaction, args: Args): Reply {
+  const job: NewJob = {}
+  for (let at = 3; at < args.length; at += 2)
+    Object.assign(job, parseOption(transaction, args[at] as string, args[at + 1] ?? fail(SYNTAX_ERROR)))
+  const data = checkedData(transaction, args[2])
+  const queue = openQueue(transaction, args[1])
+  if (job.id !== undefined && queue.job(job.id) !== null) fail(ID_IN_USE)
+  const id = queue.add(data, job)
+  queue.save('qadd')
+  return String(id)
+}
+
+function parseOption({ timeMs }: KvTransaction, name: string, value: string): NewJob {
+  switch (name.toLowerCase()) {
+    case 'delay':
+      return { runAtMs: timeMs + bounded('DELAY', value, 0, TIME_MS_MAX) }
+    case 'at':
+      return { runAtMs: bounded('AT', value, 0, 2 * TIME_MS_MAX) }
+    case 'priority':
+      return { priority: bounded('PRIORITY', value, -INT32_MAX, INT32_MAX) }
+    case 'attempts':
+      return { maxAttempts: bounded('ATTEMPTS', value, 1, INT32_MAX) }
+    case 'dedupe':
+      return { dedupeKey: checkedName('DEDUPE', value) }
+    case 'order':
+      return { orderKey: checkedName('ORDER', value) }
+    case 'id':
+      return { id: bounded('ID', value, 1, positionAt(TIME_MS_MAX)) }
+    case 'used':
+      return { attempt: bounded('USED', value, 0, INT32_MAX) }
+    case 'error':
+      return { error: value.slice(0, ERROR_BYTES_MAX) }
+    case 'failed':
+      return { error: value.slice(0, ERROR_BYTES_MAX), section: Section.failed }
+    default:
+      return fail(SYNTAX_ERROR)
+  }
+}
+
+/** QRETRY key id */
+export function qretry(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const job = queue.job(identifier(args[2]))
+  if (job?.section !== Section.failed) return 0
+  queue.retry(job)
+  queue.save('qretry')
+  return 1
+}
+
+/** QREMOVE key id */
+export function qremove(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const job = queue.job(identifier(args[2]))
+  if (job === null) return 0
+  queue.remove(job)
+  queue.save('qremove')
+  return 1
+}

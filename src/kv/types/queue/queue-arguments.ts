@@ -1,0 +1,36 @@
+/** Argument parsers of the queue commands. */
+import type { ByteString } from '../../../base/bytes.ts'
+import { parseInteger } from '../../integers.ts'
+import { error } from '../../reply.ts'
+import type { KvTransaction } from '../../transaction.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import { checkValueSize } from '../aggregate/limits.ts'
+import { JOB_DATA_BYTES_MAX, NAME_BYTES_MAX } from './queue-limits.ts'
+
+export function bounded(what: string, text: ByteString | undefined, min: number, max: number): number {
+  const value = parseInteger(text ?? '')
+  if (typeof value === 'number' && value >= min && value <= max) return value
+  return fail(error(`ERR ${what} must be an integer from ${min} to ${max}`))
+}
+
+/** IDs and tokens are opaque to clients, so any other text is read as 0, which matches none. */
+export function identifier(text: ByteString | undefined): number {
+  const value = parseInteger(text ?? '')
+  return typeof value === 'number' && value > 0 ? value : 0
+}
+
+export function checkedName(
+  what: string,
+  text: ByteString | undefined,
+  bytesMax: number = NAME_BYTES_MAX,
+): ByteString {
+  if (text !== undefined && text !== '' && text.length <= bytesMax) return text
+  return fail(error(`ERR ${what} must have 1 to ${bytesMax} bytes`))
+}
+
+export function checkedData(transaction: KvTransaction, data: ByteString): ByteString {
+  if (data.length > JOB_DATA_BYTES_MAX)
+    fail(error(`ERR the data of a job is limited to ${JOB_DATA_BYTES_MAX} bytes`))
+  checkValueSize(transaction, data)
+  return data
+}

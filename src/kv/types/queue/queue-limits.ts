@@ -1,0 +1,18 @@
+/** The limits of queues. They decide the results of commands, so a change needs a cluster version. */
+
+/** The cluster version that introduced queues. */
+export const QUEUES_VERSION = 5
+
+/** The size of one job's data, and of all data in one reply: a deduplication session stores the reply of a claim. */
+export const JOB_DATA_BYTES_MAX = 1024 * 1024
+/** The length of a deduplication key, an order key or a cron pattern. */
+export const NAME_BYTES_MAX = 1_024
+export const SCHEDULE_NAME_BYTES_MAX = 256
+/** A longer error message is truncated. */
+export const ERROR_BYTES_MAX = 2_048
+/** The number of jobs that one command claims, promotes, renews, completes or lists. */
+export const BATCH_JOBS_MAX = 1_000
+/** Bounds times and delays (about the year 6400), so that their sums are valid dates. */
+export const TIME_MS_MAX = 2 ** 47
+/** Bounds priorities and attempts. */
+export const INT32_MAX = 2 ** 31 - 1

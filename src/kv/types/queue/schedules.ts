@@ -1,0 +1,106 @@
+/** Cron schedules. A claim reports the due ones; a worker computes the next time and fires the tick with QFIRE. */
+import type { ByteString } from '../../../base/bytes.ts'
+import { u64Bytes } from '../../record-keys.ts'
+import { error, type Reply } from '../../reply.ts'
+import type { KvTransaction } from '../../transaction.ts'
+import { fail, loaded, mapTogether } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
+import { itemAt, packOne } from '../aggregate/packing.ts'
+import { type JobQueue, openQueue } from './queue.ts'
+import { bounded, checkedData, checkedName, identifier } from './queue-arguments.ts'
+import { SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
+import {
+  encodeSchedule,
+  named,
+  parseSchedule,
+  Section,
+  type StoredSchedule,
+  scheduleDataKey,
+} from './queue-records.ts'
+
+const DUE_SCHEDULES_MAX = 100
+const TICK_NAME_AT = 9
+const NOT_LATER = error('ERR the next time of a schedule must be after the tick that is fired')
+
+/** QSCHEDULE key name cron timeZone nextMs data. Replies with 0 if the schedule is unchanged. */
+export function qschedule(transaction: KvTransaction, args: Args): Reply {
+  const name = checkedName('the name', args[2], SCHEDULE_NAME_BYTES_MAX)
+  const [cron, timeZone] = [checkedName('the pattern', args[3]), checkedName('the time zone', args[4])]
+  const nextMs = bounded('the next time', args[5], 1, TIME_MS_MAX)
+  const data = checkedData(transaction, args[6] as ByteString)
+  const queue = openQueue(transaction, args[1])
+  const before = findSchedule(queue, name)
+  // Keep the next time if only the data changes, so that a due tick is neither lost nor repeated.
+  const hasSameTimes = before?.cron === cron && before.timeZone === timeZone
+  if (hasSameTimes && queue.data(scheduleDataKey(name)) === data) return 0
+  if (before !== null) remove(queue, before)
+  queue.payloads.add(scheduleDataKey(name) + data)
+  link(queue, { name, cron, timeZone, nextMs: hasSameTimes ? before.nextMs : nextMs })
+  queue.save('qschedule')
+  return 1
+}
+
+/** QUNSCHEDULE key name */
+export function qunschedule(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const schedule = findSchedule(queue, args[2])
+  if (schedule === null) return 0
+  remove(queue, schedule)
+  queue.save('qunschedule')
+  return 1
+}
+
+/** QFIRE key name revision nextMs. A next time of 0 ends the schedule. Replies with the job's ID, or nil for a stale revision. */
+export function qfire(transaction: KvTransaction, args: Args): Reply {
+  const nextMs = bounded('the next time', args[4], 0, TIME_MS_MAX)
+  const queue = openQueue(transaction, args[1])
+  const schedule = findSchedule(queue, args[2])
+  if (schedule?.revision !== identifier(args[3])) return null
+  if (nextMs !== 0 && nextMs <= schedule.nextMs) fail(NOT_LATER)
+  // The order key keeps runs from overlapping, and the deduplication key collapses the ticks that arrive meanwhile.
+  const key = `holdfast:schedule:${schedule.name}`
+  const data = queue.data(scheduleDataKey(schedule.name))
+  const id = queue.add(data, { runAtMs: schedule.nextMs, orderKey: key, dedupeKey: key })
+  if (nextMs === 0) remove(queue, schedule)
+  else {
+    unlink(queue, schedule)
+    link(queue, { ...schedule, nextMs })
+  }
+  queue.save('qfire')
+  return String(id)
+}
+
+export function dueSchedules(queue: JobQueue): Reply {
+  const { from, to } = queue.range(Section.tick, DUE_SCHEDULES_MAX, queue.transaction.timeMs)
+  return mapTogether(queue.transaction, queue.index.slice(from, to), (tick) => {
+    const { name, cron, timeZone, revision } = findSchedule(
+      queue,
+      itemAt(tick, TICK_NAME_AT),
+    ) as StoredSchedule
+    return [name, cron, timeZone, revision]
+  })
+}
+
+function findSchedule(queue: JobQueue, name: ByteString): StoredSchedule | null {
+  const entry = queue.index.find(named(Section.schedule, name))
+  return entry === null ? null : parseSchedule(entry)
+}
+
+function tickOf({ nextMs, name }: Omit<StoredSchedule, 'revision'>): ByteString {
+  return Section.tick + u64Bytes(nextMs) + packOne(name)
+}
+
+function link(queue: JobQueue, schedule: Omit<StoredSchedule, 'revision'>): void {
+  queue.index.add(encodeSchedule({ ...schedule, revision: loaded(queue.transaction.revision()) }))
+  queue.index.add(tickOf(schedule))
+}
+
+function unlink(queue: JobQueue, schedule: StoredSchedule): void {
+  queue.index.removeKey(named(Section.schedule, schedule.name))
+  queue.index.removeKey(tickOf(schedule))
+}
+
+function remove(queue: JobQueue, schedule: StoredSchedule): void {
+  unlink(queue, schedule)
+  queue.payloads.removeKey(scheduleDataKey(schedule.name))
+}
