@@ -24,7 +24,12 @@ export const RELEASE_0_3: PreviousRelease = {
   commit: '93cb55b3de750f21c1357aac41428d47c2f230f8',
   clusterVersion: 3,
 }
-export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [RELEASE_0_1, RELEASE_0_3]
+export const RELEASE_0_4: PreviousRelease = {
+  name: '0.4.0',
+  commit: '827c83553879be3aabbe104c9817633c24c6d378',
+  clusterVersion: 4,
+}
+export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [RELEASE_0_1, RELEASE_0_3, RELEASE_0_4]
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
 const FETCH_TIMEOUT_MS = 120_000

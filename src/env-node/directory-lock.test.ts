@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { Worker } from 'node:worker_threads'
 import { StorageError } from '../base/errors/errors.ts'
 import { LOCK_FILE, LOCK_HOLDER_FILE, lockDataDirectory } from './directory-lock.ts'
+import { openLockFile } from './sqlite-lock-file.ts'
 
 const MODULE = new URL('./directory-lock.ts', import.meta.url).href
 
@@ -52,13 +54,40 @@ test('a directory can be locked only once until it is released', async (t) => {
   const lock = await lockDataDirectory(directory, process.pid)
   await refusal(directory)
   await refusal(directory)
-  // Closing a file drops all of the process's POSIX locks on it. The refused attempt must not have done so.
+  // Closing a file, as a copy does, would drop a POSIX lock.
+  await readFile(join(directory, LOCK_FILE))
   assert.equal((await tryInProcess(t, directory)).answer, 'dataDirectoryInUse')
   lock.release()
   lock.release()
   const again = await lockDataDirectory(directory, process.pid)
   assert.equal((await stat(join(directory, LOCK_FILE))).size, 0)
   again.release()
+})
+
+test('the lock excludes the SQLite lock of releases up to 0.4, and a refused attempt leaves that lock in place', async (t) => {
+  const directory = await temporaryDirectory(t)
+  const lock = await lockDataDirectory(directory, process.pid)
+  await readFile(join(directory, LOCK_FILE))
+  const earlier = openLockFile(join(directory, LOCK_FILE))
+  const lockAsEarlier = (): void => earlier.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
+  assert.throws(lockAsEarlier, /locked/)
+  lock.release()
+  lockAsEarlier()
+  await refusal(directory)
+  assert.equal((await tryInProcess(t, directory)).answer, 'dataDirectoryInUse')
+  earlier.close()
+})
+
+test('a worker thread holds the lock against other threads until it is terminated', async (t) => {
+  const directory = await temporaryDirectory(t)
+  const script = `const { parentPort, workerData } = require('node:worker_threads')
+    import(${JSON.stringify(MODULE)})
+      .then(({ lockDataDirectory }) => lockDataDirectory(workerData, process.pid))
+      .then(() => parentPort.on('message', () => {}).postMessage('held'))`
+  const worker = new Worker(script, { eval: true, workerData: directory })
+  await once(worker, 'message')
+  await refusal(directory).finally(() => worker.terminate())
+  ;(await lockDataDirectory(directory, process.pid)).release()
 })
 
 test('the error names the process that holds the lock, and kill -9 releases the lock', async (t) => {

@@ -2,17 +2,20 @@
  * Ensures one process per data directory: two would write the same WAL and vote twice under one identity.
  *
  * The operating system releases the lock however the process ends, so there is no stale lock to remove and
- * PID reuse is harmless. Node.js has no file lock API, but its built-in SQLite takes an fcntl lock for an
- * exclusive transaction. SQLite is used only for that, and stores nothing.
+ * PID reuse is harmless. The lock belongs to a descriptor (`file-lock.ts`). It also excludes releases up to 0.4, which take a
+ * POSIX lock on the same file through SQLite.
  *
  * A separate file records the holder's PID for the error message of a second process. It is only a hint and
  * may be stale.
  */
 import assert from 'node:assert/strict'
-import { open, readFile, writeFile } from 'node:fs/promises'
+import { closeSync, openSync } from 'node:fs'
+import { open, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
+import { DirectoryFence } from './directory-fence.ts'
+import { tryLockFile, unlockFile } from './file-lock.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
 /** The lock files are dot files, so that a directory that contains only them counts as empty. */
@@ -20,6 +23,7 @@ export const LOCK_FILE = '.lock'
 export const LOCK_HOLDER_FILE = '.lock-holder'
 
 const SQLITE_BUSY = 5
+const SQLITE_NOTADB = 26
 /** The errno for each SQLite result code, because SQLite does not report it. */
 const ERRNO_OF_SQLITE: ReadonlyMap<number, string> = new Map([
   [8, 'EROFS'],
@@ -30,7 +34,10 @@ const ERRNO_OF_SQLITE: ReadonlyMap<number, string> = new Map([
 /** `isEmbedded`: an application holds the directory through the library. */
 export type LockHolder = { readonly processId: number; readonly isEmbedded: boolean }
 
+type LockOptions = { readonly isEmbedded?: boolean; readonly walDirectory?: string }
+
 export interface DataDirectoryLock {
+  readonly fence: DirectoryFence
   /** Releasing twice does nothing. */
   release(): void
 }
@@ -39,28 +46,79 @@ export interface DataDirectoryLock {
 export async function lockDataDirectory(
   directory: string,
   processId: number,
-  isEmbedded = false,
+  { isEmbedded = false, walDirectory }: LockOptions = {},
 ): Promise<DataDirectoryLock> {
   assert(Number.isSafeInteger(processId) && processId > 0)
   const path = join(directory, LOCK_FILE)
-  const database = await openDatabase(path)
+  // Try SQLite's lock first. If a copy of an earlier release in this process holds it, closing a descriptor would drop it.
+  const releasePosixLock = await takePosixLock(directory).catch((error: unknown) => {
+// SQLite reads the file only if it is not locked, and its contents do not matter.
+if ((error as { errcode?: unknown }).errcode !== SQLITE_NOTADB) throw error
+})
+  releasePosixLock?.()
+  const fence = new DirectoryFence(directory)
+  await fence.watch(path)
+  const held = [(await takeDescriptorLock(directory)) ?? (await takePosixLock(directory))]
+  const release = (): void => held.pop()?.()
+  try {
+    await fence.verify()
+    // A node whose lock file was deleted keeps its WAL segment locked until it has stopped.
+    if (walDirectory !== undefined && (await hasLockedFile(join(directory, walDirectory))))
+      throw await inUse(directory)
+    await writeHolder(directory, { processId, isEmbedded })
+  } catch (error) {
+    release()
+    throw error
+  }
+  return { fence, release }
+}
+
+/** Returns the function that releases the lock, or null if the file system has no such locks. */
+async function takeDescriptorLock(directory: string): Promise<(() => void) | null> {
+  // If the thread dies, Node.js closes a plain descriptor last, after RocksDB has stopped.
+  const descriptor = openSync(join(directory, LOCK_FILE), 'r+')
+  let isLocked = false
+  try {
+    const result = tryLockFile(descriptor, 'exclusive')
+    if (result === 'busy') throw await inUse(directory)
+    isLocked = result === 'locked'
+  } finally {
+    if (!isLocked) closeSync(descriptor)
+  }
+  if (!isLocked) return null
+  return () => {
+    unlockFile(descriptor)
+    closeSync(descriptor)
+  }
+}
+
+async function takePosixLock(directory: string): Promise<() => void> {
+  const database = await openDatabase(join(directory, LOCK_FILE))
   try {
     // Without a journal file the lock needs no free space.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
-    await writeHolder(directory, { processId, isEmbedded })
+    return () => database.close()
   } catch (error) {
     database.close()
     const { errcode } = error as { errcode?: unknown }
-    if (errcode !== SQLITE_BUSY) throw withErrno(error, errcode)
-    throw inUse(directory, await readHolder(directory))
+    throw errcode === SQLITE_BUSY ? await inUse(directory) : withErrno(error, errcode)
   }
-  let isHeld = true
-  return {
-    release: () => {
-      if (isHeld) database.close()
-      isHeld = false
-    },
+}
+
+/** Skips what it cannot open: recovery reports missing and unreadable files. */
+async function hasLockedFile(directory: string): Promise<boolean> {
+  for (const name of await readdir(directory).catch(() => [])) {
+    const file = await open(join(directory, name), 'r+').catch(() => null)
+    if (file === null) continue
+    try {
+      const result = tryLockFile(file.fd, 'exclusive')
+      if (result === 'busy') return true
+      if (result === 'locked') unlockFile(file.fd)
+    } finally {
+      await file.close()
+    }
   }
+  return false
 }
 
 /**
@@ -117,7 +175,8 @@ async function readHolder(directory: string): Promise<LockHolder | null> {
   }
 }
 
-function inUse(directory: string, holder: LockHolder | null): StorageError {
+async function inUse(directory: string): Promise<StorageError> {
+  const holder = await readHolder(directory)
   const who = holder === null ? 'another process' : `process ${holder.processId}`
   return storageError('dataDirectoryInUse', {
     message: `${who} uses the data directory ${directory}`,

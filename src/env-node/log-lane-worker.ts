@@ -7,6 +7,8 @@
 import assert from 'node:assert/strict'
 import { fdatasyncSync, writeSync } from 'node:fs'
 import { workerData } from 'node:worker_threads'
+import { verifyFiles } from './file-identity.ts'
+import type { LaneThreadData } from './log-lane.ts'
 import {
   COMPLETED,
   FIELD_DESCRIPTOR,
@@ -26,7 +28,8 @@ import {
 /** The error reported for a write that transfers zero bytes without failing, which would otherwise be retried forever. */
 const ERRNO_OF_STUCK_WRITE = -5
 
-serve(mapLaneMemory(workerData as SharedArrayBuffer))
+const { shared, files } = workerData as LaneThreadData
+serve(mapLaneMemory(shared))
 
 function serve(memory: LaneMemory): never {
   const { control } = memory
@@ -53,10 +56,17 @@ function performIoBatch(memory: LaneMemory, slot: number): void {
   assert(descriptor >= 0 && length >= 0 && offset >= 0)
   assert(start >= 0 && start + length <= arena.length)
   slots[slot + FIELD_SYNC_FAILED] = 0
-  const writeErrno = errnoOf(() => writeAll(descriptor, arena, start, length, offset))
+  const writeErrno = errnoOf(() => {
+    verifyFiles(files)
+    writeAll(descriptor, arena, start, length, offset)
+  })
   slots[slot + FIELD_ERRNO] = writeErrno
   if (writeErrno !== 0 || slots[slot + FIELD_SYNCS] !== 1) return
-  const syncErrno = errnoOf(() => fdatasyncSync(descriptor))
+  const syncErrno = errnoOf(() => {
+    fdatasyncSync(descriptor)
+    // A batch is acknowledged only if it was durable while the directory was still at its path.
+    verifyFiles(files)
+  })
   slots[slot + FIELD_ERRNO] = syncErrno
   slots[slot + FIELD_SYNC_FAILED] = syncErrno === 0 ? 0 : 1
 }

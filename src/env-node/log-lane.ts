@@ -10,9 +10,12 @@
  * fails with EIO, and the process must treat the WAL as lost.
  */
 import assert from 'node:assert/strict'
+import { constants } from 'node:os'
 import { getSystemErrorName } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { DiskFault } from '../env/disk.ts'
+import type { DirectoryFence } from './directory-fence.ts'
+import type { FileIdentity } from './file-identity.ts'
 import {
   ARENA_BYTES,
   allocateLaneMemory,
@@ -49,8 +52,11 @@ export interface LogLane {
   close(): Promise<void>
 }
 
-export function createLogLane(): LogLane {
-  return new WorkerLane()
+export type LaneThreadData = { readonly shared: SharedArrayBuffer; readonly files: readonly FileIdentity[] }
+
+/** A batch fails with ESTALE if a file that `fence` watches at the time of this call is displaced. */
+export function createLogLane(fence?: DirectoryFence): LogLane {
+  return new WorkerLane(fence)
 }
 
 type PendingJob = LaneJob & {
@@ -67,6 +73,7 @@ type IoBatch = { readonly job: PendingJob; readonly arenaCharge: number }
 class WorkerLane implements LogLane {
   readonly #memory: LaneMemory = allocateLaneMemory()
   readonly #worker: Worker
+  readonly #fence: DirectoryFence | undefined
   readonly #waiting: PendingJob[] = []
   /** In the order of submission, which is the order of completion. */
   readonly #ioBatches: IoBatch[] = []
@@ -79,9 +86,10 @@ class WorkerLane implements LogLane {
   #isClosing = false
   #whenIdle: (() => void)[] = []
 
-  constructor() {
+  constructor(fence: DirectoryFence | undefined) {
+    this.#fence = fence
     this.#worker = new Worker(workerUrl(import.meta.url, 'log-lane-worker'), {
-      workerData: this.#memory.shared,
+      workerData: { shared: this.#memory.shared, files: fence?.files ?? [] } satisfies LaneThreadData,
       name: 'holdfast-log-lane',
       // The thread must not inherit the process's flags, such as code on the command line.
       execArgv: [],
@@ -94,6 +102,7 @@ class WorkerLane implements LogLane {
   run(job: LaneJob): Promise<void> {
     assert(job.descriptor >= 0 && Number.isSafeInteger(job.offset) && job.offset >= 0)
     if (this.#death !== null || this.#isClosing) return Promise.reject(this.#deathFault(job))
+    if (this.#fence?.isLost === true) return Promise.reject(new DiskFault('write', job.path, 'ESTALE'))
     if (this.#waiting.length >= MAX_WAITING_JOBS) {
       return Promise.reject(new DiskFault('write', job.path, 'EAGAIN', new Error('log lane queue is full')))
     }
@@ -211,7 +220,12 @@ class WorkerLane implements LogLane {
     if (errno !== 0) {
       if (!job.isFullySubmitted) assert(this.#waiting.shift() === job)
       const operation = this.#memory.slots[slot + FIELD_SYNC_FAILED] === 1 ? 'datasync' : 'write'
-      job.reject(new DiskFault(operation, job.path, getSystemErrorName(errno)))
+      // libuv has no name for ESTALE.
+      const isStale = errno === -constants.errno.ESTALE
+      const fault = new DiskFault(operation, job.path, isStale ? 'ESTALE' : getSystemErrorName(errno))
+      // Let the fence report the loss first, so that callers learn the cause.
+      if (isStale && this.#fence !== undefined) void this.#fence.check().then(() => job.reject(fault))
+      else job.reject(fault)
     } else if (job.isFullySubmitted) {
       job.resolve()
     }

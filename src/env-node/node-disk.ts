@@ -10,7 +10,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { constants } from 'node:fs'
 import * as fs from 'node:fs/promises'
-import { isAbsolute, resolve } from 'node:path'
+import { dirname, isAbsolute, resolve } from 'node:path'
 import {
   type Disk,
   DiskFault,
@@ -19,12 +19,16 @@ import {
   type FreeSpace,
   type OpenOptions,
 } from '../env/disk.ts'
+import type { DirectoryFence } from './directory-fence.ts'
+import { tryLockFile } from './file-lock.ts'
 import { readFreeSpace } from './free-space.ts'
 import { createLogLane, type LogLane } from './log-lane.ts'
 
 export type NodeDiskOptions = {
   /** Must exist. */
   readonly directory: string
+  /** Verified before each access by path, and around each I/O batch on a dedicated file. */
+  readonly fence?: DirectoryFence
   /** Notified of every I/O batch on dedicated files, so that the watchdog can tell a stuck disk from an idle one. */
   readonly dedicatedProgress?: DedicatedProgress
 }
@@ -41,7 +45,7 @@ export interface NodeDisk extends Disk {
 
 export function createNodeDisk(options: NodeDiskOptions): NodeDisk {
   assert(options.directory !== '')
-  return new DirectoryDisk(resolve(options.directory), options.dedicatedProgress ?? null)
+  return new DirectoryDisk(resolve(options.directory), options.dedicatedProgress ?? null, options.fence)
 }
 
 const OPEN_FLAGS = {
@@ -55,47 +59,60 @@ const MISSING: ReadonlySet<string> = new Set(['ENOENT', 'ENOTDIR'])
 class DirectoryDisk implements NodeDisk {
   readonly #directory: string
   readonly #progress: DedicatedProgress | null
+  readonly #fence: DirectoryFence | undefined
   #lane: LogLane | null = null
 
-  constructor(directory: string, progress: DedicatedProgress | null) {
+  constructor(directory: string, progress: DedicatedProgress | null, fence: DirectoryFence | undefined) {
     this.#directory = directory
+    this.#fence = fence
     this.#progress = progress
   }
 
   async open(path: string, mode: 'create' | 'write' | 'read', options: OpenOptions = {}): Promise<DiskFile> {
     const target = this.#resolve('open', path)
-    const handle = await attempt('open', path, () => fs.open(target, OPEN_FLAGS[mode], 0o600))
+    const handle = await this.#attempt('open', path, () => fs.open(target, OPEN_FLAGS[mode], 0o600))
     if (options.dedicated !== true || mode === 'read') return new NodeFile(path, handle, null, null)
-    this.#lane ??= createLogLane()
+    try {
+      await attempt('open', path, async () => {
+        // The lock only shows a starting node that this WAL is in use (`directory-lock.ts`), so its result does not matter.
+        tryLockFile(handle.fd, 'shared')
+        // `rm -r DIRECTORY/*` deletes the WAL but not the lock file.
+        await this.#fence?.watch(dirname(target))
+      })
+    } catch (error) {
+      await handle.close()
+      throw error
+    }
+    this.#lane ??= createLogLane(this.#fence)
     return new NodeFile(path, handle, this.#lane, this.#progress)
   }
 
   async rename(from: string, to: string): Promise<void> {
     const source = this.#resolve('rename', from)
     const target = this.#resolve('rename', to)
-    await attempt('rename', from, () => fs.rename(source, target))
+    await this.#attempt('rename', from, () => fs.rename(source, target))
   }
 
   async remove(path: string): Promise<void> {
     const target = this.#resolve('remove', path)
-    await attempt('remove', path, () => fs.unlink(target))
+    await this.#attempt('remove', path, () => fs.unlink(target))
   }
 
   async makeDirectory(path: string): Promise<void> {
     const target = this.#resolve('makeDirectory', path)
-    await attempt('makeDirectory', path, () => fs.mkdir(target, { recursive: true, mode: 0o700 }))
+    await this.#attempt('makeDirectory', path, () => fs.mkdir(target, { recursive: true, mode: 0o700 }))
   }
 
   async removeDirectory(path: string): Promise<void> {
     const target = this.#resolve('removeDirectory', path)
     if (target === this.#directory) throw new DiskFault('removeDirectory', path, 'EINVAL')
-    await attempt('removeDirectory', path, () => fs.rm(target, { recursive: true, force: true }))
+    await this.#attempt('removeDirectory', path, () => fs.rm(target, { recursive: true, force: true }))
   }
 
   async list(path: string): Promise<readonly string[]> {
     const target = this.#resolve('list', path)
     try {
-      return (await attempt('list', path, () => fs.readdir(target))).sort()
+      return (await this.#attempt('list', path, () => fs.readdir(target))).sort()
     } catch (error) {
       if (error instanceof DiskFault && error.errno === 'ENOENT') return []
       throw error
@@ -105,7 +122,7 @@ class DirectoryDisk implements NodeDisk {
   async exists(path: string): Promise<boolean> {
     const target = this.#resolve('exists', path)
     try {
-      await attempt('exists', path, () => fs.stat(target))
+      await this.#attempt('exists', path, () => fs.stat(target))
       return true
     } catch (error) {
       if (error instanceof DiskFault && MISSING.has(error.errno)) return false
@@ -115,7 +132,7 @@ class DirectoryDisk implements NodeDisk {
 
   async syncDirectory(path: string): Promise<void> {
     const target = this.#resolve('syncDirectory', path)
-    await attempt('syncDirectory', path, async () => {
+    await this.#attempt('syncDirectory', path, async () => {
       const handle = await fs.open(target, constants.O_RDONLY | constants.O_DIRECTORY)
       try {
         await handle.sync()
@@ -126,13 +143,20 @@ class DirectoryDisk implements NodeDisk {
   }
 
   freeSpace(): Promise<FreeSpace> {
-    return attempt('freeSpace', '', () => readFreeSpace(this.#directory))
+    return this.#attempt('freeSpace', '', () => readFreeSpace(this.#directory))
   }
 
   async close(): Promise<void> {
     const lane = this.#lane
     this.#lane = null
     await lane?.close()
+  }
+
+  #attempt<T>(operation: DiskOperation, path: string, act: () => Promise<T>): Promise<T> {
+    return attempt(operation, path, async () => {
+      await this.#fence?.verify()
+      return act()
+    })
   }
 
   #resolve(operation: DiskOperation, path: string): string {

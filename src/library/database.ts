@@ -43,8 +43,10 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
     throw invalidArgument(`open() requires dataDir, the path of a directory or '${TEMPORARY}'`)
   if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
   const isTemporary = options.dataDir === TEMPORARY
-  const dataDir = isTemporary ? mkdtempSync(join(tmpdir(), 'holdfast-')) : options.dataDir
-  const directory = realPathOf(resolve(dataDir))
+  const dataDir = absolutePathOf(isTemporary ? mkdtempSync(join(tmpdir(), 'holdfast-')) : options.dataDir)
+  const directory = realPathOf(dataDir)
+  const known = nodes.get(directory)
+  if (known !== undefined) await stopIfDisplaced(known)
   let node = nodes.get(directory)
   // Wait for a stopping or failed node to stop. Ignore a stop error here: the caller that closed the node receives it.
   for (; node !== undefined && (node.stopping !== null || node.thread.hasFailed); node = nodes.get(directory))
@@ -63,6 +65,13 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
     await stop(node)
     throw explain(error)
   }
+}
+
+/** Stops the node if its directory has been deleted, moved or replaced. */
+async function stopIfDisplaced(node: SharedNode): Promise<void> {
+  // The node's own handles receive its errors.
+  const isOwner = await node.started.then(() => node.thread.call('ownsDirectory')).catch(() => false)
+  if (!isOwner) await Promise.allSettled([stop(node)])
 }
 
 function start(directory: string, options: NodeOptions, isTemporary: boolean): SharedNode {
@@ -133,6 +142,12 @@ function comparable({ listen, password, settings }: NodeOptions): object {
   const given = (values: object | undefined): object =>
     Object.fromEntries(Object.entries(values ?? {}).filter(([, value]) => value !== undefined))
   return { listen: given(listen), password, settings: given(settings) }
+}
+
+/** Resolves the path at the call, because the application may change its working directory while the node starts. */
+function absolutePathOf(path: string): string {
+  // The node refuses an empty path.
+  return path === '' ? path : resolve(path)
 }
 
 /**

@@ -30,6 +30,7 @@ export class NodeThread implements Transport {
   /** The thread has thrown. It sends no more replies, but exits only once its pending native calls have finished. */
   #hasThrown = false
   #hasExited = false
+  #isStopping = false
   #closing: Promise<void> | null = null
 
   constructor(source: URL, onLog: (entry: LogEntry) => void) {
@@ -59,7 +60,7 @@ export class NodeThread implements Transport {
     operation: Name,
     ...args: Parameters<Operations[Name]>
   ): ReturnType<Operations[Name]> {
-    const refusal = this.#closing === null ? this.#failure : CLOSED
+    const refusal = this.#failure ?? (this.#closing === null ? null : CLOSED)
     const result = refusal === null ? this.#send(operation, args) : Promise.reject(new HoldfastError(refusal))
     return result as ReturnType<Operations[Name]>
   }
@@ -90,6 +91,7 @@ export class NodeThread implements Transport {
 
   async #close(): Promise<void> {
     await Promise.allSettled([...this.#pending.values()].map(({ promise }) => promise))
+    this.#isStopping = true
     try {
       if (!this.#hasExited && !this.#hasThrown) await this.#send('stop', [])
     } finally {
@@ -130,7 +132,8 @@ export class NodeThread implements Transport {
       case 'log':
         return this.#onLog(message.entry)
       case 'failed':
-        this.#rejectPending(message.error)
+        // A node that fails while it stops still answers that request.
+        if (!this.#isStopping) this.#rejectPending(message.error)
         return this.#fail(message.error)
     }
   }

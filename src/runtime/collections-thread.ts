@@ -13,7 +13,9 @@ import { Worker } from 'node:worker_threads'
 import type { ByteString } from '../base/bytes.ts'
 import { storageError } from '../base/errors/errors.ts'
 import type { Logger } from '../env/logger.ts'
+import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { guardExit } from '../env-node/exit-gate.ts'
+import type { FileIdentity } from '../env-node/file-identity.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/vector/collections/collection-views.ts'
 import { isLongSearch, searchInSlices } from '../server/vector/collections/search-in-slices.ts'
@@ -28,6 +30,8 @@ const QUESTIONS_MAX = 4_096
 
 export type CollectionsThreadData = {
   readonly directory: string
+  /** The worker opens `directory` only while these are in place. */
+  readonly fencedFiles: readonly FileIdentity[]
   readonly cancellations: SharedArrayBuffer
   readonly searchSlots: SharedArrayBuffer
   /** One shared element: the disk space that index files may still use, in bytes. */
@@ -85,12 +89,15 @@ export class ThreadViews implements CollectionViews {
   #messages: ToCollectionsThread[] = []
   #transfers: ArrayBuffer[] = []
   #isClosing = false
+  readonly #fence: DirectoryFence | undefined
   readonly #lostListeners: (() => void)[] = []
 
   /** `directory` holds the index files, which can be rebuilt. */
-  constructor(directory: string, logger: Logger) {
+  constructor(directory: string, logger: Logger, fence?: DirectoryFence) {
+    this.#fence = fence
     this.#data = {
       directory,
+      fencedFiles: fence?.files ?? [],
       cancellations: this.#flags.buffer,
       searchSlots: this.#slots.buffer,
       diskAvailable: new BigInt64Array(new SharedArrayBuffer(8)),
@@ -168,7 +175,9 @@ export class ThreadViews implements CollectionViews {
     if (!existsSync(directory)) return
     for (const name of await readdir(directory)) {
       const shard = shardOfIndexFile(name)
-      if (shard !== null && isAbandoned(shard)) await rm(path.join(directory, name), { force: true })
+      if (shard === null || !isAbandoned(shard)) continue
+      await this.#fence?.verify()
+      await rm(path.join(directory, name), { force: true })
     }
   }
 

@@ -13,6 +13,7 @@ import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
+import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
@@ -51,10 +52,19 @@ const DRAINED_MESSAGES_MAX = 64
 
 type Question = Extract<ToCollectionsThread, number | { readonly call: 'ask' }>
 
-const { directory, cancellations, searchSlots, diskAvailable } = workerData as CollectionsThreadData
+const {
+  directory: unpinned,
+  fencedFiles,
+  cancellations,
+  searchSlots,
+  diskAvailable,
+} = workerData as CollectionsThreadData
 const flags = new Uint8Array(cancellations)
 const slots = new SearchSlots(searchSlots)
-mkdirSync(directory, { recursive: true })
+verifyFiles(fencedFiles)
+mkdirSync(unpinned, { recursive: true })
+const directory = pinDirectory(unpinned).path
+verifyFiles(fencedFiles)
 // Remove the unfinished index builds and the vector files of the previous thread or process.
 for (const name of readdirSync(directory))
   if (name.endsWith('.tmp') || isVectorFile(name)) rmSync(join(directory, name), { force: true })

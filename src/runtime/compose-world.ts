@@ -2,6 +2,7 @@
 import { join } from 'node:path'
 import { statusOf } from '../base/operation-latencies.ts'
 import type { Logger } from '../env/logger.ts'
+import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createRocksEngineStore } from '../env-node/engine/rocksdb-store.ts'
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import { createHttpClient } from '../env-node/http-client.ts'
@@ -31,7 +32,7 @@ export type ComposedWorld = {
 }
 
 export type WorldParts = {
-  readonly directory: string
+  readonly fence: DirectoryFence
   /** A logger that also counts errors in `measurements`. */
   readonly logger: Logger
   readonly measurements: Measurements
@@ -48,7 +49,8 @@ export type WorldParts = {
 }
 
 export function composeWorld(parts: WorldParts): ComposedWorld {
-  const { directory, logger, measurements, limits, watchdog, loop, peerCertificates, redisGate } = parts
+  const { fence, logger, measurements, limits, watchdog, loop, peerCertificates, redisGate } = parts
+  const { directory } = fence
   const certificates = peerCertificates === null ? null : loadPeerCertificates(peerCertificates, logger)
   const keepalive = createNodeKeepalive(parts.electionTimeoutMs, certificates, (update) =>
     watchdog?.updateKeepalives(update),
@@ -57,7 +59,11 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     loop.timerFired(lateMs)
     keepalive.recordTurn()
   })
-  const disk = createNodeDisk({ directory, ...(watchdog === null ? {} : { dedicatedProgress: watchdog }) })
+  const disk = createNodeDisk({
+    directory,
+    fence,
+    ...(watchdog === null ? {} : { dedicatedProgress: watchdog }),
+  })
   const plain: NodeNetworkOptions = {
     limiter: limits.redis,
     onAcceptFault: (fault) => logger.warning('a connection could not be accepted', { error: fault }),
@@ -67,20 +73,28 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     certificates === null
       ? createNodeNetwork({ ...plain, limiter: limits.peer })
       : createPeerNetwork(certificates, limits.peer, logger)
-  const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger })
+  const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger, fence })
   const random = createNodeRandom()
   const onEvent = (event: GuardEvent): void => {
     if (event.kind !== 'call') return
     const status = event.error === null ? 'success' : statusOf(event.error)
     measurements.latencies.histogram('object-store', status).add(event.tookMs)
   }
-  const stores = createObjectStores({ clock, random, log: logger, onEvent, endpoints: parts.storeEndpoints })
-  const views = new ThreadViews(join(directory, 'indexes'), logger)
+  const stores = createObjectStores({
+    clock,
+    random,
+    log: logger,
+    fence,
+    onEvent,
+    endpoints: parts.storeEndpoints,
+  })
+  const views = new ThreadViews(join(directory, 'indexes'), logger, fence)
   const lua = new NodeLua()
   const world: World = {
     clock,
     random,
     disk: timedDisk(disk, measurements.openCalls),
+    diskLost: fence.lost,
     network,
     peerNetwork,
     keepalive,

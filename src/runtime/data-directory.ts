@@ -5,6 +5,7 @@
  * and the node would bootstrap a second cluster.
  */
 import { type DataDirectoryLock, lockDataDirectory } from '../env-node/directory-lock.ts'
+import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 import { removeEndpoints } from './endpoints-file.ts'
 import { makeDirectory } from './make-directory.ts'
 
@@ -16,7 +17,7 @@ export async function acquireDataDirectory(
   isEmbedded = false,
 ): Promise<LockedDirectory> {
   await makeDirectory(directory, 0o700)
-  const lock = await lockDataDirectory(directory, processId, isEmbedded)
+  const lock = await lockDataDirectory(directory, processId, { isEmbedded, walDirectory: LOG_DIRECTORY })
   try {
     // Remove any endpoints file left by a killed process, because it would point clients to closed ports.
     await removeEndpoints(directory)

@@ -10,6 +10,7 @@ import { servePage } from '../api/browse/serve-page.ts'
 import { serveCalls } from '../api/wire/serve-calls.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
+import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
@@ -41,6 +42,7 @@ import { UNBOUND_NETWORK, unboundListener } from './unbound-network.ts'
 export type Runtime = {
   readonly node: RunningNode
   readonly endpoints: Endpoints
+  readonly fence: DirectoryFence
   /** Hands over leadership, drains requests and releases every resource. */
   stop(): Promise<void>
 }
@@ -59,6 +61,9 @@ export type RuntimeHost = {
 export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', boolean>>
 
 const ALL_LISTENERS: Listeners = { redis: true, milvus: true, http: true, peer: true }
+
+/** How long a node without writes can keep serving reads after it has lost its data directory. */
+const FENCE_POLL_MS = 250
 
 type Cleanup = () => void | Promise<void>
 
@@ -82,10 +87,8 @@ async function start(
   defer: (cleanup: Cleanup) => void,
 ): Promise<Omit<Runtime, 'stop'>> {
   const { values } = resolved
-  const directory = resolve(values['data-dir'])
   const [password, backupKey] = [await loadPassword(resolved), await loadBackupKey(resolved)]
-  const { lock } = await lockDirectory(resolved, directory, processId, !listeners.peer)
-  defer(() => lock.release())
+  const fence = await lockDirectory(resolved, processId, !listeners.peer, defer)
   const measurements = createMeasurements({ monotonicMs: () => performance.now() })
   const diagnostics = new Diagnostics(resolved, host.logger)
   const logger = countingLogger(diagnostics.logger, measurements.errors)
@@ -107,7 +110,7 @@ async function start(
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const composed = composeWorld({
-    directory,
+    fence,
     logger,
     measurements,
     electionTimeoutMs: values['election-timeout'],
@@ -137,14 +140,15 @@ async function start(
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))
-  defer(() => node.stop())
+  defer(() => stopNode(node, fence, logger))
   defer(() => diagnostics.stop())
   // Cleanups run in reverse order, so the gRPC listeners drain before the node stops, while it can still answer their calls.
   for (const close of [closeMilvus, closeEraft]) defer(close)
-  defer(() => removeEndpoints(directory))
+  defer(() => withdrawEndpoints(fence))
   const endpoints = { ...endpointsOf(node, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
-  if (listeners.redis && listeners.http) await writeEndpoints(directory, endpoints)
-  return { node, endpoints }
+  await fence.verify()
+  if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints)
+  return { node, endpoints, fence }
 }
 
 /** Whether clients must log in. Until the node is serving, that depends only on whether a password is configured. */
@@ -152,15 +156,40 @@ function requiresLogin(node: RunningNode | null, password: string | null): boole
   return node === null ? password !== null : node.access.anonymous === null
 }
 
-function lockDirectory(
+async function lockDirectory(
   resolved: ResolvedOptions,
-  directory: string,
   processId: number,
   isEmbedded: boolean,
-): ReturnType<typeof acquireDataDirectory> {
-  return acquireDataDirectory(directory, processId, isEmbedded).catch((thrown: unknown) => {
+  defer: (cleanup: Cleanup) => void,
+): Promise<DirectoryFence> {
+  const directory = resolve(resolved.values['data-dir'])
+  const { lock } = await acquireDataDirectory(directory, processId, isEmbedded).catch((thrown: unknown) => {
     throw explainDirectory(thrown, resolved)
   })
+  defer(() => lock.release())
+  let timer: NodeJS.Timeout | null = setTimeout(
+    () => void lock.fence.check().then(() => timer?.refresh()),
+    FENCE_POLL_MS,
+  ).unref()
+  defer(() => {
+    timer?.close()
+    timer = null
+  })
+  return lock.fence
+}
+
+/** A node that has lost its directory cannot flush to it. `node.failed` reports that, so the stop does not fail as well. */
+async function stopNode(node: RunningNode, fence: DirectoryFence, logger: Logger): Promise<void> {
+  try {
+    await node.stop()
+  } catch (error) {
+    if ((await fence.check()) === null) throw error
+    logger.info('the node stopped without flushing, because it lost its data directory', { error })
+  }
+}
+
+async function withdrawEndpoints(fence: DirectoryFence): Promise<void> {
+  if ((await fence.check()) === null) await removeEndpoints(fence.directory)
 }
 
 async function startTls(

@@ -46,6 +46,8 @@ export type World = {
   readonly clock: Clock
   readonly random: Random
   readonly disk: Disk
+  /** Resolves with the cause if the node loses its data directory, which is fatal. */
+  readonly diskLost?: Promise<Error>
   readonly network: Network
   /** The network for peer connections. Defaults to `network`. */
   readonly peerNetwork?: Network

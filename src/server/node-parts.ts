@@ -104,6 +104,7 @@ export class NodeParts implements RunningNode {
     this.nodeId = identity.nodeId
     this.transport = node.transport
     this.failed = node.failed
+    void world.diskLost?.then((error) => node.fail(error))
     this.upgrade = node.upgrade
     this.access = node.access
     this.#directory = new StaleDirectory(node)

@@ -101,6 +101,15 @@ export const NODE_ERRORS = {
     what: 'The command requires a newer cluster version; nothing was changed.',
     hint: 'Upgrade every node and release any hold. holdfast status shows what the upgrade is waiting for.',
   },
+  dataDirectoryLost: {
+    code: 9012,
+    type: 'configuration',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 500,
+    what: 'The data directory, its lock file or its WAL directory was deleted, moved or replaced while in use. The node has stopped.',
+    hint: 'Start the node or open the database again. A moved directory holds every acknowledged write. Stop a node before you move or delete its files.',
+  },
   invalidImportData: {
     code: 9020,
     type: 'permanent',

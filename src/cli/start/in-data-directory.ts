@@ -17,9 +17,13 @@ export async function inDataDirectory<Result>(
   const directory = resolve(path)
   const { lock } = await acquireDataDirectory(directory, context.processId)
   const logger = createNodeLogger({ level: 'warning', isPretty: process.stderr.isTTY === true })
-  const disk = createNodeDisk({ directory })
+  const disk = createNodeDisk({ directory, fence: lock.fence })
   try {
-    const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger })
+    const engines = createRocksEngineStore({
+      directory: join(directory, 'engines'),
+      log: logger,
+      fence: lock.fence,
+    })
     return await work({ disk, engines, clock: createNodeClock(), random: createNodeRandom(), logger })
   } finally {
     await disk.close()

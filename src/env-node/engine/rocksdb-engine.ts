@@ -41,6 +41,7 @@ import {
   type VerifyPace,
 } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineUsage } from '../../env/engine-space.ts'
+import type { DirectoryFence } from '../directory-fence.ts'
 import { hasWitness, listFiles, sizeOf, sumManifest, type Witness, writeWitness } from './engine-files.ts'
 import { sumTables, VerifyCount, verifyIdentity, verifyLog, verifyTables } from './engine-verify.ts'
 import { faultOf } from './rocksdb-fault.ts'
@@ -80,6 +81,7 @@ export type RocksEngineOptions = {
   readonly writeBufferBytes: number
   /** The current contents of the witness file. */
   readonly witness: Witness
+  readonly fence: DirectoryFence | undefined
   readonly onClosed: () => void
 }
 
@@ -337,6 +339,7 @@ export class RocksEngine implements Engine {
         throw this.#stallFault(FlushDeferred)
       this.#unflushedBytes = 0
       try {
+        await this.#options.fence?.verify()
         await this.#flush()
         await this.#updateWitness()
         this.#watchPauseMs = WATCH_MS_MIN
@@ -447,7 +450,7 @@ export class RocksEngine implements Engine {
   }
 
   #inPersistTurn<Result>(run: () => Promise<Result>): Promise<Result> {
-    const turn = this.#persistDone.then(run)
+    const turn = this.#persistDone.then(() => this.#options.fence?.verify()).then(run)
     this.#persistDone = turn.then(ignore, ignore)
     return turn
   }

@@ -7,6 +7,7 @@
  * never corruption: a replica must not discard its data on a guess.
  */
 import { EngineFault } from '../../env/engine.ts'
+import { PINNED_PATHS } from '../file-identity.ts'
 
 const ERRNO_OF_TEXT: readonly (readonly [string, string])[] = [
   ['No space left on device', 'ENOSPC'],
@@ -38,7 +39,8 @@ export function faultOf(name: string, error: unknown): EngineFault {
   const isReported =
     error instanceof Error && (error.constructor === Error || error instanceof AggregateError)
   if (!isReported) throw error
-  const { message, code } = innermost(error)
+  const { message: original, code } = innermost(error)
+  const message = original.replaceAll(PINNED_PATHS, name)
   const file = FILE.exec(message)?.[1]
   const path = file === undefined ? name : `${name}/${file}`
   if (message === 'RocksDB session is closed')

@@ -13,6 +13,8 @@ import { dirname, join, resolve } from 'node:path'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
+import type { DirectoryFence } from '../directory-fence.ts'
+import { type PinnedDirectory, pinDirectory } from '../file-identity.ts'
 import { readFreeSpace } from '../free-space.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness } from './engine-files.ts'
@@ -37,6 +39,7 @@ export type RocksEngineStoreOptions = {
   readonly directory: string
   readonly flushBytes?: number
   readonly log?: Logger
+  readonly fence?: DirectoryFence
 }
 
 export function createRocksEngineStore(options: RocksEngineStoreOptions): EngineStore & EngineSpace {
@@ -48,6 +51,7 @@ class RocksStore implements EngineStore, EngineSpace {
   readonly #directory: string
   readonly #flushBytes: number
   readonly #log: Logger | undefined
+  readonly #fence: DirectoryFence | undefined
   /** The names of the engines that are open, or are being opened or destroyed. */
   readonly #inUse = new Set<string>()
   readonly #engines = new Map<string, RocksEngine>()
@@ -56,6 +60,7 @@ class RocksStore implements EngineStore, EngineSpace {
     this.#directory = directory
     this.#flushBytes = options.flushBytes ?? FLUSH_BYTES_DEFAULT
     this.#log = options.log
+    this.#fence = options.fence
     assert(this.#flushBytes > 0)
   }
 
@@ -68,6 +73,7 @@ class RocksStore implements EngineStore, EngineSpace {
       if (!(await this.#names()).includes(name)) return
       const trashPath = join(this.#directory, DESTROYED_PREFIX + name)
       await rm(trashPath, { recursive: true, force: true })
+      await this.#fence?.verify()
       await rename(join(this.#directory, name), trashPath)
       await syncFolder(this.#directory)
       await rm(trashPath, { recursive: true, force: true })
@@ -81,6 +87,7 @@ class RocksStore implements EngineStore, EngineSpace {
       if (!(await this.#names()).includes(name)) return place
       await mkdir(folder, { recursive: true, mode: 0o700 })
       await rm(place, { recursive: true, force: true })
+      await this.#fence?.verify()
       await writeFile(join(this.#directory, name, REASON_FILE), `${why}\n`)
       await rename(join(this.#directory, name), place)
       await syncFolder(folder)
@@ -101,6 +108,7 @@ class RocksStore implements EngineStore, EngineSpace {
 
   async list(): Promise<readonly string[]> {
     try {
+      await this.#fence?.verify()
       await this.#removeTrash()
       return await this.#names()
     } catch (error) {
@@ -132,6 +140,7 @@ class RocksStore implements EngineStore, EngineSpace {
     assert(!this.#inUse.has(name), `engine ${name} is open`)
     this.#inUse.add(name)
     try {
+      await this.#fence?.verify()
       const result = await run()
       if (!staysInUse) this.#inUse.delete(name)
       return result
@@ -150,6 +159,19 @@ class RocksStore implements EngineStore, EngineSpace {
     // data is persisted.
     if (made === this.#directory) await syncFolder(dirname(this.#directory))
     await rm(join(this.#directory, DESTROYED_PREFIX + name), { recursive: true, force: true })
+    // RocksDB's flushes, compactions and close create and delete files by path.
+    const pinned = pinDirectory(folder)
+    try {
+      await this.#fence?.verify()
+      return await this.#openPinned(name, pinned)
+    } catch (error) {
+      pinned.close()
+      throw error
+    }
+  }
+
+  async #openPinned(name: string, pinned: PinnedDirectory): Promise<Engine> {
+    const folder = pinned.path
     const { witness, isUnreadable } = await readWitness(folder)
     if (isUnreadable)
       this.#log?.warning('the WITNESS file of an engine is unreadable; rewriting it', { engine: name })
@@ -177,7 +199,9 @@ class RocksStore implements EngineStore, EngineSpace {
         flushBytes: Math.min(this.#flushBytes, writeBufferBytes / 2),
         writeBufferBytes,
         witness: present,
+        fence: this.#fence,
         onClosed: () => {
+          pinned.close()
           this.#inUse.delete(name)
           this.#engines.delete(name)
         },

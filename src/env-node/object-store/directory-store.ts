@@ -28,6 +28,7 @@ import {
   type ObjectStoreAbilities,
   type PutCondition,
 } from '../../env/object-store.ts'
+import type { DirectoryFence } from '../directory-fence.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { walkFiles } from './directory-walk.ts'
 import { createFolderLock, type FolderLock } from './folder-lock.ts'
@@ -45,8 +46,10 @@ const LEFTOVER_MS = 24 * 60 * 60 * 1_000
  */
 const FOLDER_TRIES_MAX = 100
 
-export function createDirectoryStore(directory: string): ObjectStore {
-  return new DirectoryStore(directory)
+/** `fence` applies only to a store inside its data directory, such as a single node's snapshots. */
+export function createDirectoryStore(directory: string, fence?: DirectoryFence): ObjectStore {
+  const isInside = fence !== undefined && `${directory}/`.startsWith(`${fence.directory}/`)
+  return new DirectoryStore(directory, isInside ? fence : undefined)
 }
 
 class DirectoryStore implements ObjectStore {
@@ -54,11 +57,13 @@ class DirectoryStore implements ObjectStore {
   readonly #directory: string
   readonly #incoming: string
   readonly #lock: FolderLock
+  readonly #fence: DirectoryFence | undefined
   readonly #running = new Set<Promise<unknown>>()
   readonly #closing = new AbortController()
   #incomingReady: Promise<void> | null = null
 
-  constructor(directory: string) {
+  constructor(directory: string, fence: DirectoryFence | undefined) {
+    this.#fence = fence
     this.location = pathToFileURL(directory).href
     this.#directory = directory
     this.#incoming = join(directory, INCOMING_FOLDER)
@@ -121,6 +126,7 @@ class DirectoryStore implements ObjectStore {
       if (names.length === 0) return
       await this.#prepareIncoming()
       for (const name of names) {
+        await this.#fence?.verify()
         await this.#lock.hold(() => this.#orMissing(fs.unlink(this.#path(name))))
         await this.#removeEmptyFolders(dirname(this.#path(name)))
       }
@@ -140,7 +146,7 @@ class DirectoryStore implements ObjectStore {
 
   async #run<Result>(operation: string, name: string, work: () => Promise<Result>): Promise<Result> {
     this.#closing.signal.throwIfAborted()
-    const running = work()
+    const running = this.#fence?.verify().then(work) ?? work()
     this.#running.add(running)
     try {
       return await running
@@ -161,6 +167,7 @@ class DirectoryStore implements ObjectStore {
     const temporary = join(this.#incoming, randomUUID())
     try {
       const info = await this.#fill(temporary, name, parts)
+      await this.#fence?.verify()
       await this.#publish(temporary, name, condition)
       return info
     } finally {

@@ -7,6 +7,7 @@ import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { ObjectStore, ObjectStores } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'
+import type { DirectoryFence } from '../directory-fence.ts'
 import type { SavedBreaker } from './circuit-breaker.ts'
 import { createDirectoryStore } from './directory-store.ts'
 import { EndpointGuard, GUARD_DEFAULTS, type GuardEvent, type GuardSettings } from './endpoint-guard.ts'
@@ -18,6 +19,7 @@ export type ObjectStoresOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly log?: Logger
+  readonly fence?: DirectoryFence
   /** For metrics. It also receives the events that are logged. */
   readonly onEvent?: (event: GuardEvent) => void
   readonly settings?: Partial<GuardSettings>
@@ -60,7 +62,7 @@ class Stores implements NodeObjectStores {
 
   async open(url: string): Promise<ObjectStore> {
     const place = parseObjectUrl(url)
-    if (place.kind === 'directory') return createDirectoryStore(place.directory)
+    if (place.kind === 'directory') return createDirectoryStore(place.directory, this.#options.fence)
     checkEndpoint(place, this.#options.endpoints)
     const driver = await DRIVERS[place.kind](place)
     const { location, prefix } = place

@@ -26,6 +26,7 @@ exitWithAncestors()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const post = (message: FromWorker): void => port.postMessage(message)
 let runtime: Runtime | null = null
+let stopping: Promise<void> | undefined
 let executor: Executor = () => assert.fail('the node has not started')
 /** Has a key session of its own, in which no ordered call waits. */
 let unorderedExecutor = executor
@@ -41,12 +42,15 @@ const lifecycle = {
     executor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
     unorderedExecutor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
     void node.failed.then((error) => post({ kind: 'failed', error: fieldsOf(error) }))
+    // Close the ports and release the directory, wherever it is now. `close()` reports a failure of this stop.
+    void runtime.fence.lost.then(() => Promise.allSettled([lifecycle.stop()]))
     // Flush the compile cache now. Node.js would write it only on a clean exit, and many applications never exit cleanly.
     setImmediate(flushCompileCache)
     const { redis, milvus, http } = runtime.endpoints
     return { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }
   },
-  stop: async (): Promise<void> => runtime?.stop(),
+  ownsDirectory: async (): Promise<boolean> => (await runtime?.fence.check()) === null,
+  stop: async (): Promise<void> => (stopping ??= runtime?.stop()),
   /** The thread ends itself, because termination inside a RocksDB call crashes the process. */
   exit: (): Promise<never> => process.exit(),
 }

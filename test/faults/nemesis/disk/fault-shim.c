@@ -113,7 +113,10 @@ static int judge_name(int at, const char *given) {
   if (control == NULL || control->name_errno == 0 || given == NULL) return 0;
   /* The process under test opens its files by absolute path. */
   if (at != AT_FDCWD && given[0] != '/') return 0;
-  return is_inside(given) ? judge(control->name_errno, 0) : 0;
+  /* It reaches engine and index files through a descriptor of their directory. */
+  int fd;
+  int inside = sscanf(given, "/proc/self/fd/%d/", &fd) == 1 ? is_watched(fd) : is_inside(given);
+  return inside ? judge(control->name_errno, 0) : 0;
 }
 
 #define FAILING(judged, call)   \

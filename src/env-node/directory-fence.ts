@@ -1,0 +1,58 @@
+/**
+ * Detects that the path of a locked data directory no longer leads to it. A lock protects a file, not its path, so another node
+ * may then own that path (docs/internals/design/directory-ownership.md).
+ *
+ * Failure model: a detected loss is permanent, even if the directory is moved back.
+ */
+import { type StorageError, storageError } from '../base/errors/errors.ts'
+import { type FileIdentity, identifyFile, isDisplaced, staleError } from './file-identity.ts'
+
+export class DirectoryFence {
+  readonly directory: string
+  readonly #files = new Map<string, FileIdentity>()
+  readonly #lost = Promise.withResolvers<StorageError>()
+  #loss: StorageError | null = null
+
+  constructor(directory: string) {
+    this.directory = directory
+  }
+
+  /** The files that must stay at their paths. Other threads check them directly. */
+  get files(): readonly FileIdentity[] {
+    return [...this.#files.values()]
+  }
+
+  /** The result of the checks so far. */
+  get isLost(): boolean {
+    return this.#loss !== null
+  }
+
+  /** Resolves when a check detects the loss. */
+  get lost(): Promise<StorageError> {
+    return this.#lost.promise
+  }
+
+  /** From now on, the directory is lost if this file or subdirectory is displaced. */
+  async watch(path: string): Promise<void> {
+    if (!this.#files.has(path)) this.#files.set(path, await identifyFile(path))
+  }
+
+  /** Resolves with the loss, or with null while this process owns the path. Never rejects. */
+  async check(): Promise<StorageError | null> {
+    for (const file of this.#files.values()) {
+      if (this.#loss !== null || !(await isDisplaced(file))) continue
+      this.#loss ??= storageError('dataDirectoryLost', {
+        message: `the data directory was deleted, moved or replaced while in use: ${file.path} is no longer the original`,
+        context: { directory: this.directory },
+      })
+      this.#lost.resolve(this.#loss)
+    }
+    return this.#loss
+  }
+
+  /** Call before accessing the directory by path. Rejects with ESTALE, which the storage layers handle as any disk error. */
+  async verify(): Promise<void> {
+    const loss = await this.check()
+    if (loss !== null) throw staleError(loss.message)
+  }
+}
