@@ -5,6 +5,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { PROJECT_ROOT } from './source-files.ts'
 
 export type PreviousRelease = {
@@ -12,6 +13,8 @@ export type PreviousRelease = {
   readonly commit: string
   /** The newest cluster version that it supports. */
   readonly clusterVersion: number
+  /** Tests of the release that are installed with it. */
+  readonly testPaths?: readonly string[]
 }
 
 export const RELEASE_0_1: PreviousRelease = {
@@ -28,6 +31,7 @@ export const RELEASE_0_4: PreviousRelease = {
   name: '0.4.0',
   commit: '827c83553879be3aabbe104c9817633c24c6d378',
   clusterVersion: 4,
+  testPaths: ['test/integration/api'],
 }
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [RELEASE_0_1, RELEASE_0_3, RELEASE_0_4]
 
@@ -35,19 +39,30 @@ const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', 
 const FETCH_TIMEOUT_MS = 120_000
 
 /** The entry point, to be run with Node. Installs the release on first use. */
-export function entryPointOf({ commit }: PreviousRelease): string {
-  const directory = join(PROJECT_ROOT, '.releases', commit.slice(0, 7))
-  if (!existsSync(directory)) install(commit, directory)
-  return join(directory, 'src/cli/main.js')
+export function entryPointOf(release: PreviousRelease): string {
+  return join(directoryOf(release), 'src/cli/main.js')
 }
 
-function install(commit: string, directory: string): void {
+/** Imports one of the release's modules. Installs the release on first use. */
+export function importFromRelease(release: PreviousRelease, path: string): Promise<unknown> {
+  return import(pathToFileURL(join(directoryOf(release), path)).href)
+}
+
+function directoryOf(release: PreviousRelease): string {
+  const directory = join(PROJECT_ROOT, '.releases', release.commit.slice(0, 7))
+  if (!existsSync(directory)) install(release, directory)
+  return directory
+}
+
+function install({ commit, testPaths = [] }: PreviousRelease, directory: string): void {
   requireCommit(commit)
   const staging = `${directory}.partial`
   rmSync(staging, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })
   const archive = join(staging, 'source.tar')
-  execFileSync('git', ['archive', '--output', archive, commit, ...RUNTIME_PATHS], { cwd: PROJECT_ROOT })
+  execFileSync('git', ['archive', '--output', archive, commit, ...RUNTIME_PATHS, ...testPaths], {
+    cwd: PROJECT_ROOT,
+  })
   execFileSync('tar', ['-xf', archive], { cwd: staging })
   rmSync(archive)
   // The native dependencies ship prebuilt binaries, so no install script is needed.

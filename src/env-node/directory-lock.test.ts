@@ -85,8 +85,10 @@ test('a worker thread holds the lock against other threads until it is terminate
       .then(({ lockDataDirectory }) => lockDataDirectory(workerData, process.pid))
       .then(() => parentPort.on('message', () => {}).postMessage('held'))`
   const worker = new Worker(script, { eval: true, workerData: directory })
+  t.after(() => worker.terminate())
   await once(worker, 'message')
-  await refusal(directory).finally(() => worker.terminate())
+  await refusal(directory)
+  await worker.terminate()
   ;(await lockDataDirectory(directory, process.pid)).release()
 })
 

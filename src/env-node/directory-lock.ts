@@ -52,9 +52,9 @@ export async function lockDataDirectory(
   const path = join(directory, LOCK_FILE)
   // Try SQLite's lock first. If a copy of an earlier release in this process holds it, closing a descriptor would drop it.
   const releasePosixLock = await takePosixLock(directory).catch((error: unknown) => {
-// SQLite reads the file only if it is not locked, and its contents do not matter.
-if ((error as { errcode?: unknown }).errcode !== SQLITE_NOTADB) throw error
-})
+    // SQLite reads the file only if it is not locked, and its contents do not matter.
+    if ((error as { errcode?: unknown }).errcode !== SQLITE_NOTADB) throw error
+  })
   releasePosixLock?.()
   const fence = new DirectoryFence(directory)
   await fence.watch(path)

@@ -6,7 +6,13 @@ import { type TestContext, test } from 'node:test'
 import { type Database, open } from '../../src/index.ts'
 import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import { listTree } from '../support/list-tree.ts'
-import { ANY_PORTS, isListening, runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+import {
+  ANY_PORTS,
+  isListening,
+  runHoldfast,
+  startNodeProcess,
+  temporaryDirectory,
+} from './holdfast-process.ts'
 
 const recursive = true
 const LOST = { code: 'dataDirectoryLost' }
@@ -25,7 +31,10 @@ test('an open directory stays locked after a copy, and holds every acknowledged 
   process.chdir(cwd)
   const db = await opening
   cpSync(join(dataDir, '.lock'), join(root, 'copy'))
-  assert.match((await runHoldfast(t, ['start', '--data-dir', dataDir, ...ANY_PORTS])).err, /dataDirectoryInUse/)
+  assert.match(
+    (await runHoldfast(t, ['start', '--data-dir', dataDir, ...ANY_PORTS])).err,
+    /dataDirectoryInUse/,
+  )
   const rows = await db.collections.create('rows', { dimension: 2 })
   await rows.insert([{ id: 1, vector: [1, 2] }])
   await rows.search([1, 2])
@@ -33,7 +42,10 @@ test('an open directory stays locked after a copy, and holds every acknowledged 
   renameSync(dataDir, moved)
   await assert.rejects(db.keys.set('k', 'refused'), LOST)
   await assert.rejects(db.keys.get('k'), LOST)
-  await waitFor('the port to close', async () => !(await isListening(db.endpoints.redis?.port ?? assert.fail())))
+  await waitFor(
+    'the port to close',
+    async () => !(await isListening(db.endpoints.redis?.port ?? assert.fail())),
+  )
   await db.close()
   assert(!existsSync(dataDir))
   const again = await openQuietly(t, moved)

@@ -6,8 +6,13 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
-import { withClients } from '../compatibility/fixtures/clients.ts'
-import { ARCHIVED, environmentOf, FIXTURES } from '../compatibility/fixtures/contents.ts'
+import { withClients, withRedis } from '../compatibility/fixtures/clients.ts'
+import { ARCHIVES, environmentOf, FIXTURES } from '../compatibility/fixtures/contents.ts'
+import {
+  ARTICLES_AT_END,
+  ARTICLES_AT_SNAPSHOT,
+  readArticles,
+} from '../compatibility/fixtures/format-4-data.ts'
 import {
   checkState,
   NOTES_AT_END,
@@ -56,23 +61,45 @@ for (const [fixture, contents] of Object.entries(FIXTURES)) {
   })
 }
 
-test('archive-1: the archive replays to the moment before its FLUSHALL', async (t) => {
-  const directory = await temporaryDirectory(t)
-  const fixture = join(import.meta.dirname, '../compatibility/fixtures/archive-1.tar.gz')
-  execFileSync('tar', ['-xzf', fixture, '-C', directory])
-  const [from, data] = [['--from', join(directory, 'store')], join(directory, 'restored')]
-  const options = { environment: environmentOf(ARCHIVED) }
-  const history = await runHoldfast(t, ['backup', 'history', ...from], options)
-  const at =
-    [...history.out.matchAll(/FLUSHALL +(\S+)/g)].at(-1)?.[1] ?? assert.fail(history.out + history.err)
-  const { code, err } = await runHoldfast(
-    t,
-    ['backup', 'restore', ...from, '--data-dir', data, '--at', at],
-    options,
-  )
-  assert.equal(code, 0, err)
-  await startNodeProcess(t, data, [], options)
-  await ARCHIVED.check(data)
+for (const [name, contents] of Object.entries(ARCHIVES))
+  test(`${name}: the archive replays to the moment before its FLUSHALL`, async (t) => {
+    const directory = await temporaryDirectory(t)
+    const fixture = join(import.meta.dirname, `../compatibility/fixtures/${name}.tar.gz`)
+    execFileSync('tar', ['-xzf', fixture, '-C', directory])
+    const [from, data] = [['--from', join(directory, 'store')], join(directory, 'restored')]
+    const options = { environment: environmentOf(contents) }
+    const history = await runHoldfast(t, ['backup', 'history', ...from], options)
+    const at =
+      [...history.out.matchAll(/FLUSHALL +(\S+)/g)].at(-1)?.[1] ?? assert.fail(history.out + history.err)
+    const { code, err } = await runHoldfast(
+      t,
+      ['backup', 'restore', ...from, '--data-dir', data, '--at', at],
+      options,
+    )
+    assert.equal(code, 0, err)
+    await startNodeProcess(t, data, [], options)
+    await contents.check(data)
+  })
+
+test('format-4: the snapshot is restored and the export is imported', async (t) => {
+  const data = await extract(t, 'format-4', 'data')
+  await startNodeProcess(t, data)
+  for (const command of [
+    'snapshot restore articles base --to restored --to-database library',
+    `import ${await extract(t, 'format-4', 'export')} --collection imported`,
+  ]) {
+    const { code, err } = await runHoldfast(t, [
+      ...command.split(' '),
+      '--database=library',
+      '--data-dir',
+      data,
+    ])
+    assert.equal(code, 0, err)
+  }
+  await withRedis(data, {}, async (redis) => {
+    assert.deepEqual(await readArticles(redis, 'restored'), ARTICLES_AT_SNAPSHOT)
+    assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
+  })
 })
 
 test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {

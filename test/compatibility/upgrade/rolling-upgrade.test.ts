@@ -2,8 +2,15 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'
-import { PREVIOUS_RELEASES, type PreviousRelease, RELEASE_0_1 } from '../../../tools/previous-release.ts'
+import { connect } from '../../../src/index.ts'
+import {
+  importFromRelease,
+  PREVIOUS_RELEASES,
+  type PreviousRelease,
+  RELEASE_0_1,
+} from '../../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
+import { LibraryLoad } from './library-load.ts'
 import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
 import { createCollection, exerciseVersion1, UpgradeLoad } from './upgrade-load.ts'
 
@@ -36,8 +43,9 @@ async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Pr
   )
   await withClients(n1.directory, (_redis, milvus) => createCollection(milvus))
   const loads = nodes.map((node) => new UpgradeLoad(node, previous.clusterVersion >= 3))
-  const stop = (): Promise<unknown> => Promise.all(loads.map((load) => load.stop()))
-  const progress = (): Promise<unknown> => Promise.all(loads.map((load) => load.progress()))
+  const all = [...loads, ...(await startLibraryLoads(previous, nodes))]
+  const stop = (): Promise<unknown> => Promise.all(all.map((load) => load.stop()))
+  const progress = (): Promise<unknown> => Promise.all(all.map((load) => load.progress()))
   t.after(stop)
   await progress()
   return {
@@ -68,6 +76,21 @@ async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Pr
         )
     },
   }
+}
+
+/** Each release's client runs on the whole cluster, and on the one node that runs the other release for longest. */
+async function startLibraryLoads(
+  previous: PreviousRelease,
+  nodes: LoadedCluster['nodes'],
+): Promise<readonly LibraryLoad[]> {
+  if (previous.clusterVersion < 4) return []
+  const released = (await importFromRelease(previous, 'src/index.ts')) as { connect: typeof connect }
+  return [
+    new LibraryLoad(released.connect, 'previous_on_all', nodes),
+    new LibraryLoad(released.connect, 'previous_on_first', [nodes[0]]),
+    new LibraryLoad(connect, 'current_on_all', nodes),
+    new LibraryLoad(connect, 'current_on_last', [nodes[2]]),
+  ]
 }
 
 async function versionOf(node: UpgradeNode): Promise<number | undefined> {
