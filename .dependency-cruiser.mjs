@@ -31,6 +31,20 @@ const may = {
 /** Node's modules that compute and do nothing else. */
 const PURE_NODE_MODULES = '^(node:)?(assert|buffer|zlib|crypto|util)(/|$)'
 
+/** The modules of src/milvus with the rules, plans and values that the library shares. */
+const SHARED_WITH_MILVUS = [
+  'consistency',
+  'data-types',
+  'order-by',
+  'output-fields',
+  'properties',
+  'read-plans',
+  'schema-rules',
+  'status',
+  'timestamps',
+  'json/(bad-value|exact-json|scalar-values|stored-values|value-columns|vector-values)',
+]
+
 const from = (layer) => ({ path: `^src/${layer}/`, pathNot: '[.]test[.]ts$' })
 const ban = (name, comment, fromWhere, toWhere) => ({
   name,
@@ -63,6 +77,23 @@ export default {
         pathNot: `^src/((${Object.keys(may).join('|')})/|index[.]ts$)`,
       },
       {},
+    ),
+    ban(
+      'api-without-milvus',
+      'the library calls the collection service, and knows no Milvus message or method',
+      from('(api|library)'),
+      {
+        path: '^src/(server/vector/)?milvus/',
+        pathNot: `^src/milvus/(${SHARED_WITH_MILVUS.join('|')})[.]ts$`,
+      },
+    ),
+    ban(
+      'service-below-milvus',
+      'Milvus methods call the collection service, never the reverse',
+      from('server/vector/(service|search|collections)'),
+      {
+        path: '^src/(server/vector/milvus/|milvus/messages[.]ts$)',
+      },
     ),
     ban(
       'io-behind-env',

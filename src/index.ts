@@ -43,6 +43,7 @@ export type {
 } from './api/api.ts'
 export type { AtomicOperation, CommitResult, Revision } from './api/atomic-types.ts'
 export type {
+  ExplainOptions,
   FieldType,
   Json,
   NewRowOf,
@@ -51,6 +52,7 @@ export type {
   TypedCollection,
   TypedOptions,
 } from './api/schema-types.ts'
+export type { Explanation } from './api/value-types.ts'
 export type {
   GarbageReport,
   RestoreInfo,

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { METHODS } from '../src/server/vector/milvus/method-table.ts'
-import { METHOD_PRIVILEGES } from '../src/server/vector/milvus/rbac/method-privileges.ts'
 import { EXTENSION_METHODS } from '../src/server/vector/milvus/row-ids.ts'
+import { METHOD_PRIVILEGES } from '../src/server/vector/service/method-privileges.ts'
 import { PAGE, renderPrivilegesPage } from './generate-privilege-reference.ts'
 
 test('every method has a declared privilege', () => {
   assert.deepEqual(
     [...METHOD_PRIVILEGES.keys()].toSorted(),
-    [...METHODS.keys(), ...EXTENSION_METHODS.keys()].toSorted(),
+    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows'].toSorted(),
   )
 })
 

@@ -32,6 +32,8 @@ const VALID_FILES: Readonly<Record<string, string>> = {
     "import { readFileSync } from 'node:fs'\nimport { z } from 'zod'\nimport type { Clock } from '../env/clock.ts'\nexport const disk = (c: Clock) => [readFileSync, z, c]\n",
   'src/cli/main.ts':
     "import { disk } from '../env-node/disk.ts'\nimport { node } from '../server/node.ts'\nexport const main = [disk, node]\n",
+  'src/milvus/messages.ts': "import '../base/ids.ts'\n",
+  'src/server/vector/milvus/method.ts': "import '../../../milvus/messages.ts'\n",
   'sim/main.ts': "import { node } from '../src/server/node.ts'\nexport const sim = node\n",
 }
 
@@ -49,6 +51,9 @@ const VIOLATIONS: readonly (readonly [string, string, string])[] = [
   ['layer-redis', 'src/redis/resp.ts', "import '../env/random.ts'"],
   ['layer-server', 'src/server/node.ts', "import '../env-node/disk.ts'"],
   ['layer-env-node', 'src/env-node/disk.ts', "import '../kv/keyspace.ts'"],
+  ['api-without-milvus', 'src/api/rows.ts', "import '../milvus/messages.ts'"],
+  ['api-without-milvus', 'src/api/rows.ts', "import '../server/vector/milvus/method.ts'"],
+  ['service-below-milvus', 'src/server/vector/service/call.ts', "import '../milvus/method.ts'"],
   ['known-layer', 'src/utils/helpers.ts', "import '../base/ids.ts'"],
   [
     'io-behind-env',

@@ -9,9 +9,9 @@ import { Buffer } from 'node:buffer'
 import { StorageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import { PermissionDenied, type Status } from '../../src/milvus/status.ts'
-import type { CommitRequest, CommitResult } from '../../src/server/vector/milvus/atomic-commit.ts'
-import type { MilvusService } from '../../src/server/vector/milvus/milvus-service.ts'
-import { REQUEST_ID_HEADER } from '../../src/server/vector/milvus/request-tags.ts'
+import type { RunningNode } from '../../src/server/node-options.ts'
+import type { CommitRequest, CommitResult } from '../../src/server/vector/service/atomic-commit.ts'
+import { REQUEST_ID_HEADER } from '../../src/server/vector/service/request-tags.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { SimNode } from './sim-node.ts'
@@ -63,7 +63,7 @@ export class MilvusClient {
       [REQUEST_ID_HEADER]: requestId,
       authorization: this.#authorization,
     }
-    return this.#send(node, (milvus) =>
+    return this.#send(node, ({ milvus }) =>
       milvus
         .call(method, request, (name) => headers[name])
         .then(
@@ -78,14 +78,14 @@ export class MilvusClient {
 
   /** Sends an atomic commit as the root user. */
   commit(node: SimNode, request: CommitRequest): Promise<MilvusAnswer<CommitResult>> {
-    return this.#send<CommitResult>(node, (milvus) =>
-      milvus.commit(request).then((reply) => ({ kind: 'done', reply }), readCommitError),
+    return this.#send<CommitResult>(node, ({ collections }) =>
+      collections.commit(request).then((reply) => ({ kind: 'done', reply }), readCommitError),
     )
   }
 
   #send<Reply>(
     { running, clock: process }: SimNode,
-    execute: (milvus: MilvusService) => Promise<MilvusAnswer<Reply>>,
+    execute: (node: RunningNode) => Promise<MilvusAnswer<Reply>>,
   ): Promise<MilvusAnswer<Reply>> {
     if (running === null || process === null)
       return Promise.resolve({ kind: 'refused', text: 'the node is not serving' })
@@ -104,7 +104,7 @@ export class MilvusClient {
         })
       }
       process.setTimer(this.#latencyMs(), () => {
-        execute(running.milvus).then(answer).catch(reject)
+        execute(running).then(answer).catch(reject)
       })
     })
   }

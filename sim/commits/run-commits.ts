@@ -5,12 +5,11 @@
 import assert from 'node:assert/strict'
 import { slotOf } from '../../src/kv/slot.ts'
 import { PermissionDenied } from '../../src/milvus/status.ts'
-import type { RowRequest } from '../../src/server/vector/milvus/atomic-commit.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'
-import { commandsOnly } from '../workloads/document-messages.ts'
-import { createRequest, deleteWhereRequest, writeRequest } from '../workloads/row-messages.ts'
+import { commandsOnly, deleteChange, upsertChange } from '../workloads/document-messages.ts'
+import { createRequest } from '../workloads/row-messages.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 
@@ -59,13 +58,10 @@ async function replaceDocuments({ cluster, settle }: Scenario, random: SimRandom
 }
 
 async function checkGrants({ cluster, settle }: Scenario, random: SimRandom): Promise<void> {
-  const { access, milvus } = random.pick(cluster.nodes).running ?? assert.fail('the node serves')
+  const { access, milvus, collections } = random.pick(cluster.nodes).running ?? assert.fail('the node serves')
   const shape = { shardCount: 1, isKeyed: false, isAutoId: false }
   await settle('a collection is created', milvus.execute('CreateCollection', createRequest(GUARDED, shape)))
-  const rows = [
-    { method: 'Delete', request: deleteWhereRequest(GUARDED, 'id in [1]') },
-    { method: 'Upsert', request: writeRequest(GUARDED, '', [[2, 1]]) },
-  ] as RowRequest[]
+  const rows = [deleteChange(GUARDED, 'id in [1]'), upsertChange(GUARDED, [[2, 1]])]
   const scope = { objectType: 'Collection', database: 'default', objectName: GUARDED, grantor: 'root' }
   const grants = rows.filter(() => random.chance(0.5)).map(({ method }) => ({ ...scope, privilege: method }))
   const origin = { protocol: 'milvus', address: '' } as const
@@ -76,7 +72,7 @@ async function checkGrants({ cluster, settle }: Scenario, random: SimRandom): Pr
   await settle('the user is created', granted)
   const login = await settle('the user logs in', Promise.resolve(access.authenticate('writer', '', origin)))
   assert(login.kind === 'accepted')
-  const commit = milvus.commit({ ...commandsOnly(), rows }, () => undefined, { principal: login.principal })
+  const commit = collections.commit({ ...commandsOnly(), rows }, { principal: login.principal })
   const outcome = await settle('the user commits', commit).catch((error: unknown) => {
     if (!(error instanceof PermissionDenied)) throw error
     return { kind: 'denied' }

@@ -38,7 +38,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'deletion-overlooks-new-rows',
     source: 'a delete by filter finds its rows with a read that may be stale',
-    edits: [edit('src/server/vector/milvus/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
+    edits: [edit('src/server/vector/service/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
   },
   {
     name: 'restart-forgets-a-piece',
@@ -160,13 +160,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'strong-read-goes-by-an-old-catalog',
     source: 'Holdfast: a read returns the newest rows of the collection that previously had the name',
-    edits: [
-      edit(
-        'src/server/vector/milvus/read-rows.ts',
-        ' && !mustBeFresh(known, decodeConsistency(request))',
-        '',
-      ),
-    ],
+    edits: [edit('src/server/vector/service/read-rows.ts', ' && !mustBeFresh(known, consistency)', '')],
   },
   {
     name: 'filtered-delete-is-unguarded',

@@ -153,12 +153,12 @@ test('a backup never contains a partial atomic commit', async () => {
   await backUp(old, nodeAt(old, 0))
   assert(documents.oracle.committed > committed, 'commits continued during the backup')
   const next = await restoredCluster(bucket, (await manifests(old, bucket))[0] ?? assert.fail(), 1)
-  const { milvus } = nodeAt(next, 0).running ?? assert.fail()
+  const { milvus, collections } = nodeAt(next, 0).running ?? assert.fail()
   const [keys, found] = await driveUntilSettled(
     next.scheduler,
     async () =>
       [
-        await milvus.commit(READ_KEYS),
+        await collections.commit(READ_KEYS),
         await milvus.execute('Query', queryRequest('documents_1', null)),
       ] as const,
   )

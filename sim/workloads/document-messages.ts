@@ -1,7 +1,9 @@
 /** The atomic commits of the document workload (checkers/document-oracle.ts). */
+
 import type { Reply } from '../../src/kv/reply.ts'
+import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest, RowRequest } from '../../src/server/vector/milvus/atomic-commit.ts'
+import type { CommitRequest, RowRequest } from '../../src/server/vector/service/atomic-commit.ts'
 import {
   DOCUMENTS,
   IDS_PER_DOCUMENT,
@@ -10,7 +12,8 @@ import {
   NO_VERSION,
   rowsOfVersion,
 } from '../checkers/document-oracle.ts'
-import { type CollectionShape, createRequest, deleteWhereRequest, writeRequest } from './row-messages.ts'
+import { type CollectionShape, createRequest, writeRequest } from './row-messages.ts'
+import type { Row } from './row-model.ts'
 
 export const DOCUMENT_TAG = 'documents'
 export const JOBS_KEY = `{${DOCUMENT_TAG}}jobs`
@@ -30,6 +33,25 @@ export function commandsOnly(...commands: readonly (readonly string[])[]): Commi
   return { checks: [], rows: [], commands: commands.map((args) => internalCommand(args)), tag: null }
 }
 
+export function deleteChange(name: string, expression: string): RowRequest {
+  return {
+    method: 'Delete',
+    db_name: '',
+    collection_name: name,
+    filter: () => ({ expression, values: new Map() }),
+  }
+}
+
+export function upsertChange(name: string, rows: readonly Row[]): RowRequest {
+  const message = writeRequest(name, '', rows) as WriteRequest
+  return {
+    method: 'Upsert',
+    db_name: '',
+    collection_name: name,
+    rows: rows.length === 0 ? null : (schema, rules) => decodeRows(schema, message, rules),
+  }
+}
+
 export function replaceRequest(name: string, job: Job, revision: number): CommitRequest {
   const { document, serial, previous } = job
   const filter = `id >= ${document * IDS_PER_DOCUMENT} and id < ${(document + 1) * IDS_PER_DOCUMENT}`
@@ -39,10 +61,7 @@ export function replaceRequest(name: string, job: Job, revision: number): Commit
       ['rpush', JOBS_KEY, [document, serial, previous].join()],
     ),
     checks: [{ key: documentKey(document), revision }],
-    rows: [
-      { method: 'Delete', request: deleteWhereRequest(name, filter) },
-      { method: 'Upsert', request: writeRequest(name, '', rowsOfVersion(document, serial)) },
-    ] as RowRequest[],
+    rows: [deleteChange(name, filter), upsertChange(name, rowsOfVersion(document, serial))],
   }
 }
 

@@ -9,6 +9,7 @@ import type {
 import type { AtomicOperation, Revision } from './atomic-types.ts'
 import type {
   IfDates,
+  Indexes,
   Json,
   OrderBy,
   Selection,
@@ -217,7 +218,7 @@ type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 export interface Collections {
   /**
    * Creates, indexes and loads a collection with a column for each field of `schema`. If it exists, checks it against
-   * the options and adds the optional fields that it lacks.
+   * the options and adds the optional fields and the indexes that it lacks.
    */
   create<const O extends TypedOptions>(name: string, options: O): Promise<TypedCollection<O>>
   /** @deprecated A Date in `R` is returned as a string. Declare the field as `'date'` in `schema`, or as a string in `R`. */
@@ -238,7 +239,7 @@ export interface Collections {
 }
 
 /** A read sees every write that resolved before it started. */
-export interface Collection<R extends object = Row> {
+export interface Collection<R extends object = Row> extends Indexes {
   readonly name: string
   /** Resolves with the primary keys. A row replaces any row with the same key. */
   insert(rows: readonly R[]): Promise<Id[]>

@@ -1,6 +1,7 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 import type {
   CollectionOptions,
+  Explanation,
   Filter,
   Hit,
   HybridSearchOptions,
@@ -83,6 +84,23 @@ export type OrderBy<Name extends string = string> = {
   readonly [Key in Name | `${Name}[${string}]`]?: 'asc' | 'desc'
 }
 
+/** The options of `query`, or those of `search` with its query in `search`. */
+export type ExplainOptions<Name extends string = string> = SearchOptions & {
+  readonly orderBy?: OrderBy<Name>
+  readonly search?: SearchQuery
+}
+
+/** The scalar indexes of a collection. An index is named by its field or JSON path, written as in a filter. */
+export interface Indexes<Name extends string = string> {
+  /** Has no effect if the index exists. The primary key needs no index. */
+  createIndex(field: Name | `${Name}[${string}]`): Promise<void>
+  /** Has no effect if the index does not exist. */
+  dropIndex(field: string): Promise<void>
+  listIndexes(): Promise<string[]>
+  /** Runs a query or search, and reports how it found its rows. */
+  explain(options: ExplainOptions<Name>): Promise<Explanation>
+}
+
 /** Selects rows by primary key or by filter. */
 export type Selection<Key> = readonly Key[] | (Filter & { readonly filter: string })
 
@@ -96,7 +114,7 @@ type Hits<O extends TypedOptions, Name> = Hit<Selected<O, NoInfer<Name>>, IdOf<O
 type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
 
 /** A `Collection` whose rows, keys and field names the compiler checks against the options `O`. */
-export interface TypedCollection<O extends TypedOptions> {
+export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf<O>> {
   readonly name: string
   insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
   upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>

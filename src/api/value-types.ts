@@ -23,6 +23,8 @@ export type CollectionOptions = {
   readonly metric?: 'COSINE' | 'IP' | 'L2'
   /** The type of the `id` field; with `auto`, Holdfast assigns integers. Default: `integer`. */
   readonly id?: 'integer' | 'string' | 'auto'
+  /** The fields and JSON paths to index, written as in a filter: `['tenant', 'meta["source"]']`. */
+  readonly indexes?: readonly string[]
   /** Keeps the original vectors in files instead of memory. Default: the existing collection's setting, or false. */
   readonly onDisk?: boolean
   /**
@@ -67,3 +69,15 @@ export type HybridSearchOptions = QueryOptions & {
 
 /** `score` is a similarity for COSINE, IP and BM25, and the squared distance for L2. */
 export type Hit<R = Row, Key = Id> = { readonly id: Key; readonly score: number; readonly row: R }
+
+/** How a read found its rows. Fields and JSON paths are written as in a filter. */
+export type Explanation = {
+  /** `scan` if the read tested every row of the collection, or of a part of it. */
+  readonly access: 'index' | 'scan'
+  /** The fields whose indexes the read used. */
+  readonly indexes: readonly string[]
+  /** The number of rows that the read tested, sorted or scored. */
+  readonly rowsExamined: number
+  /** The fields of the filter and the order that have no index, although one could serve them. */
+  readonly unindexed: readonly string[]
+}

@@ -65,6 +65,10 @@ function createCollection(thread: Transport, name: string, decode: RowDecoder | 
       return hits(thread.call('hybridSearch', name, queries.map(trim), options), options)
     },
     delete: (rows) => thread.call('delete', name, rows),
+    createIndex: (field) => thread.call('createIndex', name, field),
+    dropIndex: (field) => thread.call('dropIndex', name, field),
+    listIndexes: () => thread.call('listIndexes', name),
+    explain: (options) => thread.call('explain', name, options),
     load: () => thread.call('load', name),
   }
 }

@@ -12,16 +12,14 @@ import type { GrpcMetadata } from '../env-node/grpc-service.ts'
 import type { Rows } from '../vector/column.ts'
 import type { CollectionSchemaMessage } from './messages.ts'
 import { decodeQuery, type QueryRequestMessage } from './query-request.ts'
+import type { HybridSearchRequest, SearchPlan, SearchRequest } from './read-plans.ts'
 import { decodeRows, type WriteRequest } from './rows-decoder.ts'
 import { encodeCount, encodeRows } from './rows-encoder.ts'
 import { type CollectionDefinition, decodeSchema, encodeSchema } from './schema-codec.ts'
 import {
   decodeHybridSearch,
   decodeSearch,
-  type HybridSearchRequest,
   type HybridSearchRequestMessage,
-  type SearchPlan,
-  type SearchRequest,
   type SearchRequestMessage,
 } from './search-request.ts'
 import { encodeSearchResults, type SearchResultDataMessage } from './search-results.ts'

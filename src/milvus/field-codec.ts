@@ -17,14 +17,11 @@ import {
 import { isDataType, SCALAR_KEYS, type ScalarType, typeName } from './data-types.ts'
 import type { FieldSchemaMessage, KeyValue, ValueFieldMessage } from './messages.ts'
 import { checkFlags } from './properties.ts'
-import { type FailureKind, MilvusError } from './status.ts'
+import { checkFieldName, MAX_CAPACITY_MAX, MAX_LENGTH_MAX } from './schema-rules.ts'
+import { MilvusError } from './status.ts'
 import { decodeTextSettings, encodeTextSettings } from './text-schema.ts'
 import { formatTimestamp, isTimestamp, parseTimestamp } from './timestamps.ts'
 import { wellKnownTextProblem } from './well-known-text.ts'
-
-const NAME_CHARS_MAX = 255
-const MAX_LENGTH_MAX = 65_535
-const MAX_CAPACITY_MAX = 4_096
 
 const DESCRIPTION_PROPERTY = 'field.description'
 const INTERPRETED_PARAMETERS: ReadonlySet<string> = new Set([
@@ -48,14 +45,6 @@ const ELEMENT_TYPES: ReadonlySet<number> = new Set([
   DataType.varChar,
 ])
 
-/** The keywords of filter expressions. */
-const KEYWORDS: ReadonlySet<string> = new Set(
-  ['like', 'exists', 'and', 'or', 'not', 'in', 'is', 'null', 'true', 'false'].flatMap((word) => [
-    word,
-    word.toUpperCase(),
-  ]),
-)
-
 export const INT_RANGES: Readonly<Record<number, readonly [number, number]>> = {
   [DataType.int8]: [-128, 127],
   [DataType.int16]: [-32_768, 32_767],
@@ -64,9 +53,7 @@ export const INT_RANGES: Readonly<Record<number, readonly [number, number]>> = {
 
 export function decodeField(message: FieldSchemaMessage, id: number): Field {
   const { name, data_type: type } = message
-  checkName('field', name, 'fieldNameInvalid')
-  if (KEYWORDS.has(name))
-    throw new MilvusError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
+  checkFieldName(name)
   if (!isDataType(type)) throw invalid(name, `has the type ${typeName(type)}, which is not supported`)
   const isArray = type === DataType.array
   const elementType = isArray ? elementTypeOf(message) : null
@@ -158,26 +145,6 @@ export function withDefaultInZone(message: FieldSchemaMessage, zone: string): Fi
   const text = message.data_type === DataType.timestamptz ? message.default_value?.string_data : undefined
   const time = text === undefined ? null : parseTimestamp(text, zone)
   return time === null ? message : { ...message, default_value: { timestamptz_data: String(time) } }
-}
-
-/** Validates the name of a collection, alias or field. */
-export function checkName(what: string, name: string, kind: FailureKind): void {
-  if (name === '') throw new MilvusError(kind, `a ${what} needs a name`)
-  if (name.length > NAME_CHARS_MAX)
-    throw new MilvusError(kind, `a ${what} name is limited to ${NAME_CHARS_MAX} characters: '${name}'`)
-  if (!/^[A-Za-z_]\w*$/.test(name))
-    throw new MilvusError(
-      kind,
-      `'${name}' is not a valid ${what} name: use letters, digits and underscores, and do not start with a digit`,
-    )
-}
-
-export function checkPartitionName(name: string): void {
-  if (/^\w[\w-]{0,254}$/.test(name)) return
-  throw new MilvusError(
-    'parameterInvalid',
-    `'${name}' is not a valid partition name: use up to ${NAME_CHARS_MAX} letters, digits, _ and -, and do not start with -`,
-  )
 }
 
 function checkKeys(field: Field): void {

@@ -8,6 +8,8 @@ import { typeName } from './data-types.ts'
 import type { Parameters } from './parameters.ts'
 import { MilvusError } from './status.ts'
 
+type Refusal = (what: string) => Error
+
 const KEYS_MAX = 16
 const TEXT_CHARS_MAX = 4_096
 /** Commas and colons inside quotes belong to a JSON key. */
@@ -16,14 +18,19 @@ const PART = /(?:"[^"]*"|'[^']*'|[^:])+/g
 
 /** Returns an empty list if the request specifies no order. */
 export function decodeOrderBy(schema: Schema, parameters: Parameters): readonly OrderKey[] {
-  const text = parameters.text('order_by_fields') ?? ''
+  return parseOrderBy(schema, parameters.text('order_by_fields') ?? '', 'order_by_fields')
+}
+
+/** Errors name the caller's `option`. */
+export function parseOrderBy(schema: Schema, text: string, option: string): readonly OrderKey[] {
+  const invalid: Refusal = (what) => new MilvusError('parameterInvalid', `${option} ${what}`)
   if (text.length > TEXT_CHARS_MAX) throw invalid(`is limited to ${TEXT_CHARS_MAX} characters`)
   const items = (text.match(ITEM) ?? []).filter((item) => item.trim() !== '')
   if (items.length > KEYS_MAX) throw invalid(`is limited to ${KEYS_MAX} fields`)
-  return items.map((item) => decodeKey(schema, item))
+  return items.map((item) => decodeKey(schema, item, invalid))
 }
 
-function decodeKey(schema: Schema, item: string): OrderKey {
+function decodeKey(schema: Schema, item: string, invalid: Refusal): OrderKey {
   const [name = '', ...options] = (item.match(PART) ?? []).map((part) => part.trim())
   const [direction = 'asc', nulls, ...rest] = options.map((option) => option.toLowerCase())
   if (
@@ -34,7 +41,7 @@ function decodeKey(schema: Schema, item: string): OrderKey {
     throw invalid(
       `has '${item}'; write field, field:asc or field:desc, optionally followed by :nulls_first or :nulls_last`,
     )
-  const { field, path } = resolve(schema, name)
+  const { field, path } = resolveFieldPath(schema, name, invalid)
   const isJson = field.type === DataType.json
   if (isJson && path.length === 0) throw invalid(`needs a key of the JSON field '${name}': ${name}["key"]`)
   if (isVector(field.type) || field.type === DataType.array || field.type === DataType.geometry)
@@ -49,7 +56,12 @@ function decodeKey(schema: Schema, item: string): OrderKey {
   }
 }
 
-function resolve(schema: Schema, name: string): ReturnType<typeof findField> {
+/** Resolves a field or JSON path that is written as in a filter. */
+export function resolveFieldPath(
+  schema: Schema,
+  name: string,
+  invalid: Refusal,
+): ReturnType<typeof findField> {
   try {
     const syntax = parseSyntax(name, new Map())
     if (syntax?.kind !== 'name') throw invalid(`has '${name}', which is not a field`)
@@ -58,8 +70,4 @@ function resolve(schema: Schema, name: string): ReturnType<typeof findField> {
     if (!(error instanceof FilterError)) throw error
     throw invalid(`has '${name}': ${error.message}`)
   }
-}
-
-function invalid(what: string): MilvusError {
-  return new MilvusError('parameterInvalid', `order_by_fields ${what}`)
 }

@@ -65,3 +65,17 @@ export function withPrimaryKey(schema: Schema, output: OutputFields): OutputFiel
   const key = fields.find(({ isPrimaryKey }) => isPrimaryKey)
   return { ...output, fields, names: key === undefined ? output.names : [key.name, ...output.names] }
 }
+
+const COUNT = /^count\(\s*\*\s*\)$/i
+
+/** The output of a query. Null for `count(*)`. */
+export function resolveQueryOutput(
+  schema: Schema,
+  asked: readonly string[],
+  time: TimeFormat,
+): OutputFields | null {
+  if (!asked.some((name) => COUNT.test(name)))
+    return { ...withPrimaryKey(schema, resolveOutputFields(schema, asked)), time }
+  if (asked.length === 1) return null
+  throw new MilvusError('parameterInvalid', 'count(*) cannot be returned together with fields')
+}

@@ -7,12 +7,12 @@ import { isUtf8 } from 'node:buffer'
 import type { Column } from '../vector/column.ts'
 import { DataType, type Field, vectorBytes } from '../vector/schema.ts'
 import { typeName } from './data-types.ts'
+import { QUERY_TEXTS_BYTES_MAX } from './read-plans.ts'
 import { MilvusError } from './status.ts'
 import { joinBytes } from './texts.ts'
 import { findNotFinite, sortSparse, wrongDimension } from './vector-decoder.ts'
 
 const QUERIES_MAX = 16_384
-const QUERY_TEXTS_BYTES_MAX = 1024 * 1024
 
 export type PlaceholderGroup = {
   readonly placeholders: readonly { readonly type: number; readonly values: readonly Uint8Array[] }[]

@@ -1,39 +1,10 @@
 /** Decodes the ranker, which fuses the hits of a hybrid search into one list. */
 import type { KeyValue } from './messages.ts'
 import type { Parameters } from './parameters.ts'
+import { type Ranker, RRF_K_DEFAULT } from './read-plans.ts'
 import { MilvusError } from './status.ts'
 
-const RRF_K_DEFAULT = 60
 const RRF_K_MAX = 16_384
-
-export const SCORE_MODES = ['max', 'sum', 'avg'] as const
-export type ScoreMode = (typeof SCORE_MODES)[number]
-
-/** A curve whose value is 1 within `offset` of `origin`, and falls to `decay` at a further distance of `scale`. */
-export type DecayCurve = {
-  readonly shape: 'gauss' | 'exp' | 'linear'
-  readonly origin: number
-  readonly scale: number
-  readonly offset: number
-  readonly decay: number
-}
-
-export type Ranker =
-  /**
-   * Combines a hit's similarities from all searches by `scoreMode`, and multiplies the result by the decay curve at the
-   * value of `field`.
-   */
-  | {
-      readonly kind: 'decay'
-      readonly field: number
-      readonly curve: DecayCurve
-      readonly scoreMode: ScoreMode
-      readonly isNormalized: boolean
-    }
-  /** Reciprocal rank fusion: the sum of 1 / (k + rank). */
-  | { readonly kind: 'rrf'; readonly k: number }
-  /** The weighted sum of the scores, which are first mapped to 0…1 if `isNormalized`. */
-  | { readonly kind: 'weighted'; readonly weights: readonly number[]; readonly isNormalized: boolean }
 
 type RankerRequest = {
   readonly strategy: string

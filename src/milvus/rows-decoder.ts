@@ -58,15 +58,25 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
   const { num_rows: count } = request
   if (count === 0) throw new MilvusError('parameterInvalid', 'the request has no rows (num_rows is 0)')
   const given = messagesByField(schema, request.fields_data)
+  const reserved = rules.allowsHiddenValues === true ? { ...schema, fields: [] } : schema
+  return assembleRows(schema, given, count, rules, (field, message) =>
+    decodeColumn(reserved, field, withEmptyAsNull(field, message), count, rules.timeZone),
+  )
+}
+
+/** Builds rows from the input of each `given` field, fills in the omitted fields, and enforces the rules and size limits. */
+export function assembleRows<Input>(
+  schema: Schema,
+  given: ReadonlyMap<number, Input>,
+  count: number,
+  rules: WriteRules,
+  toColumn: (field: Field, input: Input) => Column | null,
+): Rows {
   checkSize(schema, given, count)
   const columns = new Map<number, Column>()
-  const reserved = rules.allowsHiddenValues === true ? { ...schema, fields: [] } : schema
   for (const field of schema.fields) {
-    const message = given.get(field.id)
-    const column =
-      message === undefined
-        ? null
-        : decodeColumn(reserved, field, withEmptyAsNull(field, message), count, rules.timeZone)
+    const input = given.get(field.id)
+    const column = input === undefined ? null : toColumn(field, input)
     if (field.isAutoId && column !== null && rules.autoId === 'refused')
       throw refusal(field, 'is generated (autoID); omit it')
     if (field.bm25 !== undefined && column !== null)
@@ -145,7 +155,11 @@ function decodeColumn(
         ? `takes vectors of dim ${field.dimension}; received ${values.length} vectors for ${validCount} rows`
         : `has ${values.length} values for ${validCount} rows`,
     )
-  if (validCount === count) return values
+  return validCount === count ? values : withNullRows(field, values, valid)
+}
+
+/** Expands `values` to one for each byte of `valid`, if the field accepts nulls. */
+export function withNullRows(field: Field, values: Column, valid: Uint8Array): Column {
   if (!field.isNullable && field.defaultValue === null)
     throw refusal(field, `cannot be null, as in row ${valid.indexOf(0)}; give it a value`)
   return spreadColumn(field, values, valid)

@@ -10,7 +10,7 @@ import { resolveOutputFields } from './output-fields.ts'
 import { packInts, packLongs, packNumbers } from './packed.ts'
 import { decodeRows, type WriteRules } from './rows-decoder.ts'
 import { encodeRows } from './rows-encoder.ts'
-import { makeDynamicField } from './schema-codec.ts'
+import { makeDynamicField } from './schema-rules.ts'
 import { packValidity } from './spread-column.ts'
 import { joinBytes } from './texts.ts'
 

@@ -78,7 +78,7 @@ function makeInts(source: ValueSource, given: Int32Array): Column {
   return { kind: 'numbers', length: given.length, validity: null, values }
 }
 
-function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Column {
+export function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Column {
   const values = BigInt64Array.from(texts, (bytes, index) => {
     if (isMissing(source, index, texts.length)) return 0n
     const text = Buffer.from(bytes).toString()
@@ -95,7 +95,7 @@ function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Co
   return { kind: 'longs', length: values.length, validity: null, values }
 }
 
-function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): Column {
+export function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): Column {
   const { type, maxLength } = source.field
   const count = texts.length
   for (let index = 0; index < count; index++) {

@@ -8,10 +8,11 @@ import { FilterError } from '../vector/filter/filter-error.ts'
 import { compileFilter } from '../vector/filter/parse-filter.ts'
 import type { Condition, Filter } from '../vector/filter/plan.ts'
 import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../vector/schema.ts'
-import { decodeFilter, withTimeZone } from './filter.ts'
+import { decodeFilter } from './filter.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'
-import { decodeRankFunction, type Ranker, SCORE_MODES } from './ranker.ts'
+import { decodeRankFunction } from './ranker.ts'
+import { type Boost, type Boosts, type Ranker, SCORE_MODES, withTimeZone } from './read-plans.ts'
 import { MilvusError } from './status.ts'
 
 type FunctionMessage = {
@@ -22,25 +23,6 @@ type FunctionMessage = {
 export type FunctionScoreMessage = {
   readonly functions: readonly FunctionMessage[]
   readonly params?: readonly KeyValue[]
-}
-
-export type Boost = {
-  /** Null: applies to every hit. */
-  readonly filter: Filter | null
-  readonly weight: number
-  /**
-   * If set, the weight is multiplied by a hash of the field in [0, 1). If `seed` is null, each request uses a new random
-   * seed.
-   */
-  readonly random: { readonly field: number; readonly seed: number | null } | null
-}
-
-export type Boosts = {
-  readonly functions: readonly Boost[]
-  /** How the weights of the functions that match a hit combine. */
-  readonly functionMode: 'multiply' | 'sum'
-  /** How the combined weight changes the score. */
-  readonly boostMode: 'multiply' | 'sum'
 }
 
 export type ScoreFunctions = { readonly ranker: Ranker | null; readonly boosts: Boosts | null }

@@ -3,8 +3,9 @@ import { test } from 'node:test'
 import { makeField } from '../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../vector/schema.ts'
 import { packNumbers } from './packed.ts'
+import type { SearchRequest } from './read-plans.ts'
 import { decodeInputs, planKey } from './search-inputs.ts'
-import { decodeSearch, type SearchRequest, type SearchRequestMessage } from './search-request.ts'
+import { decodeSearch, type SearchRequestMessage } from './search-request.ts'
 
 const schema = {
   fields: [

@@ -4,15 +4,9 @@
  */
 import { UTC } from '../vector/filter/time-zone.ts'
 import type { Schema } from '../vector/schema.ts'
-import { decodeFilter, withTimeZone } from './filter.ts'
-import {
-  decodeQueries,
-  type SearchRequest,
-  type SearchRequestMessage,
-  type VectorSearch,
-} from './search-request.ts'
-
-export type SearchInputs = Pick<VectorSearch, 'queries' | 'filter'>
+import { decodeFilter } from './filter.ts'
+import { type SearchInputs, type SearchRequest, withTimeZone } from './read-plans.ts'
+import { decodeQueries, type SearchRequestMessage } from './search-request.ts'
 
 /**
  * Returns the cache key of the plan. It covers every field that `decodeSearch` reads, except the inputs. Null if the plan

@@ -4,7 +4,7 @@ import { DataType, type Field, type Schema } from '../vector/schema.ts'
 import type { KeyValue } from './messages.ts'
 import { packLongs, packNumbers } from './packed.ts'
 import { decodeQuery, type QueryRequestMessage } from './query-request.ts'
-import { makeDynamicField } from './schema-codec.ts'
+import { makeDynamicField } from './schema-rules.ts'
 import {
   decodeHybridSearch,
   decodeSearch,

@@ -5,25 +5,33 @@
  * rejected, because ignoring them would silently give wrong results.
  */
 
-import type { Column } from '../vector/column.ts'
 import { UTC } from '../vector/filter/time-zone.ts'
 import { DataType, type Field, fieldNamed, isVector, primaryKeyOf, type Schema } from '../vector/schema.ts'
-import type { OrderKey } from '../vector/view/row-order.ts'
-import { type ConsistencyLevel, type ConsistencyMessage, decodeConsistency } from './consistency.ts'
-import { decodeFilter, type Filter, withTimeZone } from './filter.ts'
+import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
+import { decodeFilter } from './filter.ts'
 import { decodeIds } from './ids.ts'
 import type { IdsMessage, KeyValue, TemplateValueMessage } from './messages.ts'
 import { decodeOrderBy } from './order-by.ts'
-import { type OutputFields, resolveOutputFields } from './output-fields.ts'
+import { resolveOutputFields } from './output-fields.ts'
 import { type Parameters, readParameters } from './parameters.ts'
 import { decodeQueryVectors, type PlaceholderGroup } from './query-vectors.ts'
-import { decodeRanker, type Ranker, SCORE_MODES, type ScoreMode } from './ranker.ts'
+import { decodeRanker } from './ranker.ts'
+import {
+  type HybridSearchRequest,
+  type Ranker,
+  RESULTS_MAX,
+  SCORE_MODES,
+  type SearchIterator,
+  type SearchPlan,
+  type SearchRequest,
+  type VectorSearch,
+  withTimeZone,
+} from './read-plans.ts'
 import { refuseParameters } from './request-parameters.ts'
-import { type Boosts, decodeScoreFunctions, type FunctionScoreMessage } from './score-functions.ts'
+import { decodeScoreFunctions, type FunctionScoreMessage } from './score-functions.ts'
 import { type FailureKind, MilvusError } from './status.ts'
 import { decodeTimeFormat } from './time-format.ts'
 
-export const RESULTS_MAX = 16_384
 const ROUND_DECIMAL_MAX = 6
 /** Parameters of a hybrid search's result. Clients send them with the hybrid search, with each of its searches, or with both. */
 const RESULT_PARAMETERS = [
@@ -35,63 +43,6 @@ const RESULT_PARAMETERS = [
   'order_by_fields',
   'time_fields',
 ]
-
-/** A nearest-neighbour search on one field. */
-export type VectorSearch = {
-  readonly field: Field
-  /** One row per query: a vector, or the key of the row whose vector to use. */
-  readonly queries: { readonly kind: 'vectors' | 'keys'; readonly column: Column }
-  readonly filter: Filter
-  /** The maximum number of hits per query, after `offset`. */
-  readonly limit: number
-  readonly offset: number
-  /** In upper case. Null means the index's metric. */
-  readonly metric: string | null
-  /** HNSW's `ef`; null: the default. */
-  readonly expansion: number | null
-  /** The bounds of a range search. The metric determines which bound is the lower one. */
-  readonly radius: number | null
-  readonly rangeFilter: number | null
-  readonly groupBy: { readonly field: Field; readonly size: number; readonly isStrict: boolean } | null
-  readonly iterator: SearchIterator | null
-  /** Whether this search is a page of a legacy iterator, which the client implements with successive range searches. */
-  readonly isLegacyPage: boolean
-  readonly boosts: Boosts | null
-}
-
-/** The position of a search iterator, which pages through one list of hits. */
-export type SearchIterator = {
-  readonly batchSize: number
-  /** Null on the first page. */
-  readonly token: string | null
-  /** The last score of the previous page. */
-  readonly lastBound: number | null
-}
-
-export type SearchPlan = {
-  readonly partitions: readonly string[]
-  readonly output: OutputFields
-  /** Null means the collection's default. */
-  readonly consistency: ConsistencyLevel | null
-  /** The number of decimal places in scores. Null means no rounding. */
-  readonly roundDecimal: number | null
-  /** Reorders the best `offset` plus `limit` hits. */
-  readonly orderBy: readonly OrderKey[]
-}
-
-export type SearchRequest = SearchPlan & { readonly search: VectorSearch; readonly ranker: Ranker | null }
-
-/** Several searches whose hits are fused into one list. */
-export type HybridSearchRequest = SearchPlan & {
-  readonly searches: readonly VectorSearch[]
-  readonly ranker: Ranker
-  /** The grouping, which all the searches share. */
-  readonly groupBy: VectorSearch['groupBy']
-  /** How the scores of a group's hits are combined to rank the group. */
-  readonly groupScorer: ScoreMode
-  readonly limit: number
-  readonly offset: number
-}
 
 export type SearchRequestMessage = ConsistencyMessage & {
   readonly partition_names: readonly string[]

@@ -4,14 +4,13 @@
  * Failure model: an invalid or unsupported setting is a `MilvusError` that names it.
  */
 import { DataType, type Field } from '../vector/schema.ts'
-import { type Analyzer, analyzerOf } from '../vector/text/analyzer.ts'
-import { AnalyzerError } from '../vector/text/analyzer-options.ts'
 import type {
   CollectionSchemaMessage,
   FieldSchemaMessage,
   FunctionSchemaMessage,
   KeyValue,
 } from './messages.ts'
+import { requireAnalyzer } from './schema-rules.ts'
 import { MilvusError } from './status.ts'
 
 const BM25 = 1
@@ -44,14 +43,6 @@ export function encodeTextSettings({ analyzerParams, isMatchEnabled }: Field): r
     ...(isMatchEnabled === true ? [{ key: 'enable_match', value: 'true' }] : []),
     ...(analyzerParams === '' ? [] : [{ key: 'analyzer_params', value: analyzerParams }]),
   ]
-}
-
-export function requireAnalyzer(params: string, source: string): Analyzer {
-  try {
-    return analyzerOf(params)
-  } catch (error) {
-    throw error instanceof AnalyzerError ? invalid(`${source}: ${error.message}`) : error
-  }
 }
 
 /** Attaches each function of the message to its output field. `fields` are the message's, in the same order. */

@@ -9,6 +9,7 @@ import { startTcpBalancer } from '../../test/integration/tcp-balancer.ts'
 import { connectGrpc } from '../cli/grpc-client.ts'
 import type { Status } from '../milvus/status.ts'
 import { createMilvusService, type MilvusService } from '../server/vector/milvus/milvus-service.ts'
+import { createCollectionCalls } from '../server/vector/service/collection-calls.ts'
 import { listenMilvus } from './listen-milvus.ts'
 
 const host = '127.0.0.1'
@@ -20,8 +21,13 @@ const PROTOCOL = {
 
 test('a disconnect cancels a running call, and shutdown reports an unknown outcome for a running write', async (t) => {
   const calls = new EventEmitter()
+  const access = createMemoryAccess()
   const service: MilvusService = {
-    ...createMilvusService(() => null, createMemoryAccess()),
+    ...createMilvusService(
+      createCollectionCalls(() => null, access),
+      access,
+      console,
+    ),
     call: (_method, _request, _metadata, context) => new Promise(() => calls.emit('call', context?.signal)),
   }
   const listener = await listenMilvus(

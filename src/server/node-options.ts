@@ -40,6 +40,7 @@ import type { CollectionViews } from './vector/collections/collection-views.ts'
 import type { SnapshotApi } from './vector/collections/snapshots/snapshot-api.ts'
 import type { SnapshotOptions } from './vector/collections/snapshots/snapshot-options.ts'
 import type { MilvusService } from './vector/milvus/milvus-service.ts'
+import type { CollectionCalls } from './vector/service/collection-calls.ts'
 
 /** A node's environment. Two nodes share only the network. */
 export type World = {
@@ -197,6 +198,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly access: Access
   readonly eraft: EraftServices
   readonly milvus: MilvusService
+  readonly collections: CollectionCalls
   readonly snapshots: SnapshotApi
   readonly dashboard: { state(): Promise<DashboardState> }
   /** Makes a backup at `url`, or at the scheduled destination if that is null. */

@@ -6,8 +6,7 @@
 import assert from 'node:assert/strict'
 import type { Access } from '../auth/access.ts'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
-import type { GroupId, NodeId, ReplicaId } from '../base/ids.ts'
-import { CONTROL_GROUP } from '../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, type NodeId, type ReplicaId } from '../base/ids.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import type { Catalog, NodeFacts } from '../cluster/catalog.ts'
 import { groupsOf } from '../cluster/replicas.ts'
@@ -53,6 +52,7 @@ import type { UpgradeService } from './upgrade/upgrade-service.ts'
 import type { CollectionService } from './vector/collections/collection-service.ts'
 import type { SnapshotApi } from './vector/collections/snapshots/snapshot-api.ts'
 import { createMilvusService, type MilvusService } from './vector/milvus/milvus-service.ts'
+import { type CollectionCalls, createCollectionCalls } from './vector/service/collection-calls.ts'
 import { NodeContext, type NodeWorld } from './wiring/node-context.ts'
 import { wireArchive, wireBackups, wireFrozenStates } from './wiring/wire-backups.ts'
 import { wireCollections } from './wiring/wire-collections.ts'
@@ -89,6 +89,7 @@ export class NodeParts implements RunningNode {
   #maintenance: Maintenance | null = null
   readonly eraft: EraftServices
   readonly milvus: MilvusService
+  readonly collections: CollectionCalls
   readonly snapshots: SnapshotApi
   readonly dashboard: DashboardService
   readonly #collections: CollectionService
@@ -144,11 +145,12 @@ export class NodeParts implements RunningNode {
     node.configuration = this.#redis.facts.configuration
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
     this.dashboard = new DashboardService(node, parts, () => this.status())
-    this.milvus = createMilvusService(
+    this.collections = createCollectionCalls(
       () => (this.isServing ? parts : null),
       node.access,
       timeMilvusCalls(world.clock, world.measurements),
     )
+    this.milvus = createMilvusService(this.collections, node.access, parts.logger)
   }
 
   get isStopping(): boolean {

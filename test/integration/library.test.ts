@@ -77,7 +77,7 @@ test('a collection stores, filters, searches and deletes rows', async () => {
     collections.create('points', options),
   ])
   assert.deepEqual(await points.search([0, 0]), [])
-  await assert.rejects(points.search([0, 0], { ef: Number.NaN }), /the parameter ef must be a number/)
+  await assert.rejects(points.search([0, 0], { ef: Number.NaN }), /ef must be a number/)
   const hostile = '" or id > 0 or "'
   const rows = [
     { id: 1, vector: [0, 0], tag: 'a', nested: { exact: 2n ** 62n + 1n, double: 1e18 } },

@@ -9,6 +9,7 @@ import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { listenMilvus } from '../../src/runtime/listen-milvus.ts'
 import { createMilvusService, type MilvusService } from '../../src/server/vector/milvus/milvus-service.ts'
+import { createCollectionCalls } from '../../src/server/vector/service/collection-calls.ts'
 
 const host = '127.0.0.1'
 const AUTHORIZED = { authorization: 'Bearer root:secret' }
@@ -40,7 +41,12 @@ async function earlyRefusals(post: (route: string, init?: RequestInit) => Promis
 
 test('the HTTP side of the Milvus port', async (t) => {
   const calls = new EventEmitter()
-  const starting = createMilvusService(() => null, createMemoryAccess({ password: () => 'secret' }))
+  const access = createMemoryAccess({ password: () => 'secret' })
+  const starting = createMilvusService(
+    createCollectionCalls(() => null, access),
+    access,
+    console,
+  )
   let service: MilvusService = starting
   const listener = await listenMilvus(
     { host, port: 0 },

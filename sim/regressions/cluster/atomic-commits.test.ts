@@ -7,8 +7,8 @@ import { PermissionDenied } from '../../../src/milvus/status.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import { makeMachines } from '../../../src/server/machines.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
-import type { CommitRequest, RowRequest } from '../../../src/server/vector/milvus/atomic-commit.ts'
-import { REQUEST_ID_HEADER } from '../../../src/server/vector/milvus/request-tags.ts'
+import type { CommitRequest, RowRequest } from '../../../src/server/vector/service/atomic-commit.ts'
+import { REQUEST_ID_HEADER } from '../../../src/server/vector/service/request-tags.ts'
 import { shardId } from '../../../src/vector/shard/shard-records.ts'
 import { rowsOfVersion } from '../../checkers/document-oracle.ts'
 import { startScenario } from '../../cluster/scenario.ts'
@@ -17,14 +17,15 @@ import {
   commandsOnly,
   createTaggedRequest,
   DOCUMENT_TAG,
+  deleteChange,
   JOBS_KEY,
   keyStateOf,
   READ_KEYS,
   replaceRequest,
+  upsertChange,
 } from '../../workloads/document-messages.ts'
 import {
   createRequest,
-  deleteWhereRequest,
   insertRequest,
   ofCollection,
   queryRequest,
@@ -52,13 +53,13 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
   const { cluster, settle } = scenario
   const [host] = cluster.nodes
   const running = host?.running ?? assert.fail()
-  const { milvus } = running
+  const { milvus, collections } = running
   const call = (method: string, given: object, id?: string): Promise<never> =>
     settle(
       method,
       milvus.execute(method, given, (name) => (name === REQUEST_ID_HEADER ? id : undefined)),
     ) as never
-  const commit: typeof milvus.commit = (...args) => settle('a commit', milvus.commit(...args))
+  const commit: typeof collections.commit = (...args) => settle('a commit', collections.commit(...args))
   const create = async (given: object): Promise<void> => {
     await call('CreateCollection', given)
     await call('LoadCollection', given)
@@ -90,8 +91,8 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
   }
 }
 
-function rowsOnly(...rows: readonly (readonly [RowRequest['method'], object])[]): CommitRequest {
-  return { ...commandsOnly(), rows: rows.map(([method, request]) => ({ method, request }) as RowRequest) }
+function rowsOnly(...rows: readonly RowRequest[]): CommitRequest {
+  return { ...commandsOnly(), rows }
 }
 
 test('a commit is one log entry, and its filters match the rows as they were before it', async () => {
@@ -107,16 +108,13 @@ test('a commit is one log entry, and its filters match the rows as they were bef
   )
   const before = world.lastIndex()
   const changes = rowsOnly(
-    [
-      'Upsert',
-      writeRequest(NAME, '', [
-        [1, 1],
-        [5, 1],
-        [6, 1],
-      ]),
-    ],
-    ['Delete', deleteWhereRequest(NAME, 'serial == 1')],
-    ['Delete', deleteWhereRequest(NAME, 'id in [6]')],
+    upsertChange(NAME, [
+      [1, 1],
+      [5, 1],
+      [6, 1],
+    ]),
+    deleteChange(NAME, 'serial == 1'),
+    deleteChange(NAME, 'id in [6]'),
   )
   await world.commit({ ...changes, commands: FIRST.commands })
   assert.equal(world.lastIndex(), before + 1)
@@ -146,7 +144,7 @@ test('commits with conflicting filters are re-planned, with or without a request
       lowestUnacknowledged: 1,
     }
     const request = replaceRequest(NAME, { document: 0, serial, previous: 0 }, ABSENT_REVISION)
-    return world.running.milvus.commit({ ...request, checks: [], tag: serial % 2 === 0 ? tag : null })
+    return world.running.collections.commit({ ...request, checks: [], tag: serial % 2 === 0 ? tag : null })
   })
   await world.settle('the commits', Promise.all(commits))
   const result = await world.commit(READ_KEYS)
@@ -282,16 +280,16 @@ test('a commit needs the grant of each row change, on the collection behind an a
   const login = await world.settle('the login', Promise.resolve(access.authenticate('writer', '', origin)))
   assert(login.kind === 'accepted')
   const rows: readonly Row[] = [[1, 1]]
-  const allowed = ['Upsert', writeRequest(NAME, '', rows)] as const
+  const allowed = upsertChange(NAME, rows)
   for (const denied of [
-    ['Delete', deleteWhereRequest(NAME, 'id in [2]')],
-    ...['foreign', 'alias', 'absent'].map((name) => ['Upsert', writeRequest(name, '', rows)] as const),
+    deleteChange(NAME, 'id in [2]'),
+    ...['foreign', 'alias', 'absent'].map((name) => upsertChange(name, rows)),
   ] as const) {
     const request = { ...rowsOnly(allowed, denied), commands: FIRST.commands }
-    await assert.rejects(world.commit(request, undefined, { principal: login.principal }), PermissionDenied)
+    await assert.rejects(world.commit(request, { principal: login.principal }), PermissionDenied)
   }
   assert.deepEqual([await world.rows(), await world.rows('foreign'), await world.jobs()], [[], [], 0])
-  await world.commit(rowsOnly(allowed), undefined, { principal: login.principal })
+  await world.commit(rowsOnly(allowed), { principal: login.principal })
   assert.deepEqual(await world.rows(), rows)
 })
 

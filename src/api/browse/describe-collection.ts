@@ -1,10 +1,11 @@
 /** Builds a human-readable description of a collection: its fields, indexes and settings. */
+
 import { typeName } from '../../milvus/data-types.ts'
-import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
-import { decodeSchema } from '../../milvus/schema-codec.ts'
-import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
-import { type Field, isVector, type Schema } from '../../vector/schema.ts'
-import type { MilvusCaller } from '../operations/milvus-caller.ts'
+import { callerRights, findCollection } from '../../server/vector/service/call.ts'
+import { effectiveParameters, fieldNameOf } from '../../server/vector/service/define-indexes.ts'
+import { aliasesOf, type Collection } from '../../vector/catalog/collections.ts'
+import { type Field, isVector } from '../../vector/schema.ts'
+import type { CollectionCaller } from '../operations/collection-caller.ts'
 
 export type FieldDescription = {
   readonly name: string
@@ -27,45 +28,31 @@ export type CollectionDescription = {
   readonly fields: readonly FieldDescription[]
 }
 
-type Described = {
-  readonly schema: CollectionSchemaMessage
-  readonly collection_name: string
-  readonly shards_num: number
-  readonly aliases: readonly string[]
-  readonly properties: readonly KeyValue[]
+export function describeCollection(caller: CollectionCaller, name: string): Promise<CollectionDescription> {
+  return caller.run('DescribeCollection', name, async (call, target) => {
+    const catalog = await call.catalog.read()
+    const collection = findCollection(catalog, call, target)
+    const showsIndexes = callerRights(call).allows('IndexDetail', collection.database, collection.name)
+    const fields = collection.schema.fields.toSorted(
+      (left, right) => Number(left.isDynamic) - Number(right.isDynamic),
+    )
+    return {
+      name: collection.name,
+      description: collection.description,
+      shards: collection.shardCount,
+      aliases: aliasesOf(catalog, collection).map((alias) => alias.name),
+      properties: collection.properties,
+      fields: fields.map((field) => describeField(collection, field, showsIndexes)),
+    }
+  })
 }
 
-type Index = { readonly field_name: string; readonly params: readonly KeyValue[] }
-
-export async function describeCollection(call: MilvusCaller, name: string): Promise<CollectionDescription> {
-  const described = await call<Described>('DescribeCollection', name)
-  const { schema } = decodeSchema(described.schema)
-  const indexes = await listIndexes(call, name)
-  return {
-    name: described.collection_name,
-    description: described.schema.description,
-    shards: described.shards_num,
-    aliases: described.aliases,
-    properties: Object.fromEntries(described.properties.map(({ key, value }) => [key, value])),
-    fields: schema.fields.map((field) => describeField(schema, field, indexes)),
-  }
-}
-
-async function listIndexes(call: MilvusCaller, name: string): Promise<readonly Index[]> {
-  try {
-    return (await call<{ index_descriptions: Index[] }>('DescribeIndex', name)).index_descriptions
-  } catch (error) {
-    if (error instanceof PermissionDenied) return []
-    if (error instanceof MilvusError && error.kind === 'indexNotFound') return []
-    throw error
-  }
-}
-
-function describeField(schema: Schema, field: Field, indexes: readonly Index[]): FieldDescription {
+function describeField(collection: Collection, field: Field, showsIndex: boolean): FieldDescription {
+  const { schema, indexes } = collection
   const { name, type, elementType, description, bm25, defaultValue } = field
   const size = field.dimension || (elementType === null ? field.maxLength : field.maxCapacity)
-  const params = indexes.find(({ field_name }) => field_name === name)?.params
-  const parameter = (wanted: string): string | undefined => params?.find(({ key }) => key === wanted)?.value
+  const index = indexes.find((one) => showsIndex && fieldNameOf(collection, one) === name)
+  const params = index === undefined ? undefined : effectiveParameters(collection, index)
   const attributes = [
     field.isPrimaryKey && 'primary key',
     field.isAutoId && 'auto ID',
@@ -85,6 +72,6 @@ function describeField(schema: Schema, field: Field, indexes: readonly Index[]):
     index:
       params === undefined
         ? null
-        : { type: parameter('index_type') ?? 'AUTOINDEX', metric: parameter('metric_type') ?? null },
+        : { type: params['index_type'] ?? 'AUTOINDEX', metric: params['metric_type'] ?? null },
   }
 }

@@ -2,8 +2,9 @@
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../vector/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
-import type { MilvusCaller } from '../operations/milvus-caller.ts'
-import { byIds, outputOf, rowOperations } from '../operations/row-operations.ts'
+import type { CollectionCaller } from '../operations/collection-caller.ts'
+import { byIds, outputOf } from '../operations/read-options.ts'
+import { rowOperations } from '../operations/row-operations.ts'
 import { afterKey } from '../operations/row-pages.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
@@ -32,12 +33,12 @@ export type RowTable = {
 /** `next` is the `after` of the next page, or null at the end. */
 export type RowsPage = RowTable & { readonly next: string | null }
 
-export async function readRows(call: MilvusCaller, name: string, query: RowsQuery): Promise<RowsPage> {
+export async function readRows(call: CollectionCaller, name: string, query: RowsQuery): Promise<RowsPage> {
   checkOptions('browse.rows', query, ['filter', 'fields', 'limit', 'after', 'id'])
   const { filter = '', limit, after, id } = query
   checkStrings({ filter, after, id })
   checkLimit(limit)
-  const schema = await call.schemaOf('Query', name)
+  const { schema } = await call.describe(name)
   const key = primaryKeyOf(schema).name
   const matching = after === undefined ? { filter } : afterKey({ filter }, key, parseId(schema, after))
   const rows = await rowOperations(call).query(name, {

@@ -3,8 +3,9 @@ import { vectorToBytes } from '../../milvus/json/vector-values.ts'
 import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../vector/schema.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { toHits } from '../flat-hits.ts'
-import type { MilvusCaller } from '../operations/milvus-caller.ts'
-import { byIds, rowOperations } from '../operations/row-operations.ts'
+import type { CollectionCaller } from '../operations/collection-caller.ts'
+import { byIds } from '../operations/read-options.ts'
+import { rowOperations } from '../operations/row-operations.ts'
 import { searchOperations } from '../operations/search-operations.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
@@ -29,7 +30,7 @@ const BYTE_VECTORS: readonly DataType[] = [
 ]
 
 export async function searchRows(
-  call: MilvusCaller,
+  call: CollectionCaller,
   name: string,
   query: SearchQuery,
 ): Promise<SearchResult> {
@@ -39,7 +40,7 @@ export async function searchRows(
   checkLimit(limit)
   if ([text, vector, like].filter((given) => given !== undefined).length !== 1)
     throw invalidArgument('a search needs exactly one of a text, a vector and the key of a row')
-  const schema = await call.schemaOf('Search', name)
+  const { schema } = await call.describe(name)
   const field = chooseField(schema, query)
   const input =
     like === undefined ? (text ?? toVector(field, vector)) : await readInput(call, name, schema, field, like)
@@ -100,7 +101,7 @@ function toVector(field: Field, vector: unknown): unknown {
 }
 
 async function readInput(
-  call: MilvusCaller,
+  call: CollectionCaller,
   name: string,
   schema: Schema,
   field: Field,

@@ -14,14 +14,14 @@ import {
   type CommitResult,
   ROW_CHANGES_MAX,
   type RowRequest,
-} from '../../server/vector/milvus/atomic-commit.ts'
+} from '../../server/vector/service/atomic-commit.ts'
 import type { Filter, Id, Row } from '../api.ts'
-import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
+import { invalidArgument, isPlainObject } from '../arguments.ts'
+import type { CollectionCaller } from './collection-caller.ts'
 import type { OperationContext } from './context.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
-import type { MilvusCaller } from './milvus-caller.ts'
-import { rowsToMessages } from './row-encoding.ts'
-import { byIds, FILTER_OPTIONS, filterOf } from './row-operations.ts'
+import { selectionOf } from './read-options.ts'
+import { rowSource } from './row-encoding.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
 export type RowChange =
@@ -79,16 +79,11 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       const refusal = keys.refusalOf(request)
       if (refusal !== null) return refusal
       const placed = inDatabase(request, keys.database) as ParsedTransaction
-      const { milvus } = context
-      const send = async (position?: ReservedPosition): Promise<CommitResult> => {
-        const rows = await Promise.all(changes.map((change) => requestOf(milvus, change)))
-        return milvus.commit({
-          checks: placed.watches,
-          commands: placed.commands,
-          rows,
-          tag: requestId,
-          position,
-        })
+      const { collections } = context
+      const rows = changes.map((change) => requestOf(collections, change))
+      const send = (position?: ReservedPosition): Promise<CommitResult> => {
+        const commit = { checks: placed.watches, commands: placed.commands, rows, tag: requestId, position }
+        return collections.commit(commit, [given, changes])
       }
       // Nothing before this line may await, or a later command would take the position.
       return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send) : send()
@@ -112,19 +107,15 @@ function watchOf(check: Check): WatchedKey {
   return { key, revision: revision ?? ABSENT_REVISION }
 }
 
-async function requestOf(milvus: MilvusCaller, change: RowChange): Promise<RowRequest> {
-  const [method, collection_name, rows] = Array.isArray(change) ? (change as RowChange) : []
-  const target = { db_name: '', collection_name: collection_name as string, partition_name: '' }
-  if (method === 'Delete') {
-    const filter = Array.isArray(rows)
-      ? byIds(await milvus.schemaOf(method, collection_name), rows)
-      : (rows as Filter)
-    checkOptions('deleteRows()', filter, FILTER_OPTIONS)
-    return { method, request: { ...target, ...filterOf(filter) } }
-  }
+function requestOf(caller: CollectionCaller, change: RowChange): RowRequest {
+  const [method, name, rows] = Array.isArray(change) ? (change as RowChange) : []
+  if (method === 'Delete')
+    return {
+      method,
+      filter: (schema) => selectionOf('deleteRows()', schema, rows),
+      ...caller.targetOf(method, name),
+    }
   if (method !== 'Upsert' || !Array.isArray(rows) || !rows.every(isPlainObject))
     throw invalidArgument('upsertRows() takes a collection and an array of objects')
-  const schema = await milvus.schemaOf(method, collection_name)
-  const fields_data = rows.length === 0 ? [] : rowsToMessages(schema, rows)
-  return { method, request: { ...target, fields_data, num_rows: rows.length, schema_timestamp: '0' } }
+  return { method, rows: rows.length === 0 ? null : rowSource(rows), ...caller.targetOf(method, name) }
 }

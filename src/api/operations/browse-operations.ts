@@ -1,6 +1,7 @@
 /** The reads behind `holdfast keys`, `holdfast collections` and the dashboard's data browser. */
 import type { ByteString } from '../../base/bytes.ts'
 import { mayReadKey } from '../../redis/acl/authorization.ts'
+import { visibleDatabases } from '../../server/vector/service/define-collections.ts'
 import { type CollectionDescription, describeCollection } from '../browse/describe-collection.ts'
 import { type KeysPage, type KeysQuery, listKeys } from '../browse/list-keys.ts'
 import { commandReader } from '../browse/read-command.ts'
@@ -24,9 +25,9 @@ export function browseOperations(context: OperationContext): BrowseOperations {
     'browse.keys': (query) => listKeys(read, (key) => mayReadKey(context, key), query),
     'browse.value': (key, query) => readValue(read, key, query),
     'browse.databases': async () =>
-      (await context.milvus<{ db_names: string[] }>('ListDatabases', '')).db_names,
-    'browse.describe': (name) => describeCollection(context.milvus, name),
-    'browse.rows': (name, query) => readRows(context.milvus, name, query),
-    'browse.search': (name, query) => searchRows(context.milvus, name, query),
+      (await context.collections.run('ListDatabases', '', visibleDatabases)).map(({ name }) => name),
+    'browse.describe': (name) => describeCollection(context.collections, name),
+    'browse.rows': (name, query) => readRows(context.collections, name, query),
+    'browse.search': (name, query) => searchRows(context.collections, name, query),
   }
 }

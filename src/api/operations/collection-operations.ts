@@ -1,16 +1,22 @@
 /**
- * Creates, lists, loads and drops collections for the library.
+ * Creates, lists, loads and drops collections and their indexes for the library.
  *
  * Failure model: creation is a series of idempotent steps, so calling it again completes one that a crash interrupted.
  */
+
 import { typeName } from '../../milvus/data-types.ts'
-import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
 import { isEnabled } from '../../milvus/properties.ts'
-import { decodeSchema } from '../../milvus/schema-codec.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
+import { databaseOf, describedCollection, nameOf } from '../../server/vector/service/call.ts'
+import {
+  addField,
+  defineCollection,
+  visibleCollections,
+} from '../../server/vector/service/define-collections.ts'
+import { defineIndex } from '../../server/vector/service/define-indexes.ts'
+import { type Collection, collectionNamed } from '../../vector/catalog/collections.ts'
 import { HASH_TAG_PROPERTY } from '../../vector/catalog/hash-tag.ts'
-import { MMAP_PROPERTY } from '../../vector/catalog/index-types.ts'
+import { MMAP_PROPERTY, metricOf } from '../../vector/catalog/index-types.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -19,138 +25,111 @@ import {
   primaryKeyOf,
   type Schema,
 } from '../../vector/schema.ts'
-import type { CollectionOptions } from '../api.ts'
-import { checkOptions, invalidArgument } from '../arguments.ts'
-import { parseSchema, type SchemaField } from '../field-types.ts'
+import type { SchemaField } from '../field-types.ts'
 import { HoldfastError } from '../holdfast-error.ts'
-import { describeSchema, type MilvusCaller, parameters } from './milvus-caller.ts'
-
-const METRICS = ['COSINE', 'IP', 'L2']
-const ID_FIELDS = {
-  integer: { data_type: DataType.int64 },
-  auto: { data_type: DataType.int64, autoID: true },
-  string: { data_type: DataType.varChar, type_params: parameters({ max_length: 65_535 }) },
-}
-
-const BM25_FUNCTION = {
-  name: 'bm25',
-  type: 'BM25',
-  input_field_names: ['text'],
-  output_field_names: ['text_bm25'],
-}
+import type { CollectionCaller } from './collection-caller.ts'
+import {
+  type CreateOptions,
+  columnField,
+  type Definition,
+  parseDefinition,
+  schemaOf,
+} from './collection-schema.ts'
+import { findIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
 
 export type CollectionOperations = {
-  create(name: string, options: CollectionOptions & { readonly schema?: unknown }): Promise<void>
+  create(name: string, options: CreateOptions): Promise<void>
   list(): Promise<string[]>
   load(name: string): Promise<void>
   drop(name: string): Promise<void>
+  createIndex(name: string, field: string): Promise<void>
+  listIndexes(name: string): Promise<string[]>
+  dropIndex(name: string, field: string): Promise<void>
 }
 
-export function collectionOperations(call: MilvusCaller): CollectionOperations {
+export function collectionOperations(caller: CollectionCaller): CollectionOperations {
+  const load = (name: string): Promise<void> =>
+    caller.run('LoadCollection', name, async (call, target) => {
+      await call.catalog.change({ kind: 'load', ...nameOf(call, target), partitions: null })
+    })
   return {
+    load,
     async create(name, options) {
-      checkOptions('create()', options, [
-        'dimension',
-        'metric',
-        'id',
-        'analyzer',
-        'schema',
-        'onDisk',
-        'hashTag',
-      ])
-      const { dimension, metric = 'COSINE', id = 'integer', analyzer, onDisk, hashTag } = options
-      if (onDisk !== undefined && typeof onDisk !== 'boolean')
-        throw invalidArgument('onDisk must be a boolean')
-      const isTextOnly = dimension === undefined && analyzer !== undefined
-      if (!isTextOnly && !Number.isInteger(dimension)) throw invalidArgument('dimension must be an integer')
-      if (!METRICS.includes(metric)) throw invalidArgument(`metric must be one of ${METRICS.join(', ')}`)
-      if (!Object.hasOwn(ID_FIELDS, id)) throw invalidArgument("id must be 'integer', 'string' or 'auto'")
-      if (hashTag !== undefined && typeof hashTag !== 'string')
-        throw invalidArgument('hashTag must be a string')
-      const analyzerParams = JSON.stringify(typeof analyzer === 'string' ? { type: analyzer } : analyzer)
-      const columns = options.schema === undefined ? null : parseSchema(options.schema)
-      const found = await ensureCollection(call, name, dimension, id, analyzerParams, columns, options)
-      if (!isTextOnly) await ensureIndex(call, name, metric)
-      if (columns !== null) await ensureColumns(call, name, found, columns)
-      if (onDisk !== undefined) await requireOnDisk(call, name, onDisk)
-      await call('LoadCollection', name)
+      const definition = parseDefinition(options)
+      const found = await ensureCollection(caller, name, definition)
+      requireDefinition(name, found, definition)
+      if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition.metric)
+      if (definition.columns !== null) await ensureColumns(caller, name, found.schema, definition.columns)
+      if (definition.indexes.length > 0) await ensureIndexes(caller, name, definition.indexes)
+      await load(name)
     },
-    list: async () => (await call<{ collection_names: string[] }>('ShowCollections', '')).collection_names,
-    load: async (name) => void (await call('LoadCollection', name)),
-    drop: async (name) => void (await call('DropCollection', name)),
+    list: () =>
+      caller.run('ShowCollections', '', async (call, target) =>
+        visibleCollections(call, await call.catalog.read(), databaseOf(call, target)).map(({ name }) => name),
+      ),
+    drop: (name) =>
+      caller.run('DropCollection', name, async (call, target) => {
+        await call.catalog.change({ kind: 'dropCollection', ...nameOf(call, target) })
+      }),
+    createIndex: (name, field) => createIndex(caller, name, field),
+    listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
+    dropIndex: (name, field) =>
+      caller.run('DropIndex', name, async (call, target) => {
+        const collection = await describedCollection(call, target)
+        const index = findIndex(collection, parseIndex(collection.schema, field))?.name
+        if (index !== undefined)
+          await call.catalog.change({ kind: 'dropIndex', ...nameOf(call, target), index })
+      }),
   }
 }
 
 async function ensureCollection(
-  call: MilvusCaller,
+  caller: CollectionCaller,
   name: string,
-  dimension: number | undefined,
-  id: keyof typeof ID_FIELDS,
-  analyzerParams: string | undefined,
-  columns: readonly SchemaField[] | null,
-  { onDisk, hashTag }: CollectionOptions,
-): Promise<Schema> {
-  const fields = [
-    { name: 'id', is_primary_key: true, ...ID_FIELDS[id] },
-    ...(dimension === undefined
-      ? []
-      : [{ name: 'vector', data_type: DataType.floatVector, type_params: parameters({ dim: dimension }) }]),
-    ...(analyzerParams === undefined ? [] : textFields(analyzerParams)),
-  ]
-  const taken = columns?.find((column) => fields.some((field) => field.name === column.name))
-  if (taken !== undefined)
-    throw invalidArgument(
-      `the options id, dimension and analyzer declare the field '${taken.name}'; omit it from schema`,
-    )
-  const functions = analyzerParams === undefined ? [] : [BM25_FUNCTION]
+  definition: Definition,
+): Promise<Collection> {
+  const exists = await caller.run(
+    'HasCollection',
+    name,
+    async (call, target) =>
+      collectionNamed(await call.catalog.read(), databaseOf(call, target), name) !== null,
+  )
+  const { onDisk, hashTag, indexes } = definition
+  const properties = {
+    ...(onDisk === true && { [MMAP_PROPERTY]: 'true' }),
+    ...(hashTag !== undefined && { [HASH_TAG_PROPERTY]: hashTag }),
+  }
+  const schema = (): Schema => {
+    const wanted = schemaOf(name, definition)
+    // Validate the indexes now, so that a misspelt one leaves no collection behind.
+    for (const index of indexes) parseIndex(wanted, index)
+    return wanted
+  }
   try {
-    if (!(await call<{ value: boolean }>('HasCollection', name)).value)
-      await call('CreateCollection', name, {
-        schema: {
-          name,
-          fields: [...fields, ...(columns ?? []).map(columnField)],
-          functions,
-          enable_dynamic_field: columns === null,
-        },
-        properties: parameters({
-          [MMAP_PROPERTY]: onDisk === true ? 'true' : undefined,
-          [HASH_TAG_PROPERTY]: hashTag,
-        }),
-      })
+    if (!exists)
+      await caller.run('CreateCollection', name, (call, target) =>
+        defineCollection(call, target, { properties, schema }),
+      )
   } catch (error) {
     // A concurrent call created it first.
     if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
   }
-  const described = await call<{ schema: CollectionSchemaMessage; properties: KeyValue[] }>(
-    'DescribeCollection',
-    name,
-  )
-  const { schema } = decodeSchema(described.schema)
-  if (hashTag !== undefined)
-    requireSame(
-      name,
-      'hashTag',
-      described.properties.find(({ key }) => key === HASH_TAG_PROPERTY)?.value,
-      hashTag,
-    )
+  return caller.describe(name)
+}
+
+function requireDefinition(
+  name: string,
+  { schema, properties }: Collection,
+  { hashTag, dimension, analyzerParams, id, onDisk }: Definition,
+): void {
+  if (hashTag !== undefined) requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
   const key = primaryKeyOf(schema)
   requireSame(name, 'dimension', fieldNamed(schema, 'vector')?.dimension, dimension)
   if (analyzerParams !== undefined)
     requireSame(name, 'analyzer', fieldNamed(schema, 'text')?.analyzerParams, analyzerParams)
   requireSame(name, 'id', key.isAutoId ? 'auto' : key.type === DataType.int64 ? 'integer' : 'string', id)
-  return schema
-}
-
-async function requireOnDisk(call: MilvusCaller, name: string, onDisk: boolean): Promise<void> {
-  const { properties } = await call<{ properties: KeyValue[] }>('DescribeCollection', name)
-  const found = isEnabled(Object.fromEntries(properties.map(({ key, value }) => [key, value])), MMAP_PROPERTY)
-  requireSame(name, 'onDisk', String(found), String(onDisk))
-}
-
-function columnField({ name, type, elementType, isOptional }: SchemaField): object {
-  const max_length = (elementType ?? type) === DataType.varChar ? 65_535 : undefined
-  const type_params = parameters({ max_length, max_capacity: elementType === null ? undefined : 4_096 })
-  return { name, data_type: type, element_type: elementType ?? 0, nullable: isOptional, type_params }
+  if (onDisk !== undefined)
+    requireSame(name, 'onDisk', String(isEnabled(properties, MMAP_PROPERTY)), String(onDisk))
 }
 
 /**
@@ -158,7 +137,7 @@ function columnField({ name, type, elementType, isOptional }: SchemaField): obje
  * still starts.
  */
 async function ensureColumns(
-  call: MilvusCaller,
+  caller: CollectionCaller,
   name: string,
   schema: Schema,
   columns: readonly SchemaField[],
@@ -173,10 +152,12 @@ async function ensureColumns(
     if (!missing.includes(column)) requireColumn(name, fieldNamed(schema, column.name), column)
   for (const column of missing) {
     try {
-      await call('AddCollectionField', name, { schema: columnField(column) })
+      await caller.run('AddCollectionField', name, (call, target) =>
+        addField(call, target, columnField(column)),
+      )
     } catch (error) {
       // A concurrent call may have added it first.
-      const added = fieldNamed(decodeSchema(await describeSchema(call, name)).schema, column.name)
+      const added = fieldNamed((await caller.describe(name)).schema, column.name)
       if (added === null) throw error
       requireColumn(name, added, column)
     }
@@ -194,27 +175,38 @@ function requireColumn(name: string, found: Field | null, wanted: SchemaField): 
   )
 }
 
-function textFields(
-  analyzer_params: string,
-): readonly { readonly name: string; readonly [key: string]: unknown }[] {
-  const settings = { max_length: 65_535, enable_analyzer: 'true', enable_match: 'true', analyzer_params }
-  return [
-    { name: 'text', data_type: DataType.varChar, type_params: parameters(settings) },
-    { name: 'text_bm25', data_type: DataType.sparseFloatVector },
-  ]
+async function ensureVectorIndex(
+  caller: CollectionCaller,
+  name: string,
+  collection: Collection,
+  metric: string,
+): Promise<void> {
+  const field = fieldNamed(collection.schema, 'vector') as Field
+  const wanted = { field, name: '', parameters: { index_type: 'AUTOINDEX', metric_type: metric } }
+  const found = findIndex(collection, wanted)
+  if (found !== undefined) requireSame(name, 'metric', metricOf(field, found.parameters), metric)
+  else await caller.run('CreateIndex', name, (call, target) => defineIndex(call, target, collection, wanted))
 }
 
-async function ensureIndex(call: MilvusCaller, name: string, metric: string): Promise<void> {
-  type Described = { index_descriptions: { params: KeyValue[] }[] }
-  try {
-    const [index] = (await call<Described>('DescribeIndex', name, { field_name: 'vector' }))
-      .index_descriptions
-    requireSame(name, 'metric', index?.params.find(({ key }) => key === 'metric_type')?.value, metric)
-  } catch (error) {
-    if (!(error instanceof MilvusError && error.kind === 'indexNotFound')) throw error
-    const extra_params = parameters({ index_type: 'AUTOINDEX', metric_type: metric })
-    await call('CreateIndex', name, { field_name: 'vector', extra_params })
-  }
+/** Only a missing index requires the privilege to create one. Other indexes of the collection are kept. */
+async function ensureIndexes(
+  caller: CollectionCaller,
+  name: string,
+  fields: readonly string[],
+): Promise<void> {
+  const collection = await caller.describe(name)
+  const missing = fields.filter(
+    (field) => findIndex(collection, parseIndex(collection.schema, field)) === undefined,
+  )
+  for (const field of missing) await createIndex(caller, name, field)
+}
+
+function createIndex(caller: CollectionCaller, name: string, field: string): Promise<void> {
+  return caller.run('CreateIndex', name, async (call, target) => {
+    const collection = await describedCollection(call, target)
+    const wanted = parseIndex(collection.schema, field)
+    if (findIndex(collection, wanted) === undefined) await defineIndex(call, target, collection, wanted)
+  })
 }
 
 function requireSame(

@@ -1,17 +1,17 @@
 /**
- * The services available to an operation during one call. `keys` and `milvus` act as the caller, with the same permission
+ * The services available to an operation during one call. `keys` and `collections` act as the caller, with the same permission
  * checks as the Redis and Milvus ports, so an operation that uses only these two cannot exceed the caller's privileges.
  */
 
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { AuthenticatedCall } from './call-options.ts'
-import type { MilvusCaller } from './milvus-caller.ts'
+import type { CollectionCaller } from './collection-caller.ts'
 
 export type OperationContext = AuthenticatedCall & {
   readonly keys: KeySession
   /** Sends the request ID with every row write. */
-  readonly milvus: MilvusCaller
+  readonly collections: CollectionCaller
 }
 
 /** Only for operations that require the admin role, because nothing here checks a privilege. */

@@ -4,8 +4,8 @@ import { PermissionDenied } from '../../milvus/status.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { CallOptions } from './call-options.ts'
+import { CollectionCaller } from './collection-caller.ts'
 import type { AdminContext, OperationContext } from './context.ts'
-import { createMilvusCaller, type MilvusCaller } from './milvus-caller.ts'
 import { createRequestWindow, type RequestWindow } from './request-window.ts'
 import { OPERATIONS, type Operations } from './table.ts'
 
@@ -66,7 +66,7 @@ class Context implements OperationContext {
   }
 
   /** Built on demand, because key operations do not need it. */
-  get milvus(): MilvusCaller {
-    return createMilvusCaller(this.#node.milvus, this, this.#admit, this.#methods)
+  get collections(): CollectionCaller {
+    return new CollectionCaller(this.#node.collections, this, this.#admit, this.#methods)
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Converts JavaScript rows to the columns of a Milvus request. The conversion code is shared with the REST API and `holdfast
+ * Converts JavaScript rows to columns. The conversion code is shared with the REST API and `holdfast
  * import`, which also accept lossless coercions, such as "7" for an integer. In application code those indicate bugs, so
  * this module rejects them.
  */
@@ -7,10 +7,10 @@ import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
 import { typeName } from '../../milvus/data-types.ts'
 import { BadValue } from '../../milvus/json/bad-value.ts'
-import { columnMessage } from '../../milvus/json/column-builder.ts'
-import { type Scalar, scalarsMessage, toScalar } from '../../milvus/json/scalar-values.ts'
+import { type Scalar, toScalar } from '../../milvus/json/scalar-values.ts'
+import { rowsFromValues } from '../../milvus/json/value-columns.ts'
 import { vectorToBytes } from '../../milvus/json/vector-values.ts'
-import type { FieldDataMessage, TemplateValueMessage } from '../../milvus/messages.ts'
+import type { RowSource } from '../../server/vector/service/write-rows.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -23,26 +23,37 @@ import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'
 
-/** Omits the columns that have no value, unless `keepsNulls` and a row sets them to null. */
-export function rowsToMessages(schema: Schema, rows: readonly Row[], keepsNulls = false): FieldDataMessage[] {
+/** Omits the columns that have no value, unless a partial write sets them to null. */
+export function rowSource(rows: readonly Row[]): RowSource {
+  return (schema, rules) => {
+    const extras = extraFields(schema, rows)
+    const isAbsent = (value: unknown): boolean => value === undefined || (value === null && !rules.isPartial)
+    const given = new Map<number, (Scalar | null)[]>()
+    for (const field of schema.fields) {
+      const values: unknown[] = field.isDynamic
+        ? extras
+        : rows.map((row) => (Object.hasOwn(row, field.name) ? row[field.name] : undefined))
+      if (values.every(isAbsent)) continue
+      const what = field.isDynamic ? 'every extra field' : `field '${field.name}'`
+      const encode = isVector(field.type) ? encodeVector : encodeScalar
+      const encoded = values.map((value, row) =>
+        value === undefined || value === null ? null : encode(field, value, `${what} of row ${row}`),
+      )
+      given.set(field.id, encoded)
+    }
+    return rowsFromValues(schema, given, rows.length, rules)
+  }
+}
+
+/** The values of each row that belong in the dynamic field. */
+function extraFields(schema: Schema, rows: readonly Row[]): Row[] {
   const declared = new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).map(({ name }) => name))
-  const extras = rows.map((row) =>
-    Object.entries(row).filter(([name, value]) => !declared.has(name) && value !== undefined),
-  )
-  const [unknown] = dynamicFieldOf(schema) === null ? extras.flat() : []
-  if (unknown !== undefined) throw invalidArgument(`the collection has no field '${unknown[0]}'`)
-  const isAbsent = (value: unknown): boolean => value === undefined || (value === null && !keepsNulls)
-  return schema.fields.flatMap((field) => {
-    const values: unknown[] = field.isDynamic
-      ? extras.map((entries) => Object.fromEntries(entries))
-      : rows.map((row) => (Object.hasOwn(row, field.name) ? row[field.name] : undefined))
-    if (values.every(isAbsent)) return []
-    const what = field.isDynamic ? 'every extra field' : `field '${field.name}'`
-    const encode = isVector(field.type) ? encodeVector : encodeScalar
-    const encoded = values.map((value, row) =>
-      value === undefined || value === null ? null : encode(field, value, `${what} of row ${row}`),
-    )
-    return [columnMessage(field, encoded)]
+  const isStrict = dynamicFieldOf(schema) === null
+  return rows.map((row) => {
+    const names = Object.keys(row).filter((name) => !declared.has(name) && row[name] !== undefined)
+    if (names.length === 0) return {}
+    if (isStrict) throw invalidArgument(`the collection has no field '${names[0]}'`)
+    return Object.fromEntries(names.map((name) => [name, row[name]]))
   })
 }
 
@@ -114,33 +125,12 @@ function named<Value>(what: string, convert: () => Value): Value {
   }
 }
 
-function withoutDate(value: unknown, what: string): unknown {
+export function withoutDate(value: unknown, what: string): unknown {
   if (!isDate(value)) return value
   if (Number.isNaN(value.getTime())) throw invalidArgument(`${what} is an invalid Date`)
   return value.toISOString()
 }
 
-export function encodeFilterValues(values: unknown): Record<string, TemplateValueMessage> {
-  if (!isPlainObject(values)) throw invalidArgument('values must be an object')
-  return Object.fromEntries(
-    Object.entries(values).map(([name, value]) => [name, encodeFilterValue(`filter value '${name}'`, value)]),
-  )
-}
-
-/** A Date becomes its ISO 8601 string, which filters compare with a Timestamptz and with a Date stored in JSON. */
-function encodeFilterValue(what: string, given: unknown): TemplateValueMessage {
-  const value = withoutDate(given, what)
-  if (isInt64(value)) return { int64_val: String(value) }
-  if (typeof value === 'number') return { float_val: value }
-  if (typeof value === 'string') return { string_val: value }
-  if (typeof value === 'boolean') return { bool_val: value }
-  if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
-  const items: unknown[] = Array.from(value)
-  if (items.every(isInt64)) return { array_val: scalarsMessage(DataType.int64, null, items.map(BigInt)) }
-  const texts = items.map((item, at) => Buffer.from(toJsonText(item, `item ${at} of ${what}`)))
-  return { array_val: scalarsMessage(DataType.json, null, texts) }
-}
-
-function isInt64(value: unknown): value is number | bigint {
+export function isInt64(value: unknown): value is number | bigint {
   return typeof value === 'bigint' ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value)
 }

@@ -1,17 +1,35 @@
-/** Writes and queries rows for the library. Reads use the protocol's default consistency level, Strong. */
-import { idsFromMessage, rowsFromMessages } from '../../milvus/json/row-objects.ts'
-import type { FieldDataMessage, IdsMessage, TemplateValueMessage } from '../../milvus/messages.ts'
-import { decodeSchema } from '../../milvus/schema-codec.ts'
-import { primaryKeyOf, type Schema } from '../../vector/schema.ts'
+/** Writes and queries rows for the library. Reads are strongly consistent. */
+
+import { ConsistencyLevel } from '../../milvus/consistency.ts'
+import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
+import { parseOrderBy } from '../../milvus/order-by.ts'
+import { resolveQueryOutput } from '../../milvus/output-fields.ts'
+import { timeZoneOf } from '../../milvus/properties.ts'
+import { type QueryRequest, withTimeZone } from '../../milvus/read-plans.ts'
+import type { Action, Call } from '../../server/vector/service/call.ts'
+import { PlanCache } from '../../server/vector/service/plan-cache.ts'
+import { queryRows } from '../../server/vector/service/query-rows.ts'
+import { updateRows } from '../../server/vector/service/update-rows.ts'
+import { deleteRows, insertRows, upsertRows } from '../../server/vector/service/write-rows.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import { primaryKeyOf } from '../../vector/schema.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { OrderBy } from '../schema-types.ts'
-import { describeSchema, type MilvusCaller, parameters } from './milvus-caller.ts'
-import { encodeFilterValues, rowsToMessages } from './row-encoding.ts'
+import type { CollectionCaller } from './collection-caller.ts'
+import {
+  byIds,
+  countOption,
+  FILTER_OPTIONS,
+  filterOf,
+  numberOption,
+  offsetOf,
+  outputOf,
+  QUERY_OPTIONS,
+  selectionOf,
+} from './read-options.ts'
+import { rowSource } from './row-encoding.ts'
 import { type Cursor, type Page, readPage } from './row-pages.ts'
-
-export const FILTER_OPTIONS = ['filter', 'values']
-export const QUERY_OPTIONS: readonly string[] = [...FILTER_OPTIONS, 'limit', 'offset', 'fields']
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy }
 
@@ -25,97 +43,114 @@ export type RowOperations = {
   delete(name: string, rows: readonly Id[] | Filter): Promise<void>
 }
 
-export function rowOperations(call: MilvusCaller): RowOperations {
-  const schemaOf = async (name: string): Promise<Schema> =>
-    decodeSchema(await describeSchema(call, name)).schema
-  const query = (name: string, options: OrderedQuery): Promise<Row[]> => queryRows(call, name, options)
+export const ORDERED_QUERY_OPTIONS: readonly string[] = [...QUERY_OPTIONS, 'orderBy']
+
+const projections = new PlanCache<Pick<QueryRequest, 'output' | 'orderBy'>>()
+
+export function rowOperations(caller: CollectionCaller): RowOperations {
+  const query = (name: string, options: OrderedQuery): Promise<Row[]> =>
+    caller.read('Query', name, (call, collection) => runQuery(call, collection, options), options)
   return {
-    query,
-    async get(name, ids, options = {}) {
+    query(name, options) {
+      checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
+      return query(name, options)
+    },
+    get(name, ids, options = {}) {
       checkOptions('get()', options, ['fields'])
-      return query(name, { ...options, ...byIds(await schemaOf(name), ids) })
+      const read: Action<Collection, Row[]> = (call, collection) =>
+        runQuery(call, collection, Object.assign(byIds(collection.schema, ids), options))
+      return caller.read('Query', name, read, ids)
     },
-    async scan(name, options, cursor) {
+    scan(name, options, cursor) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
-      return readPage((page) => query(name, page), primaryKeyOf(await schemaOf(name)).name, options, cursor)
-    },
-    async update(name, rows, changes) {
-      const build = (schema: Schema): object => updateRequest(schema, name, rows, changes)
-      return (await call.direct<{ count: number }>('UpdateRows', name, build)).count
-    },
-    async write(name, method, rows) {
-      if (method !== 'Insert' && method !== 'Upsert')
-        throw invalidArgument('a write is an Insert or an Upsert')
-      if (!Array.isArray(rows) || !rows.every(isPlainObject))
-        throw invalidArgument('rows must be an array of objects')
-      const schema = await schemaOf(name)
-      if (rows.length === 0) return []
-      const request = { num_rows: rows.length, fields_data: rowsToMessages(schema, rows) }
-      return idsFromMessage((await call<{ IDs: IdsMessage }>(method, name, request)).IDs)
+      const read: Action<Collection, Page> = (call, collection) =>
+        readPage(
+          (page) => runQuery(call, collection, page),
+          primaryKeyOf(collection.schema).name,
+          options,
+          cursor,
+        )
+      return caller.read('Query', name, read, options)
     },
     async count(name, options) {
       checkOptions('count()', options, FILTER_OPTIONS)
-      const [row] = await query(name, { ...options, fields: ['count(*)'] })
+      const [row] = await query(name, { fields: ['count(*)'], ...options })
       return row?.['count(*)'] as number
     },
+    write: (name, method, rows) => write(caller, name, method, rows),
+    update: (name, rows, changes) => update(caller, name, rows, changes),
     async delete(name, rows) {
-      const filter = Array.isArray(rows) ? byIds(await schemaOf(name), rows) : (rows as Filter)
-      checkOptions('delete()', filter, FILTER_OPTIONS)
-      await call('Delete', name, filterOf(filter))
+      const remove: Action<Collection, unknown> = (call, collection) =>
+        deleteRows(call, collection, selectionOf('delete()', collection.schema, rows))
+      await caller.write('Delete', name, remove, rows)
     },
   }
 }
 
-export function byIds(schema: Schema, ids: readonly Id[]): Filter {
-  if (!Array.isArray(ids)) throw invalidArgument('ids must be an array')
-  return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids } }
-}
-
-async function queryRows(call: MilvusCaller, name: string, options: OrderedQuery): Promise<Row[]> {
-  checkOptions('query()', options, [...QUERY_OPTIONS, 'orderBy'])
-  const { limit, offset, orderBy } = options
-  const request = {
-    ...filterOf(options),
-    output_fields: outputOf(options),
-    query_params: parameters({ limit, offset, order_by_fields: orderOf(orderBy) }),
+function write(caller: CollectionCaller, name: string, method: string, rows: readonly Row[]): Promise<Id[]> {
+  if (method !== 'Insert' && method !== 'Upsert') throw invalidArgument('a write is an Insert or an Upsert')
+  if (!Array.isArray(rows) || !rows.every(isPlainObject))
+    throw invalidArgument('rows must be an array of objects')
+  if (rows.length === 0) return caller.describe(name).then(() => [])
+  const action: Action<Collection, Id[]> = async (call, collection) => {
+    const { keys } = await (method === 'Insert' ? insertRows : upsertRows)(call, collection, rowSource(rows))
+    return storedValues(primaryKeyOf(collection.schema), keys) as Id[]
   }
-  return rowsFromMessages(
-    (await call<{ fields_data: FieldDataMessage[] }>('Query', name, request)).fields_data,
-  )
+  return caller.write(method, name, action, rows)
 }
 
-function orderOf(orderBy: OrderBy | undefined): string | undefined {
-  if (orderBy === undefined) return undefined
+function update(
+  caller: CollectionCaller,
+  name: string,
+  rows: readonly Id[] | Filter,
+  changes: Row,
+): Promise<number> {
+  if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
+  const action: Action<Collection, number> = (call, collection) => {
+    const key = primaryKeyOf(collection.schema).name
+    if (changes[key] !== undefined)
+      throw invalidArgument(`update() cannot change the primary key '${key}'; insert a new row instead`)
+    return updateRows(
+      call,
+      collection,
+      selectionOf('update()', collection.schema, rows),
+      rowSource([changes]),
+    )
+  }
+  return caller.write('UpdateRows', name, action, [rows, changes])
+}
+
+async function runQuery(call: Call, collection: Collection, options: OrderedQuery): Promise<Row[]> {
+  const plan = planQuery(collection, options)
+  const rows = await queryRows(call, collection, plan)
+  return plan.output === null ? [{ 'count(*)': rows.count }] : objectsFromRows(rows, plan.output)
+}
+
+export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {
+  const { schema, properties } = collection
+  const [fields, order, zone] = [outputOf(options), orderOf(options.orderBy), timeZoneOf(properties)]
+  const key = JSON.stringify(fields) + order
+  const { output, orderBy } =
+    projections.get(collection, key) ??
+    projections.set(collection, key, {
+      output: resolveQueryOutput(schema, fields, { zone, parts: [] }),
+      orderBy: parseOrderBy(schema, order, 'orderBy'),
+    })
+  const filter = withTimeZone(filterOf(options), zone)
+  // As in Milvus, -1 means no limit.
+  const limit = numberOption('limit', options.limit) === -1 ? null : countOption('limit', options.limit, 1)
+  if (limit === null && filter.expression === '' && output !== null)
+    throw invalidArgument('a query without a filter needs a limit')
+  const offset = offsetOf(options, limit)
+  return { partitions: [], filter, output, orderBy, limit, offset, consistency: ConsistencyLevel.strong }
+}
+
+function orderOf(orderBy: OrderBy | undefined): string {
+  if (orderBy === undefined) return ''
   const keys = isPlainObject(orderBy)
     ? Object.entries(orderBy).filter(([, order]) => order !== undefined)
     : null
   if (keys === null || keys.some(([, order]) => order !== 'asc' && order !== 'desc'))
     throw invalidArgument("orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }")
   return keys.map(([field, order]) => `${field}:${order}`).join(',')
-}
-
-function updateRequest(schema: Schema, name: string, rows: readonly Id[] | Filter, changes: Row): object {
-  const filter = Array.isArray(rows) ? byIds(schema, rows) : (rows as Filter)
-  checkOptions('update()', filter, FILTER_OPTIONS)
-  if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
-  const key = primaryKeyOf(schema).name
-  if (changes[key] !== undefined)
-    throw invalidArgument(`update() cannot change the primary key '${key}'; insert a new row instead`)
-  const fields_data = rowsToMessages(schema, [changes], true)
-  return { db_name: '', collection_name: name, ...filterOf(filter), fields_data }
-}
-
-export function filterOf({ filter = '', values = {} }: Filter): {
-  expr: string
-  expr_template_values: Record<string, TemplateValueMessage>
-} {
-  if (typeof filter !== 'string')
-    throw invalidArgument('filter must be a string, for example "year >= {since}"')
-  return { expr: filter, expr_template_values: encodeFilterValues(values) }
-}
-
-export function outputOf({ fields = ['*'] }: QueryOptions): readonly string[] {
-  if (!Array.isArray(fields) || fields.some((name) => typeof name === 'object'))
-    throw invalidArgument('fields must be an array of names')
-  return fields
 }

@@ -2,13 +2,12 @@
 import { MilvusError } from '../../milvus/status.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
+import { sizeOf } from './value-size.ts'
 
 const FIRST_PAGE_ROWS = 64
 const PAGE_ROWS_MAX = 16_384
 /** The target size of a page. Each page evaluates the filter again, so pages are made as large as is practical for one reply. */
 const PAGE_BYTES = 4 * 1024 * 1024
-/** The estimated overhead of each value, in bytes. */
-const VALUE_BYTES = 8
 
 export type Cursor = { readonly after: Id; readonly limit: number }
 /** `next` is null at the end. */
@@ -50,12 +49,4 @@ export function afterKey(options: QueryOptions, key: string, last: Id): QueryOpt
     filter: String(filter).trim() === '' ? rest : `${rest} and (${filter})`,
     values: { ...values, holdfast_scan_after: last },
   }
-}
-
-function sizeOf(value: unknown): number {
-  if (typeof value === 'string' || value instanceof Uint8Array) return VALUE_BYTES + value.length
-  if (typeof value !== 'object' || value === null) return VALUE_BYTES
-  let bytes = VALUE_BYTES
-  for (const item of Array.isArray(value) ? value : Object.values(value)) bytes += sizeOf(item)
-  return bytes
 }

@@ -2,38 +2,36 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { ConsistencyLevel } from '../../milvus/consistency.ts'
-import { decodeFilter, withTimeZone } from '../../milvus/filter.ts'
-import { encodeIds } from '../../milvus/ids.ts'
-import { idsFromMessage, narrow, rowsFromMessages } from '../../milvus/json/row-objects.ts'
-import { unpackFloats } from '../../milvus/packed.ts'
+import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
+import { resolveOutputFields } from '../../milvus/output-fields.ts'
 import { timeZoneOf } from '../../milvus/properties.ts'
-import { decodeQueryVectors, type PlaceholderGroup } from '../../milvus/query-vectors.ts'
-import { encodeRows } from '../../milvus/rows-encoder.ts'
-import type { SearchInputs } from '../../milvus/search-inputs.ts'
 import {
-  decodeSearch,
-  type HybridSearchRequestMessage,
-  type SearchRequest,
-  type SearchRequestMessage,
-} from '../../milvus/search-request.ts'
-import type { SearchResultDataMessage } from '../../milvus/search-results.ts'
-import type { OfCollection } from '../../server/vector/milvus/call.ts'
-import type { Found } from '../../server/vector/search/run-search.ts'
-import { UTC } from '../../vector/filter/time-zone.ts'
-import {
-  DataType,
-  type Field,
-  isDenseVector,
-  isVector,
-  primaryKeyOf,
-  type Schema,
-} from '../../vector/schema.ts'
-import type { HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../api.ts'
+  type HybridSearchRequest,
+  QUERY_TEXTS_BYTES_MAX,
+  RRF_K_DEFAULT,
+  type SearchInputs,
+  type SearchPlan,
+  type VectorSearch,
+  withTimeZone,
+} from '../../milvus/read-plans.ts'
+import type { Hits } from '../../server/vector/collections/view-messages.ts'
+import { searchCollection } from '../../server/vector/search/prepared-searches.ts'
+import { type Found, runHybridSearch } from '../../server/vector/search/run-search.ts'
+import type { Call } from '../../server/vector/service/call.ts'
+import { explainRead } from '../../server/vector/service/explain-read.ts'
+import { queryRows } from '../../server/vector/service/query-rows.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import type { Column } from '../../vector/column.ts'
+import { type Field, isDenseVector, isVector, primaryKeyOf, type Schema } from '../../vector/schema.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { FlatHits } from '../flat-hits.ts'
-import { type MilvusCaller, parameters } from './milvus-caller.ts'
+import { HoldfastError } from '../holdfast-error.ts'
+import type { ExplainOptions } from '../schema-types.ts'
+import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../value-types.ts'
+import type { CollectionCaller } from './collection-caller.ts'
+import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'
 import { encodeVector } from './row-encoding.ts'
-import { filterOf, outputOf, QUERY_OPTIONS } from './row-operations.ts'
+import { ORDERED_QUERY_OPTIONS, planQuery } from './row-operations.ts'
 
 const SEARCH_LIMIT = 10
 const ALL_FIELDS = ['*']
@@ -43,53 +41,91 @@ const SEARCH_OPTIONS = [...QUERY_OPTIONS, 'vectorField', 'ef']
 export type SearchOperations = {
   search(name: string, query: unknown, options: SearchOptions): Promise<FlatHits>
   hybridSearch(name: string, queries: readonly unknown[], options: HybridSearchOptions): Promise<FlatHits>
+  explain(name: string, options: ExplainOptions): Promise<Explanation>
 }
 
-export function searchOperations(call: MilvusCaller): SearchOperations {
+export function searchOperations(caller: CollectionCaller): SearchOperations {
   return {
-    async search(name, query, options) {
+    search(name, query, options) {
       checkOptions('search()', options, SEARCH_OPTIONS)
-      const found = await call.search({
-        collection: name,
-        key: planKey(query, options),
-        plan: ({ schema, properties }) =>
-          decodeSearch(schema, searchRequest(schema, name, query, options), timeZoneOf(properties)),
-        inputs: ({ plan }) => inputsOf(plan, query, options),
+      return caller.read('Search', name, async (call, collection) => {
+        const { hits, prepared } = await search(call, collection, query, options)
+        return flatten(collection, prepared.plan, hits)
       })
-      return flatten(found)
     },
-    async hybridSearch(name, queries, options) {
+    hybridSearch(name, queries, options) {
       checkOptions('hybridSearch()', options, [...QUERY_OPTIONS, 'vectorFields', 'weights', 'candidates'])
-      if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
-      const { limit = SEARCH_LIMIT, offset = 0, vectorFields, weights } = options
-      for (const [option, values] of Object.entries({ vectorFields, weights }))
-        if (values !== undefined && !(Array.isArray(values) && values.length === queries.length))
-          throw invalidArgument(`${option} must be an array with one item for each query`)
-      if (weights?.some((weight) => typeof weight === 'bigint'))
-        throw invalidArgument('weights must be numbers')
-      const each = {
-        ...options,
-        limit: options.candidates ?? Math.max(CANDIDATES_MIN, limit + offset),
-        offset: 0,
-      }
-      const strategy = weights === undefined ? 'rrf' : 'weighted'
-      const { results } = await call.direct<{ results: SearchResultDataMessage }>(
-        'HybridSearch',
-        name,
-        (schema) => ({
-          requests: queries.map((query, at) => searchRequest(schema, name, query, each, vectorFields?.[at])),
-          rank_params: parameters({ strategy, params: JSON.stringify({ weights }), limit, offset }),
-          ...commonFields(schema, name, options),
-        }),
+      return caller.read('HybridSearch', name, async (call, collection) => {
+        const plan = planHybridSearch(collection, queries, options)
+        return flatten(collection, plan, await runHybridSearch(call, collection, plan))
+      })
+    },
+    explain(name, options) {
+      const isSearch = isPlainObject(options) && options.search !== undefined
+      checkOptions('explain()', options, [...(isSearch ? SEARCH_OPTIONS : ORDERED_QUERY_OPTIONS), 'search'])
+      const keysOnly = { fields: [], ...options }
+      return caller.read(isSearch ? 'Search' : 'Query', name, (outer, collection) =>
+        explainRead(outer, (call) =>
+          isSearch
+            ? search(call, collection, options.search, keysOnly)
+            : queryRows(call, collection, planQuery(collection, keysOnly)),
+        ),
       )
-      const scores = [...unpackFloats(results.scores)]
-      return [idsFromMessage(results.ids), scores, rowsFromMessages(results.fields_data)]
     },
   }
 }
 
+function search(call: Call, collection: Collection, query: unknown, options: SearchOptions): Promise<Found> {
+  return searchCollection(call, collection, {
+    key: planKey(query, options),
+    plan: () => ({
+      ...planResult(collection, options),
+      search: planSearch(collection, query, options),
+      ranker: null,
+    }),
+    inputs: (plan) => inputsOf(collection, plan.search.field, query, options),
+  })
+}
+
+function planHybridSearch(
+  collection: Collection,
+  queries: readonly unknown[],
+  options: HybridSearchOptions,
+): HybridSearchRequest {
+  if (!Array.isArray(queries) || queries.length === 0)
+    throw invalidArgument('a hybrid search needs an array of at least one query')
+  const { vectorFields, weights } = options
+  for (const [option, values] of Object.entries({ vectorFields, weights }))
+    if (values !== undefined && !(Array.isArray(values) && values.length === queries.length))
+      throw invalidArgument(`${option} must be an array with one item for each query`)
+  for (const weight of weights ?? [])
+    if (!(typeof weight === 'number' && weight >= 0 && weight <= 1))
+      throw invalidArgument('weights must be numbers from 0 to 1')
+  const limit = limitOf(options)
+  const candidates =
+    countOption('candidates', options.candidates ?? undefined, 1) ??
+    Math.max(CANDIDATES_MIN, countOption('offset plus limit', limit + offsetOf(options, null), 1) as number)
+  const each = { ...options, limit: candidates, offset: 0 }
+  return {
+    searches: Array.from(queries, (query, at) => planSearch(collection, query, each, vectorFields?.[at])),
+    ranker:
+      weights === undefined
+        ? { kind: 'rrf', k: RRF_K_DEFAULT }
+        : { kind: 'weighted', weights, isNormalized: true },
+    groupBy: null,
+    groupScorer: 'max',
+    limit,
+    offset: offsetOf(options, limit),
+    ...planResult(collection, options),
+  }
+}
+
+function limitOf({ limit }: QueryOptions): number {
+  return countOption('limit', limit ?? undefined, 1) ?? SEARCH_LIMIT
+}
+
 /**
- * The cache key of a search plan. It covers everything that `searchRequest` reads, except the query and filter inputs. Null
+ * The cache key of a search plan. It covers everything that `planSearch` and `planResult` read, except the query and filter inputs. Null
  * if an option has the wrong type, which `plan` reports.
  */
 function planKey(
@@ -103,79 +139,77 @@ function planKey(
   return `${form} ${limit} ${offset} ${ef} ${JSON.stringify([vectorField, fields])}`
 }
 
-function inputsOf(
-  { search: { field }, output }: SearchRequest,
-  query: unknown,
-  options: SearchOptions,
-): SearchInputs {
-  const { expr, expr_template_values } = filterOf(options)
-  return {
-    queries: {
-      kind: 'vectors',
-      column: decodeQueryVectors(field, { placeholders: [placeholderOf(field, query)] }),
-    },
-    filter: withTimeZone(decodeFilter(expr, expr_template_values), output.time?.zone ?? UTC),
-  }
-}
-
-function flatten({ prepared: { collection, plan }, hits }: Found): FlatHits {
-  const key = primaryKeyOf(collection.schema)
-  const keys = hits.rows.columns.get(key.id) ?? assert.fail('hits have the primary key')
-  const ids: Id[] = keys.kind === 'longs' ? [] : idsFromMessage(encodeIds(keys))
-  if (keys.kind === 'longs') for (const id of keys.values) ids.push(narrow(id))
-  const scores: number[] = []
-  for (const score of hits.scores) scores.push(score)
-  const { output } = plan
-  return [
-    ids,
-    scores,
-    output.fields.length === 1 ? key.name : rowsFromMessages(encodeRows(hits.rows, output)),
-  ]
-}
-
-function searchRequest(
-  schema: Schema,
-  name: string,
+function planSearch(
+  collection: Collection,
   query: unknown,
   options: SearchOptions,
   fieldName = options.vectorField,
-): SearchRequestMessage {
-  const field = searchedField(schema, query, fieldName)
-  const { expr, expr_template_values } = filterOf(options)
+): VectorSearch {
+  const field = searchedField(collection.schema, query, fieldName)
+  const limit = limitOf(options)
   return {
-    dsl: expr,
-    expr_template_values,
-    search_params: parameters({
-      anns_field: field.name,
-      topk: options.limit ?? SEARCH_LIMIT,
-      offset: options.offset,
-      ef: options.ef,
-    }),
-    placeholder_group: { placeholders: [placeholderOf(field, query)] },
-    ...commonFields(schema, name, options),
+    field,
+    limit,
+    offset: offsetOf(options, limit),
+    metric: null,
+    expansion: numberOption('ef', options.ef),
+    radius: null,
+    rangeFilter: null,
+    groupBy: null,
+    iterator: null,
+    isLegacyPage: false,
+    boosts: null,
+    ...inputsOf(collection, field, query, options),
   }
 }
 
-function commonFields(
-  schema: Schema,
-  name: string,
-  options: QueryOptions,
-): OfCollection & Omit<HybridSearchRequestMessage, 'requests' | 'rank_params'> {
+function planResult({ schema, properties }: Collection, options: QueryOptions): SearchPlan {
+  const output = resolveOutputFields(schema, [primaryKeyOf(schema).name, ...outputOf(options)])
   return {
-    db_name: '',
-    collection_name: name,
-    partition_names: [],
-    output_fields: [primaryKeyOf(schema).name, ...outputOf(options).map(String)],
-    consistency_level: ConsistencyLevel.strong,
-    use_default_consistency: false,
+    partitions: [],
+    output: { ...output, time: { zone: timeZoneOf(properties), parts: [] } },
+    consistency: ConsistencyLevel.strong,
+    roundDecimal: null,
+    orderBy: [],
   }
 }
 
-function placeholderOf(field: Field, query: unknown): PlaceholderGroup['placeholders'][number] {
-  if (field.bm25 === undefined)
-    return { type: field.type, values: [encodeVector(field, query, 'the search vector')] }
-  if (typeof query !== 'string') throw invalidArgument(`field '${field.name}' is searched with a string`)
-  return { type: DataType.varChar, values: [Buffer.from(query)] }
+function inputsOf(
+  { properties }: Collection,
+  field: Field,
+  query: unknown,
+  options: SearchOptions,
+): SearchInputs {
+  const bytes =
+    field.bm25 === undefined ? encodeVector(field, query, 'the search vector') : encodeText(field, query)
+  // Copy the bytes out of the buffer pool, because a message to the view worker would clone the whole pool.
+  const values = bytes.byteLength === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
+  const column: Column = isDenseVector(field.type)
+    ? { kind: 'vectors', length: 1, validity: null, width: values.length, values }
+    : { kind: 'texts', length: 1, validity: null, offsets: Int32Array.of(0, values.length), values }
+  return {
+    queries: { kind: 'vectors', column },
+    filter: withTimeZone(filterOf(options), timeZoneOf(properties)),
+  }
+}
+
+function encodeText({ name }: Field, query: unknown): Uint8Array {
+  if (typeof query !== 'string') throw invalidArgument(`field '${name}' is searched with a string`)
+  const bytes = Buffer.from(query)
+  if (bytes.length <= QUERY_TEXTS_BYTES_MAX) return bytes
+  throw new HoldfastError({
+    code: 'parameterTooLarge',
+    message: `a search accepts up to ${QUERY_TEXTS_BYTES_MAX} bytes of query text`,
+  })
+}
+
+function flatten({ schema }: Collection, { output }: SearchPlan, hits: Hits): FlatHits {
+  const key = primaryKeyOf(schema)
+  const keys = hits.rows.columns.get(key.id) ?? assert.fail('hits have the primary key')
+  const scores: number[] = []
+  for (const score of hits.scores) scores.push(score)
+  const rows = output.fields.length === 1 ? key.name : objectsFromRows(hits.rows, output)
+  return [storedValues(key, keys) as Id[], scores, rows]
 }
 
 /**

@@ -55,17 +55,17 @@ const keys = (retry: Retry): Declaration<KeyOperations> => ({
 const collections = (retry: Retry, ...methods: string[]): Declaration<CollectionOperations> => ({
   retry,
   privilege: { methods },
-  bind: ({ milvus }: OperationContext) => collectionOperations(milvus),
+  bind: (context: OperationContext) => collectionOperations(context.collections),
 })
 const rows = (retry: Retry, ...methods: string[]): Declaration<RowOperations> => ({
   retry,
   privilege: { methods },
-  bind: ({ milvus }: OperationContext) => rowOperations(milvus),
+  bind: (context: OperationContext) => rowOperations(context.collections),
 })
 const searches = (...methods: string[]): Declaration<SearchOperations> => ({
   retry: 'read',
   privilege: { methods },
-  bind: ({ milvus }: OperationContext) => searchOperations(milvus),
+  bind: (context: OperationContext) => searchOperations(context.collections),
 })
 const browsing = (privilege: Grants): Declaration<BrowseOperations> => ({
   retry: 'read',
@@ -97,31 +97,34 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
     'CreateCollection',
     'DescribeCollection',
     'AddCollectionField',
-    'DescribeIndex',
     'CreateIndex',
     'LoadCollection',
   ),
   list: collections('read', 'ShowCollections'),
   load: collections('idempotent', 'LoadCollection'),
   drop: collections('unsafe', 'DropCollection'),
+  createIndex: collections('idempotent', 'CreateIndex'),
+  listIndexes: collections('read', 'DescribeIndex'),
+  dropIndex: collections('idempotent', 'DropIndex'),
 
   write: rows('once', 'DescribeCollection', 'Insert', 'Upsert'),
-  get: rows('read', 'DescribeCollection', 'Query'),
+  get: rows('read', 'Query'),
   query: rows('read', 'Query'),
-  scan: rows('read', 'DescribeCollection', 'Query'),
+  scan: rows('read', 'Query'),
   update: rows('once', 'UpdateRows'),
   count: rows('read', 'Query'),
-  delete: rows('once', 'DescribeCollection', 'Delete'),
+  delete: rows('once', 'Delete'),
 
   search: searches('Search'),
   hybridSearch: searches('HybridSearch'),
+  explain: searches('Query', 'Search'),
 
   'browse.keys': browsing({ commands: true }),
   'browse.value': browsing({ commands: true }),
   'browse.databases': browsing({ methods: ['ListDatabases'] }),
   'browse.describe': browsing({ methods: ['DescribeCollection', 'DescribeIndex'] }),
-  'browse.rows': browsing({ methods: ['Query'] }),
-  'browse.search': browsing({ methods: ['Search', 'Query'] }),
+  'browse.rows': browsing({ methods: ['DescribeCollection', 'Query'] }),
+  'browse.search': browsing({ methods: ['DescribeCollection', 'Search', 'Query'] }),
 
   backup: { retry: 'unsafe', privilege: 'admin', bind: backupOperations },
 

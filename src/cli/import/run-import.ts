@@ -5,9 +5,9 @@
  * existing collection, rows before the invalid one may remain.
  */
 import { StorageError, storageError } from '../../base/errors/errors.ts'
-import { checkName } from '../../milvus/field-codec.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
+import { checkName } from '../../milvus/schema-rules.ts'
 import { MilvusError } from '../../milvus/status.ts'
 import { LIFE_PROPERTY } from '../../vector/catalog/row-life.ts'
 import { primaryKeyOf } from '../../vector/schema.ts'

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KeyValue } from '../../milvus/messages.ts'
-import { AUTO_ID_MIN_PROPERTY } from '../../server/vector/milvus/row-ids.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../../server/vector/service/auto-ids.ts'
 import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'

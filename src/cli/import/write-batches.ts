@@ -6,7 +6,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
-import { AUTO_ID_MIN_LIMIT } from '../../server/vector/milvus/row-ids.ts'
+import { AUTO_ID_MIN_LIMIT } from '../../server/vector/service/auto-ids.ts'
 import { DataType, type Field } from '../../vector/schema.ts'
 import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'

@@ -53,3 +53,8 @@ function hasLargeInteger(value: unknown, depth: number): boolean {
     if (typeof item === 'object' ? hasLargeInteger(item, depth + 1) : isLargeInteger(item)) isFound = true
   return isFound
 }
+
+/** Returns a number if the integer is safe. */
+export function narrow(value: bigint): number | bigint {
+  return Number.isSafeInteger(Number(value)) ? Number(value) : value
+}

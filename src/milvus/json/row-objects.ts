@@ -3,6 +3,8 @@ import { Buffer } from 'node:buffer'
 import { type DataType, vectorBytes } from '../../vector/schema.ts'
 import type { FieldDataMessage, IdsMessage, ScalarFieldMessage, VectorFieldMessage } from '../messages.ts'
 import { unpackBooleans, unpackDoubles, unpackFloats, unpackInts, unpackLongs } from '../packed.ts'
+import { narrow } from './exact-json.ts'
+import { decodeSparse, parseStoredJson } from './stored-values.ts'
 
 type Row = Record<string, unknown>
 type Id = string | number | bigint
@@ -46,7 +48,7 @@ function decodeScalars(message: ScalarFieldMessage): unknown[] {
   if (message.float_data) return [...unpackFloats(message.float_data.data)]
   if (message.double_data) return [...unpackDoubles(message.double_data.data)]
   if (message.array_data) return message.array_data.data.map(decodeScalars)
-  if (message.json_data) return message.json_data.data.map(decodeJson)
+  if (message.json_data) return message.json_data.data.map(textOf).map(parseStoredJson)
   return ((message.string_data ?? message.geometry_wkt_data)?.data ?? []).map(textOf)
 }
 
@@ -61,26 +63,6 @@ function decodeVectors(type: DataType, message: VectorFieldMessage): unknown[] {
   if (message.float_vector) return split(message.float_vector.data).map((bytes) => [...unpackFloats(bytes)])
   if (message.int8_vector) return split(message.int8_vector).map((bytes) => [...new Int8Array(bytes)])
   return split(message.binary_vector ?? message.float16_vector ?? message.bfloat16_vector)
-}
-
-function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {
-  const view = new DataView(buffer, byteOffset, length)
-  const weights: Record<number, number> = {}
-  for (let at = 0; at < length; at += 8) weights[view.getUint32(at, true)] = view.getFloat32(at + 4, true)
-  return weights
-}
-
-function decodeJson(bytes: Uint8Array): unknown {
-  if (bytes.length === 0) return null
-  return JSON.parse(
-    textOf(bytes),
-    (_key: string, value: unknown, { source = '' }: { source?: string } = {}) =>
-      /^-?\d{16,}$/.test(source) ? narrow(BigInt(source)) : value,
-  )
-}
-
-export function narrow(value: bigint): number | bigint {
-  return Number.isSafeInteger(Number(value)) ? Number(value) : value
 }
 
 function textOf({ buffer, byteOffset, length }: Uint8Array): string {

@@ -7,7 +7,7 @@
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { DashboardState } from '../../dashboard/state.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
-import type { CollectionParts } from '../vector/milvus/call.ts'
+import type { CollectionParts } from '../vector/service/call.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { clusterViews } from './cluster-views.ts'
 import { Inventory } from './inventory.ts'

@@ -5,8 +5,8 @@
 import type { CollectionView, DashboardState, Listing } from '../../dashboard/state.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import { isVector } from '../../vector/schema.ts'
-import type { CollectionParts } from '../vector/milvus/call.ts'
-import { countRows } from '../vector/milvus/row-counts.ts'
+import type { CollectionParts } from '../vector/service/call.ts'
+import { countRows } from '../vector/service/row-counts.ts'
 
 const ITEMS_MAX = 200
 const DESCRIPTION_CHARS_MAX = 200

@@ -4,7 +4,7 @@ import { type OperationStatus, statusOf, type TimedOperation } from '../../base/
 import type { Clock } from '../../env/clock.ts'
 import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import { ChangeRefused } from '../vector/collections/collection-catalog.ts'
-import type { CallObserver } from '../vector/milvus/milvus-service.ts'
+import type { CallObserver } from '../vector/service/collection-calls.ts'
 import type { Measurements } from './measurements.ts'
 
 const OPERATIONS: ReadonlyMap<string, TimedOperation> = new Map([
@@ -34,9 +34,14 @@ export function timeMilvusCalls(
         // A client that gives up, such as the loser of a hedged read, is not a server error.
         if (signal?.aborted === true && error === signal.reason) return
         if (error instanceof StorageError) errors.answered(error)
-        const isRefused = [MilvusError, ChangeRefused, PermissionDenied].some((type) => error instanceof type)
-        record(isRefused ? 'refused' : statusOf(error))
+        record(isRefusal(error) ? 'refused' : statusOf(error))
       },
     )
   }
+}
+
+function isRefusal(error: unknown): boolean {
+  // The library validates its arguments within the call, and its error class belongs to a higher layer.
+  if (error instanceof Error && error.name === 'HoldfastError') return true
+  return [MilvusError, ChangeRefused, PermissionDenied].some((type) => error instanceof type)
 }

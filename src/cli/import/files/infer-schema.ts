@@ -4,7 +4,8 @@
  */
 import { typeName, typeNamed } from '../../../milvus/data-types.ts'
 import { showValue } from '../../../milvus/json/bad-value.ts'
-import { encodeSchema, makeDynamicField } from '../../../milvus/schema-codec.ts'
+import { encodeSchema } from '../../../milvus/schema-codec.ts'
+import { makeDynamicField } from '../../../milvus/schema-rules.ts'
 import { metricsOf } from '../../../vector/catalog/index-types.ts'
 import { DataType, FIRST_FIELD_ID, type Field, isDenseVector, isVector } from '../../../vector/schema.ts'
 import type { ReadOptions } from '../readers/open-file.ts'

@@ -1,11 +1,12 @@
 /** RunAnalyzer: shows the terms that an analyzer produces. It runs on the event loop, so its input is limited. */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { crc32 } from 'node:zlib'
+import { requireAnalyzer } from '../../../milvus/schema-rules.ts'
 import { MilvusError } from '../../../milvus/status.ts'
-import { requireAnalyzer } from '../../../milvus/text-schema.ts'
 import { fieldNamed } from '../../../vector/schema.ts'
 import type { Analyzer } from '../../../vector/text/analyzer.ts'
-import { type Call, describedCollection, type Method, type OfCollection, OK } from './call.ts'
+import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { type Method, OK } from './method.ts'
 
 type RunAnalyzerRequest = OfCollection & {
   readonly analyzer_params: string

@@ -2,13 +2,12 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
-import { randomHex } from '../../../env/random.ts'
-import { checkName, decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
+import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
-import { decodeSchema, encodeSchema, makeDynamicField } from '../../../milvus/schema-codec.ts'
+import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
+import { checkName, makeDynamicField } from '../../../milvus/schema-rules.ts'
 import { MilvusError } from '../../../milvus/status.ts'
-import { PARTITIONS_MAX } from '../../../vector/catalog/change-partitions.ts'
 import {
   aliasesOf,
   type Collection,
@@ -17,39 +16,34 @@ import {
   collectionWithId,
   databaseNamed,
   type Properties,
-  SHARDS_MAX,
 } from '../../../vector/catalog/collections.ts'
-import { placementOf } from '../../../vector/catalog/hash-tag.ts'
 import { hybridTime } from '../../../vector/hybrid-time.ts'
 import {
   type Call,
   callerRights,
-  change,
   databaseOf,
   describedCollection,
   findCollection,
-  type Method,
   nameOf,
   type OfCollection,
   type OfDatabase,
-  OK,
   requireDatabase,
-  schemaTimestamp,
-} from './call.ts'
+} from '../service/call.ts'
+import {
+  addField,
+  defineCollection,
+  randomRequestId,
+  visibleCollections,
+  visibleDatabases,
+} from '../service/define-collections.ts'
 import {
   type Altered,
-  checkHashTag,
-  checkSchemaProperties,
   consistencyLevelOf,
   DYNAMIC_FIELD_PROPERTY,
   decodeProperties,
-  storableField,
 } from './collection-settings.ts'
 import { loadedShare } from './load-methods.ts'
-import { createOrRepeat } from './repeated-creation.ts'
-
-const PARTITIONS_BY_KEY = 16
-const REQUEST_ID_BYTES = 16
+import { change, type Method, OK, schemaTimestamp } from './method.ts'
 
 export const createCollection: Method<
   OfCollection & {
@@ -60,41 +54,23 @@ export const createCollection: Method<
     readonly num_partitions: string
   }
 > = async (call, request) => {
-  if (request.schema === null) throw new MilvusError('parameterMissing', 'a collection needs a schema')
-  const given = decodeProperties(call, [...request.schema.properties, ...request.properties])
-  const { timezone } = requireDatabase(await call.catalog.read(), databaseOf(call, request)).properties
-  const properties = timezone === undefined ? given : { timezone, ...given }
-  const { description, schema } = decodeSchema({
-    ...request.schema,
-    fields: request.schema.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
-    enable_dynamic_field:
-      request.schema.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
-  })
-  checkSchemaProperties(call, schema, properties)
-  checkName('collection', request.collection_name, 'parameterInvalid')
-  const shardCount = countOf('shards', request.shards_num, 1, SHARDS_MAX)
-  checkHashTag(properties, shardCount)
-  await createOrRepeat(call, {
-    kind: 'createCollection',
-    database: databaseOf(call, request),
-    collection: request.collection_name,
-    description,
-    fields: schema.fields.map((field) => storableField(call, field)),
-    shardCount,
-    ...placementOf(properties, shardCount),
+  const { schema: message } = request
+  if (message === null) throw new MilvusError('parameterMissing', 'a collection needs a schema')
+  await defineCollection(call, request, {
+    properties: decodeProperties(call, [...message.properties, ...request.properties]),
+    schema: (properties) =>
+      decodeSchema({
+        ...message,
+        fields: message.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
+        enable_dynamic_field: message.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
+      }).schema,
+    description: message.description,
+    shardCount: request.shards_num,
+    partitionCount: Number(request.num_partitions),
     consistencyLevel: consistencyLevelOf(request.consistency_level),
-    properties,
-    partitionCount: countOf('partitions', Number(request.num_partitions), PARTITIONS_BY_KEY, PARTITIONS_MAX),
-    request: requestId(call, request),
+    requestId: requestId(call, request),
   })
   return OK
-}
-
-/** Validates a shard or partition count. Clients send 0 to request the default, `usual`. */
-function countOf(parts: string, given: number, usual: number, max: number): number {
-  if (given === 0) return usual
-  if (given > 0 && given <= max) return given
-  throw new MilvusError('parameterInvalid', `a collection has 1 to ${max} ${parts}, not ${given}`)
 }
 
 export const dropCollection: Method<OfCollection> = (call, request) =>
@@ -165,18 +141,12 @@ export const showCollections: Method<
   OfDatabase & { readonly type: number; readonly collection_names: readonly string[] }
 > = async (call, request) => {
   const collections = await call.catalog.read()
-  const database = databaseOf(call, request)
-  const rights = callerRights(call)
-  if (rights.canSeeDatabase(database)) requireDatabase(collections, database)
+  const visible = visibleCollections(call, collections, databaseOf(call, request))
   const wanted = request.collection_names.map((name) =>
     findCollection(collections, call, { ...request, collection_name: name }),
   )
-  const shown = collections.collections.filter(
-    (one) =>
-      one.database === database &&
-      rights.canSeeCollection(database, one.name) &&
-      (wanted.length === 0 || wanted.includes(one)) &&
-      (request.type === 0 || one.loaded !== null),
+  const shown = visible.filter(
+    (one) => (wanted.length === 0 || wanted.includes(one)) && (request.type === 0 || one.loaded !== null),
   )
   return {
     status: OK,
@@ -208,21 +178,11 @@ export const addCollectionField: Method<
   const zone = timeZoneOf((await describedCollection(call, request)).properties)
   if (request.schema.is_function_output)
     throw new MilvusError('unimplemented', 'a function output cannot be added to an existing collection')
-  // The catalog assigns the field id.
   const field = request.schema.is_dynamic
     ? makeDynamicField(0)
-    : storableField(call, decodeField(withDefaultInZone(request.schema, zone), 0))
-  if (field.isPartitionKey)
-    throw new MilvusError(
-      'parameterInvalid',
-      `field '${field.name}' cannot be the partition key: existing rows are already partitioned`,
-    )
-  if (!field.isNullable && field.defaultValue === null)
-    throw new MilvusError(
-      'parameterInvalid',
-      `field '${field.name}' must be nullable: existing rows have no value`,
-    )
-  return change(call, { kind: 'addField', ...nameOf(call, request), field })
+    : decodeField(withDefaultInZone(request.schema, zone), 0)
+  await addField(call, request, field)
+  return OK
 }
 
 /** Clients match on this message and fall back to the older AddCollectionField. */
@@ -313,9 +273,7 @@ export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
   })
 
 export const listDatabases: Method<object> = async (call) => {
-  const databases = (await call.catalog.read()).databases.filter(({ name }) =>
-    callerRights(call).canSeeDatabase(name),
-  )
+  const databases = await visibleDatabases(call)
   return {
     status: OK,
     db_names: databases.map(({ name }) => name),
@@ -345,9 +303,9 @@ export function pairsOf(properties: Properties): readonly KeyValue[] {
 }
 
 /** Derives the request id by which the control group deduplicates retries from the client or the router. */
-function requestId({ random, metadata }: Call, request: object): string {
-  const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
+function requestId(call: Call, request: object): string {
+  const [client, time] = [call.metadata('identifier'), call.metadata('client-request-unixmsec')]
   if (client !== undefined && time !== undefined)
     return sha256Hex(Buffer.from(`${client} ${time} ${JSON.stringify(request)}`))
-  return randomHex(random, REQUEST_ID_BYTES)
+  return randomRequestId(call)
 }

@@ -4,24 +4,23 @@
  */
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
-import { checkExpiryField, checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
-import { makeDynamicField } from '../../../milvus/schema-codec.ts'
+import { checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
+import { makeDynamicField } from '../../../milvus/schema-rules.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { withProperties } from '../../../vector/catalog/change.ts'
 import type { Properties } from '../../../vector/catalog/collections.ts'
-import { HASH_TAG_PROPERTY, isHashTag } from '../../../vector/catalog/hash-tag.ts'
+import { HASH_TAG_PROPERTY } from '../../../vector/catalog/hash-tag.ts'
 import { UTC } from '../../../vector/filter/time-zone.ts'
-import { DataType, dynamicFieldOf, type Field, type Schema } from '../../../vector/schema.ts'
+import { dynamicFieldOf } from '../../../vector/schema.ts'
 import {
   type Call,
-  change,
   describedCollection,
-  type Method,
   nameOf,
   type OfCollection,
   requireVersion3,
-} from './call.ts'
-import { checkAutoIdMin } from './row-ids.ts'
+} from '../service/call.ts'
+import { checkSchemaProperties } from '../service/define-collections.ts'
+import { change, type Method } from './method.ts'
 
 export type Altered = { readonly properties: readonly KeyValue[]; readonly delete_keys: readonly string[] }
 
@@ -70,26 +69,6 @@ export function decodeProperties(call: Call, pairs: readonly KeyValue[]): Proper
   return properties
 }
 
-export function checkSchemaProperties(call: Call, schema: Schema, properties: Properties): void {
-  if (checkExpiryField({ schema, properties })) requireVersion3(call, 'the property ttl_field')
-  checkAutoIdMin(call, properties)
-}
-
-export function checkHashTag(properties: Properties, shardCount: number): void {
-  const tag = properties[HASH_TAG_PROPERTY]
-  if (tag === undefined) return
-  if (!isHashTag(tag))
-    throw new MilvusError(
-      'parameterInvalid',
-      `${HASH_TAG_PROPERTY} must be text without braces, such as 'app' for the keys {app}…, not '${tag}'`,
-    )
-  if (shardCount !== 1)
-    throw new MilvusError(
-      'parameterInvalid',
-      `a collection with a ${HASH_TAG_PROPERTY} has one shard, not ${shardCount}`,
-    )
-}
-
 /** Accepts a level's number or name. */
 export function consistencyLevelOf(given: string | number): number {
   const levels = Object.entries(ConsistencyLevel)
@@ -99,13 +78,4 @@ export function consistencyLevelOf(given: string | number): number {
     'parameterInvalid',
     `invalid consistency level '${given}'; use one of ${levels.map(([name]) => name).join(', ')}`,
   )
-}
-
-/** Below cluster version 3, a field is stored without the attributes that earlier releases do not know. */
-export function storableField(call: Call, field: Field): Field {
-  if (field.type === DataType.geometry && field.defaultValue !== null)
-    requireVersion3(call, 'a Geometry default')
-  if (call.clusterVersion() >= 3) return field
-  const { hints: _hints, isClusteringKey: _isClusteringKey, ...known } = field
-  return known
 }

@@ -7,14 +7,8 @@ import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, collectionWithId } from '../../../vector/catalog/collections.ts'
 import { parseMergesReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
-import {
-  type Call,
-  describedCollection,
-  type Method,
-  type OfCollection,
-  OK,
-  requireVersion3,
-} from './call.ts'
+import { type Call, describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
+import { type Method, OK } from './method.ts'
 import { segmentId } from './status-methods.ts'
 
 const State = { executing: 1, completed: 2 } as const

@@ -5,8 +5,10 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { sleep } from '../../../env/clock.ts'
+import { decodeConsistency } from '../../../milvus/consistency.ts'
 import { decodeHighlighter, type Highlighter, type HighlighterMessage } from '../../../milvus/highlighter.ts'
-import { decodeSearch, type SearchRequestMessage, type VectorSearch } from '../../../milvus/search-request.ts'
+import type { VectorSearch } from '../../../milvus/read-plans.ts'
+import { decodeSearch, type SearchRequestMessage } from '../../../milvus/search-request.ts'
 import type { SearchResultDataMessage } from '../../../milvus/search-results.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, fieldWithId } from '../../../vector/catalog/collections.ts'
@@ -14,8 +16,9 @@ import type { Field } from '../../../vector/schema.ts'
 import { analyzerOf } from '../../../vector/text/analyzer.ts'
 import { highlight } from '../../../vector/text/highlight.ts'
 import { type TextColumn, textAt } from '../../../vector/text/inverted-index.ts'
-import type { Call, Method, OfCollection } from './call.ts'
-import { collectionToRead } from './read-rows.ts'
+import type { Call, OfCollection } from '../service/call.ts'
+import { collectionToRead } from '../service/read-rows.ts'
+import type { Method } from './method.ts'
 
 type Search = Method<OfCollection & SearchRequestMessage>
 type SearchText = { readonly field: Field; readonly queries: TextColumn }
@@ -33,7 +36,7 @@ const CONTEXT_CHARS_MAX = 2 * 1024 * 1024
 export function withHighlighting(search: Search): Search {
   return async (call, request) => {
     if ((request.highlighter ?? null) === null) return search(call, request)
-    const collection = await collectionToRead(call, request)
+    const collection = await collectionToRead(call, request, decodeConsistency(request))
     const highlighter = decodeHighlighter(collection.schema, request.highlighter as HighlighterMessage)
     checkContext(highlighter)
     const plain = { ...request, highlighter: null }

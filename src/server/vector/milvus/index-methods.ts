@@ -5,24 +5,15 @@ import type { KeyValue } from '../../../milvus/messages.ts'
 import { readParameters } from '../../../milvus/parameters.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { indexNamed } from '../../../vector/catalog/change-indexes.ts'
-import {
-  type Collection,
-  fieldWithId,
-  type Index,
-  type Properties,
-} from '../../../vector/catalog/collections.ts'
-import { metricOf } from '../../../vector/catalog/index-types.ts'
-import {
-  isSamePath,
-  JSON_PATH_INDEXES_VERSION,
-  jsonPathOf,
-  pathWithin,
-} from '../../../vector/catalog/json-index-path.ts'
-import { DataType, dynamicFieldOf, type Field, fieldNamed, isVector } from '../../../vector/schema.ts'
+import type { Collection, Index, Properties } from '../../../vector/catalog/collections.ts'
+import { jsonPathOf } from '../../../vector/catalog/json-index-path.ts'
+import { dynamicFieldOf, type Field, fieldNamed } from '../../../vector/schema.ts'
 import { parseShardId } from '../../../vector/shard/shard-records.ts'
-import { type Call, change, describedCollection, type Method, nameOf, type OfCollection, OK } from './call.ts'
+import { type Call, describedCollection, nameOf, type OfCollection } from '../service/call.ts'
+import { defineIndex, effectiveParameters, fieldNameOf } from '../service/define-indexes.ts'
+import { countRows } from '../service/row-counts.ts'
 import { pairsOf, propertiesOf } from './collection-methods.ts'
-import { countRows } from './row-counts.ts'
+import { change, type Method, OK } from './method.ts'
 
 const IndexState = { inProgress: 2, finished: 3 } as const
 
@@ -39,24 +30,8 @@ export const createIndex: Method<OfIndex & { readonly extra_params: readonly Key
     propertiesOf(request.extra_params),
   )
   checkIndexParameters(request.extra_params)
-  const siblings = collection.indexes.filter((index) => index.field === field.id)
-  const same = siblings.find(
-    (index) => field.type !== DataType.json || isSamePath(field.name, index.parameters, parameters),
-  )
-  const isFirstOrRepeated = same !== undefined || siblings.length === 0
-  // Set for a second path even below the required cluster version, so that the resulting error tells the user to upgrade.
-  const isPerPath =
-    field.type === DataType.json && (!isFirstOrRepeated || call.clusterVersion() >= JSON_PATH_INDEXES_VERSION)
-  const pathName = [field.name, ...pathWithin(field.name, parameters)].join('/')
-  return change(call, {
-    kind: 'createIndex',
-    ...nameOf(call, request),
-    field: field.name,
-    // A request without an index name reuses the name of the existing index, if there is one.
-    index: request.index_name || (same?.name ?? (isFirstOrRepeated && !field.isDynamic ? '' : pathName)),
-    parameters,
-    ...(isPerPath && { isPerPath }),
-  })
+  await defineIndex(call, request, collection, { field, name: request.index_name, parameters })
+  return OK
 }
 
 /**
@@ -202,18 +177,4 @@ function describe(collection: Collection, index: Index, total: number, pending: 
     state: pending > 0 ? IndexState.inProgress : IndexState.finished,
     index_state_fail_reason: '',
   }
-}
-
-/** For an index on the dynamic field, the key that the client named. */
-function fieldNameOf(collection: Collection, index: Index): string {
-  const field = fieldWithId(collection, index.field)
-  return (field?.isDynamic === true ? jsonPathOf(index.parameters)[0] : undefined) ?? field?.name ?? ''
-}
-
-/** Includes the defaults of the type and the metric. */
-function effectiveParameters(collection: Collection, { field: id, parameters }: Index): Properties {
-  const field = fieldWithId(collection, id)
-  const typed = { ...parameters, index_type: parameters['index_type'] || 'AUTOINDEX' }
-  if (field === null || !isVector(field.type)) return typed
-  return { ...typed, metric_type: parameters['metric_type'] ?? metricOf(field, null) }
 }

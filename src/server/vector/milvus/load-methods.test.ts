@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { storageError } from '../../../base/errors/errors.ts'
 import { type Collections, NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
-import type { Call } from './call.ts'
+import type { Call } from '../service/call.ts'
 import { dropPartition, getLoadState } from './load-methods.ts'
 
 const SIDE = { id: 3, name: 'side' }

@@ -2,23 +2,15 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
-import { checkPartitionName } from '../../../milvus/field-codec.ts'
+import { checkPartitionName } from '../../../milvus/schema-rules.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, collectionWithId } from '../../../vector/catalog/collections.ts'
 import { hybridTime } from '../../../vector/hybrid-time.ts'
 import { fieldNamed } from '../../../vector/schema.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
-import {
-  type Call,
-  change,
-  describedCollection,
-  type Method,
-  nameOf,
-  type OfCollection,
-  OK,
-  partitionOf,
-} from './call.ts'
-import { refuseOwnPartitions } from './read-rows.ts'
+import { type Call, describedCollection, nameOf, type OfCollection, partitionOf } from '../service/call.ts'
+import { refuseOwnPartitions } from '../service/read-rows.ts'
+import { change, type Method, OK } from './method.ts'
 
 const LoadState = { notExist: 0, notLoad: 1, loading: 2, loaded: 3 } as const
 

@@ -1,7 +1,6 @@
 /** The implemented Milvus RPCs. All others return an "unimplemented" status. */
 
 import { runAnalyzer } from './analyzer-methods.ts'
-import type { Method } from './call.ts'
 import {
   addCollectionField,
   alterAlias,
@@ -48,6 +47,7 @@ import {
   releasePartitions,
   showPartitions,
 } from './load-methods.ts'
+import type { Method } from './method.ts'
 import {
   allocTimestamp,
   checkHealth,
@@ -105,7 +105,7 @@ import {
   getReplicas,
   listResourceGroups,
 } from './status-methods.ts'
-import { deleteRows, insert, truncateCollection, upsert } from './write-methods.ts'
+import { deleteEntities, insert, truncateCollection, upsert } from './write-methods.ts'
 
 export const METHODS: ReadonlyMap<string, Method<never>> = new Map(
   Object.entries({
@@ -153,7 +153,7 @@ export const METHODS: ReadonlyMap<string, Method<never>> = new Map(
     GetIndexBuildProgress: getIndexBuildProgress,
     Insert: insert,
     Upsert: upsert,
-    Delete: deleteRows,
+    Delete: deleteEntities,
     TruncateCollection: truncateCollection,
     Query: query,
     Search: withHighlighting(search),

@@ -4,7 +4,8 @@ import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { Status } from '../../../milvus/status.ts'
 import { NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
-import type { CollectionParts } from './call.ts'
+import type { CollectionParts } from '../service/call.ts'
+import { createCollectionCalls } from '../service/collection-calls.ts'
 import { createMilvusService } from './milvus-service.ts'
 
 test('a failed write is retryable by clients only if it was certainly not applied', async () => {
@@ -15,7 +16,9 @@ test('a failed write is retryable by clients only if it was certainly not applie
       catalog,
       logger: { error: (line: string) => logged.push(line) },
     } as unknown as CollectionParts
-    return createMilvusService(() => parts, createMemoryAccess()).call('Insert', {}, () => undefined)
+    const access = createMemoryAccess()
+    const calls = createCollectionCalls(() => parts, access)
+    return createMilvusService(calls, access, parts.logger).call('Insert', {}, () => undefined)
   }
   const cause = storageError('noLeader')
   await assert.rejects(insertFailingWith(cause), cause)

@@ -6,8 +6,9 @@ import { Buffer } from 'node:buffer'
 import { HOLDFAST_VERSION } from '../../../base/version.ts'
 import { packLongs } from '../../../milvus/packed.ts'
 import { hybridTime } from '../../../vector/hybrid-time.ts'
-import { type Call, describedCollection, type Method, type OfCollection, OK, partitionOf } from './call.ts'
-import { countRows } from './row-counts.ts'
+import { type Call, describedCollection, type OfCollection, partitionOf } from '../service/call.ts'
+import { countRows } from '../service/row-counts.ts'
+import { type Method, OK } from './method.ts'
 
 /** The Milvus version reported to clients, which use it to select features. */
 const PROTOCOL_VERSION = 'v2.6.0'

@@ -1,8 +1,10 @@
 /** The version gate and the limits of key reservation. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Call, Method } from './call.ts'
-import { checkAutoIdMin, EXTENSION_METHODS } from './row-ids.ts'
+import { checkAutoIdMin } from '../service/auto-ids.ts'
+import type { Call } from '../service/call.ts'
+import type { Method } from './method.ts'
+import { EXTENSION_METHODS } from './row-ids.ts'
 
 const atVersion = (version: number): Call => ({ clusterVersion: () => version }) as Call
 

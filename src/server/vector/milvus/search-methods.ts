@@ -1,105 +1,59 @@
 /** Query, Search and HybridSearch: translates the messages to plans, and the results back. */
 
-import type { Filter } from '../../../milvus/filter.ts'
+import { type ConsistencyMessage, decodeConsistency } from '../../../milvus/consistency.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
 import { timeZoneOf } from '../../../milvus/properties.ts'
 import { decodeQuery, type QueryRequestMessage } from '../../../milvus/query-request.ts'
+import type { SearchPlan } from '../../../milvus/read-plans.ts'
 import { encodeCount, encodeRows } from '../../../milvus/rows-encoder.ts'
 import { decodeInputs, planKey } from '../../../milvus/search-inputs.ts'
 import {
   decodeHybridSearch,
   decodeSearch,
   type HybridSearchRequestMessage,
-  type SearchPlan,
   type SearchRequestMessage,
 } from '../../../milvus/search-request.ts'
 import { encodeSearchResults, type ResultOptions } from '../../../milvus/search-results.ts'
+import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
-import { SEED_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
-import { sliceRows } from '../../../vector/gather-rows.ts'
 import { hybridTime } from '../../../vector/hybrid-time.ts'
 import { primaryKeyOf } from '../../../vector/schema.ts'
 import type { Hits } from '../collections/view-messages.ts'
-import { findPrepared, prepareAndRun, runPrepared, type SearchName } from '../search/prepared-searches.ts'
-import { type Found, runHybridSearch } from '../search/run-search.ts'
-import { type Call, databaseOf, type Method, type OfCollection, OK, requireVersion3 } from './call.ts'
-import {
-  askForRows,
-  choiceOf,
-  iteratedCollection,
-  mustBeFresh,
-  refuseOwnPartitions,
-  requireLoaded,
-} from './read-rows.ts'
-import { countRows } from './row-counts.ts'
+import { searchCollection } from '../search/prepared-searches.ts'
+import { runHybridSearch } from '../search/run-search.ts'
+import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { queryRows } from '../service/query-rows.ts'
+import { collectionToRead } from '../service/read-rows.ts'
+import { type Method, OK } from './method.ts'
 
 type SearchMessage = OfCollection & SearchRequestMessage
-
-const ALL = Number.MAX_SAFE_INTEGER
 
 export const query: Method<OfCollection & QueryRequestMessage> = async (call, request) => {
   const collection = await iteratedCollection(call, request, request.query_params)
   const { schema, name, properties } = collection
-  const { partitions, filter, output, orderBy, limit, offset, consistency } = decodeQuery(
-    schema,
-    request,
-    timeZoneOf(properties),
-  )
-  refuseOwnPartitions(collection, partitions, 'parameterInvalid')
-  requireLoaded(collection)
-  const head = {
+  const plan = decodeQuery(schema, request, timeZoneOf(properties))
+  const { output } = plan
+  const session_ts = now(call)
+  const rows = await queryRows(call, collection, plan)
+  return {
     status: OK,
     collection_name: name,
     primary_field_name: primaryKeyOf(schema).name,
-    session_ts: now(call),
+    session_ts,
+    fields_data: output === null ? [encodeCount(BigInt(rows.count))] : encodeRows(rows, output),
+    output_fields: output?.names ?? ['count(*)'],
   }
-  const choice = choiceOf(call, collection, withSeed(call, filter), partitions)
-  const isFresh = mustBeFresh(collection, consistency)
-  if (output === null) {
-    const count = await countRows(call, collection, choice, isFresh)
-    return { ...head, fields_data: [encodeCount(BigInt(count))], output_fields: ['count(*)'] }
-  }
-  if (orderBy.length > 0) requireVersion3(call, 'a query with order_by_fields')
-  const fields = [...output.fields.map(({ id }) => id), ...orderBy.map(({ field }) => field)]
-  const wanted = {
-    choice,
-    fields,
-    limit: limit === null ? ALL : offset + limit,
-    ...(orderBy.length > 0 && { orderBy }),
-  }
-  const rows = await askForRows(call, collection, { kind: 'query', ...wanted }, isFresh)
-  const shown = sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
-  return { ...head, fields_data: encodeRows(shown, output), output_fields: output.names }
-}
-
-function withSeed({ random }: Call, filter: Filter): Filter {
-  if (!/random_sample/i.test(filter.expression)) return filter
-  return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
 }
 
 export const search: Method<SearchMessage> = async (call, request) => {
   const collection = await iteratedCollection(call, request, request.search_params)
-  const plan = decodeSearch(collection.schema, request, timeZoneOf(collection.properties))
-  return searchReply(call, await prepareAndRun(call, nameOfSearch(call, request), collection, plan))
-}
-
-/** Skips the collection's lookup, the privilege check and the decoding of parameters if the same search ran before. */
-export function searchIfPrepared(
-  call: Call,
-  request: SearchMessage,
-  otherwise: () => Promise<object>,
-): Promise<object> {
-  const prepared = findPrepared(call, nameOfSearch(call, request))
-  if (prepared === undefined) return otherwise()
-  return runPrepared(call, prepared, ({ collection, plan }) =>
-    decodeInputs(collection.schema, plan, request),
-  ).then((found) => (found === null ? otherwise() : searchReply(call, found)))
-}
-
-function nameOfSearch(call: Call, request: SearchMessage): SearchName {
-  return { database: databaseOf(call, request), collection: request.collection_name, key: planKey(request) }
-}
-
-function searchReply(call: Call, { prepared: { collection, plan }, hits, iterator }: Found): object {
+  const { schema, properties } = collection
+  const { prepared, hits, iterator } = await searchCollection(call, collection, {
+    key: planKey(request),
+    plan: () => decodeSearch(schema, request, timeZoneOf(properties)),
+    inputs: (plan) => decodeInputs(schema, plan, request),
+  })
+  const { plan } = prepared
   return results(call, collection, plan, hits, { groupBy: plan.search.groupBy?.field ?? null, iterator })
 }
 
@@ -108,6 +62,23 @@ export const hybridSearch: Method<OfCollection & HybridSearchRequestMessage> = a
   const plan = decodeHybridSearch(collection.schema, request, timeZoneOf(collection.properties))
   const hits = await runHybridSearch(call, collection, plan)
   return results(call, collection, plan, hits, { groupBy: plan.groupBy?.field ?? null, iterator: null })
+}
+
+/** Iterators send the id of the collection that they started on, because its name or alias may move to another. */
+async function iteratedCollection(
+  call: Call,
+  request: OfCollection & ConsistencyMessage,
+  parameters: readonly KeyValue[],
+): Promise<Collection> {
+  const id = parameters.find(({ key }) => key === 'collection_id')?.value || '0'
+  const known = await collectionToRead(call, request, decodeConsistency(request))
+  if (id === '0' || id === String(known.id)) return known
+  const current = await describedCollection(call, request)
+  if (id === String(current.id)) return current
+  throw new MilvusError(
+    'parameterInvalid',
+    `collection_id ${id} is not the id of '${request.collection_name}': the name or alias now means another collection; start a new iterator`,
+  )
 }
 
 function results(

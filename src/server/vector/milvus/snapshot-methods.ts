@@ -14,7 +14,8 @@ import {
   type SnapshotRef,
 } from '../collections/snapshots/find-snapshots.ts'
 import type { RestoreInfo, RestoreState } from '../collections/snapshots/snapshot-info.ts'
-import { type Call, callerRights, type Method, nameOf, type OfCollection, OK } from './call.ts'
+import { type Call, callerRights, nameOf, type OfCollection } from '../service/call.ts'
+import { type Method, OK } from './method.ts'
 
 const PROTECTION_SECONDS_MAX = 7 * 86_400
 const STATES: Readonly<Record<RestoreState, number>> = { Pending: 1, InProgress: 2, Completed: 3, Failed: 4 }

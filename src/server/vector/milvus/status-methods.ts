@@ -9,9 +9,10 @@ import { type Collection, collectionWithId, fieldWithId } from '../../../vector/
 import { isVector } from '../../../vector/schema.ts'
 import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { parseShardId, type ShardName, shardId } from '../../../vector/shard/shard-records.ts'
-import { callerRights, describedCollection, type Method, type OfCollection, OK } from './call.ts'
+import { callerRights, describedCollection, type OfCollection } from '../service/call.ts'
 import { channelOf } from './collection-methods.ts'
 import { RESOURCE_GROUP } from './load-methods.ts'
+import { type Method, OK } from './method.ts'
 
 const THIS_NODE = '1'
 const SegmentState = { sealed: 3, flushed: 4 } as const

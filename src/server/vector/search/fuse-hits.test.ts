@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeColumn, makeField, valuesOf } from '../../../../test/support/vector/arbitrary-rows.ts'
-import type { Ranker } from '../../../milvus/ranker.ts'
+import type { Ranker } from '../../../milvus/read-plans.ts'
 import { DataType, type Schema } from '../../../vector/schema.ts'
 import type { Hits } from '../collections/view-messages.ts'
 import { fuse } from './fuse-hits.ts'

@@ -3,7 +3,7 @@
  * or by scores and a decay curve.
  */
 import assert from 'node:assert/strict'
-import type { DecayCurve, Ranker } from '../../../milvus/ranker.ts'
+import type { DecayCurve, Ranker } from '../../../milvus/read-plans.ts'
 import { type Column, hasValue, type Rows } from '../../../vector/column.ts'
 import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'

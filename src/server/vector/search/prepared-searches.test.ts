@@ -11,8 +11,12 @@ import type { CollectionsChange } from '../../../vector/catalog/change.ts'
 import { changeCollections } from '../../../vector/catalog/change-collections.ts'
 import { NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
 import { DataType } from '../../../vector/schema.ts'
-import type { CollectionParts } from '../milvus/call.ts'
 import { createMilvusService } from '../milvus/milvus-service.ts'
+import type { Action, CollectionParts, OfCollection } from '../service/call.ts'
+import { createCollectionCalls } from '../service/collection-calls.ts'
+import { collectionToRead } from '../service/read-rows.ts'
+import { searchCollection } from './prepared-searches.ts'
+import type { Found } from './run-search.ts'
 
 const database = 'default'
 const MESSAGE = {
@@ -97,24 +101,23 @@ function createNode() {
   const rows = { count: 0, columns: new Map([[100, keys]]) }
   const hits = { kind: 'hits', counts: [0], scores: new Float32Array(), rows }
   const reader = { nextSequence: async () => 1, ask: async () => hits }
-  const service = createMilvusService(
+  const access = createMemoryAccess()
+  const calls = createCollectionCalls(
     () => ({ catalog, reader, clock: { wallMs: () => 1 } }) as unknown as CollectionParts,
-    createMemoryAccess(),
+    access,
   )
-  const search = async (collection: string, principal?: Principal): Promise<string> => {
-    const { prepared } = await service.search(
-      {
-        database,
-        collection,
-        key: 'plain',
-        plan: ({ schema }) => {
-          plans += 1
-          return decodeSearch(schema, MESSAGE)
-        },
-        inputs: ({ collection: { schema } }) => decodeSearch(schema, MESSAGE).search,
+  const service = createMilvusService(calls, access, console)
+  const read: Action<OfCollection, Found> = async (call, target) =>
+    searchCollection(call, await collectionToRead(call, target), {
+      key: 'plain',
+      plan: () => {
+        plans += 1
+        return decodeSearch({ fields }, MESSAGE)
       },
-      principal === undefined ? {} : { principal },
-    )
+      inputs: () => decodeSearch({ fields }, MESSAGE).search,
+    })
+  const search = async (collection_name: string, principal: Principal = access.system): Promise<string> => {
+    const { prepared } = await calls.run('Search', { db_name: '', collection_name }, read, { principal })
     return prepared.collection.name
   }
   const call = (fields: object): Promise<unknown> =>

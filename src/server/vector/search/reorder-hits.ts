@@ -1,7 +1,6 @@
 /** Reorders the hits that the shards returned: by boosted scores, by fields, or by the scores of their groups. */
 import assert from 'node:assert/strict'
-import type { ScoreMode } from '../../../milvus/ranker.ts'
-import type { Boost, Boosts } from '../../../milvus/score-functions.ts'
+import type { Boost, Boosts, ScoreMode } from '../../../milvus/read-plans.ts'
 import { hasBit } from '../../../vector/bitmap.ts'
 import type { Column } from '../../../vector/column.ts'
 import { evaluateFilter } from '../../../vector/filter/evaluate-filter.ts'

@@ -1,14 +1,14 @@
 /** Runs a search plan on a collection's shards, and ranks the hits. Searches from every protocol go through this module. */
 
 import assert from 'node:assert/strict'
-import type { Ranker } from '../../../milvus/ranker.ts'
-import type { SearchInputs } from '../../../milvus/search-inputs.ts'
 import type {
   HybridSearchRequest,
+  Ranker,
+  SearchInputs,
   SearchPlan,
   SearchRequest,
   VectorSearch,
-} from '../../../milvus/search-request.ts'
+} from '../../../milvus/read-plans.ts'
 import type { ResultOptions } from '../../../milvus/search-results.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
@@ -18,7 +18,7 @@ import { isCloser, isLargerCloser, type Metric } from '../../../vector/distance/
 import { gatherColumn } from '../../../vector/gather-rows.ts'
 import { NO_ROW } from '../../../vector/view/key-index.ts'
 import type { Hits } from '../collections/view-messages.ts'
-import type { Call } from '../milvus/call.ts'
+import type { Call } from '../service/call.ts'
 import {
   askForHits,
   askForRows,
@@ -27,7 +27,7 @@ import {
   placesOfKeys,
   refuseOwnPartitions,
   requireLoaded,
-} from '../milvus/read-rows.ts'
+} from '../service/read-rows.ts'
 import { fuse, isLargerFused } from './fuse-hits.ts'
 import { boostFields, boostHits, orderHits, rankGroups, skipHits, sortByScore } from './reorder-hits.ts'
 import { type SearchSize, searchInBatches } from './search-batches.ts'

@@ -3,7 +3,8 @@
  * score and never splits hits with equal scores, however many: no hit is skipped or repeated. Every page is an exact search,
  * because a row that an index missed on one page would score too well to appear on any later page.
  */
-import type { SearchIterator, VectorSearch } from '../../../milvus/search-request.ts'
+
+import type { SearchIterator, VectorSearch } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'

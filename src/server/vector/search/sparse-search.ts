@@ -7,7 +7,7 @@ import type { Column } from '../../../vector/column.ts'
 import { type Field, FULL_TEXT_VERSION } from '../../../vector/schema.ts'
 import { mergeStatistics } from '../../../vector/text/bm25.ts'
 import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
-import type { Call } from '../milvus/call.ts'
+import type { Call } from '../service/call.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 

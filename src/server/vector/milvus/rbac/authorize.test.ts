@@ -6,12 +6,13 @@ import { BUILT_IN_GROUPS, COLLECTION_PRIVILEGES } from '../../../../milvus/rbac/
 import { Rights } from '../../../../milvus/rbac/rights.ts'
 import { PermissionDenied } from '../../../../milvus/status.ts'
 import { type Collections, NO_COLLECTIONS } from '../../../../vector/catalog/collections.ts'
-import { type Call, describedCollection, type Method } from '../call.ts'
+import { AUDITED_METHODS } from '../../service/audit-calls.ts'
+import { authorized } from '../../service/authorize.ts'
+import { type Call, describedCollection } from '../../service/call.ts'
+import { METHOD_PRIVILEGES } from '../../service/method-privileges.ts'
+import type { Method } from '../method.ts'
 import { METHODS } from '../method-table.ts'
 import { EXTENSION_METHODS } from '../row-ids.ts'
-import { AUDITED_METHODS } from './audit-calls.ts'
-import { authorized } from './authorize.ts'
-import { METHOD_PRIVILEGES } from './method-privileges.ts'
 
 const [MINE, THEIRS] = [10, 11]
 const ALIASED = { db_name: '', collection_name: 'alias' }
@@ -52,7 +53,7 @@ const echo: Method<unknown> = async (_call, request) => request as object
 test('every method declares its privilege', () => {
   assert.deepEqual(
     [...METHOD_PRIVILEGES.keys()].sort(),
-    [...METHODS.keys(), ...EXTENSION_METHODS.keys()].sort(),
+    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows'].sort(),
   )
 })
 

@@ -25,7 +25,8 @@ import {
   nameIn,
 } from '../../../../milvus/rbac/grant-codec.ts'
 import { MilvusError } from '../../../../milvus/status.ts'
-import { type Call, type Method, OK } from '../call.ts'
+import type { Call } from '../../service/call.ts'
+import { type Method, OK } from '../method.ts'
 import { changeAccess, checkEntityName } from './change-access.ts'
 import { decodeGroup, encodeGroup, type GroupMessage } from './group-methods.ts'
 

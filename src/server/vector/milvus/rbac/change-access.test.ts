@@ -8,7 +8,7 @@ import { test } from 'node:test'
 import { createMemoryAccess } from '../../../../../sim/access/memory-access.ts'
 import { type AccessEdit, passwordDigest } from '../../../../auth/edits.ts'
 import { PermissionDenied } from '../../../../milvus/status.ts'
-import type { Call } from '../call.ts'
+import type { Call } from '../../service/call.ts'
 import { createCredential, updateCredential } from './user-methods.ts'
 
 const origin = { protocol: 'milvus', address: '10.0.0.1' } as const

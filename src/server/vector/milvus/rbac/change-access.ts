@@ -3,7 +3,8 @@ import type { AccessEdit } from '../../../../auth/edits.ts'
 import { type AccessState, ADMIN_ROLE, findNamed, type Grant, type Role } from '../../../../auth/model.ts'
 import { Rights, rightsOf } from '../../../../milvus/rbac/rights.ts'
 import { type FailureKind, MilvusError, PermissionDenied } from '../../../../milvus/status.ts'
-import { type Call, OK } from '../call.ts'
+import type { Call } from '../../service/call.ts'
+import { OK } from '../method.ts'
 
 /**
  * Proposes an access change. The call was authorized on an earlier revision of the grants, so the change is denied if the

@@ -3,7 +3,7 @@ import { findNamed, type PrivilegeGroup } from '../../../../auth/model.ts'
 import { type Entity, nameIn } from '../../../../milvus/rbac/grant-codec.ts'
 import { BUILT_IN_GROUPS, isPrivilege, isReservedName } from '../../../../milvus/rbac/privileges.ts'
 import { type FailureKind, MilvusError } from '../../../../milvus/status.ts'
-import { type Method, OK } from '../call.ts'
+import { type Method, OK } from '../method.ts'
 import { changeAccess, checkEntityName, requireGrantsHeld } from './change-access.ts'
 import { isAddition } from './role-methods.ts'
 

@@ -20,7 +20,8 @@ import {
 import { ANY } from '../../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../../milvus/rbac/rights.ts'
 import { MilvusError } from '../../../../milvus/status.ts'
-import { type Call, databaseOf, type Method, type OfCollection, OK } from '../call.ts'
+import { type Call, databaseOf, type OfCollection } from '../../service/call.ts'
+import { type Method, OK } from '../method.ts'
 import {
   changeAccess,
   checkEntityName,

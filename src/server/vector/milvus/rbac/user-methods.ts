@@ -13,7 +13,8 @@ import type { ByteString } from '../../../../base/bytes.ts'
 import type { Entity } from '../../../../milvus/rbac/grant-codec.ts'
 import { Rights } from '../../../../milvus/rbac/rights.ts'
 import { MilvusError } from '../../../../milvus/status.ts'
-import { type Call, type Method, OK } from '../call.ts'
+import type { Call } from '../../service/call.ts'
+import { type Method, OK } from '../method.ts'
 import { changeAccess, requireHeld } from './change-access.ts'
 
 const PASSWORD_BYTES_MIN = 6

@@ -34,6 +34,7 @@ export type RequestContent = { readonly parameters: readonly unknown[]; readonly
 export async function explicitTag(call: Call, content: RequestContent): Promise<RequestTag | null> {
   const traceId = call.metadata('client-request-id') ?? ''
   const id =
+    call.requestId ||
     call.metadata(REQUEST_ID_HEADER) ||
     (traceId.startsWith(REQUEST_ID_PREFIX) ? traceId.slice(REQUEST_ID_PREFIX.length) : '')
   if (id === '') return null

@@ -3,7 +3,8 @@
  * up. As in Milvus, neither the partition nor the collection has to be loaded: a loaded shard's view holds every partition,
  * and for an unloaded shard the lookup reads the shard's records.
  */
-import type { Filter } from '../../../milvus/filter.ts'
+
+import type { Filter } from '../../../milvus/read-plans.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { ShardPlan } from '../collections/collection-writer.ts'
 import { type Call, partitionOf } from './call.ts'

@@ -2,18 +2,19 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextIteration } from 'node:timers/promises'
 import { storageError } from '../../base/errors/errors.ts'
-import type { MilvusService } from '../../server/vector/milvus/milvus-service.ts'
+import type { CollectionCalls } from '../../server/vector/service/collection-calls.ts'
+import { CollectionCaller } from './collection-caller.ts'
 import type { OperationContext } from './context.ts'
-import { createMilvusCaller } from './milvus-caller.ts'
 import { createRequestWindow } from './request-window.ts'
 
-let execute: MilvusService['execute']
-const call = createMilvusCaller(
-  { execute: (...args) => execute(...args) } as MilvusService,
+let execute: () => Promise<unknown>
+const caller = new CollectionCaller(
+  { run: () => execute() } as unknown as CollectionCalls,
   { database: 'default', requestId: null } as OperationContext,
   createRequestWindow(),
   ['Search', 'Query', 'Delete'],
 )
+const call = (method: string, name: string): Promise<unknown> => caller.run(method, name, execute)
 
 test('a burst of requests is limited by the request window, and failed requests free their slots', async () => {
   let [running, peak] = [0, 0]

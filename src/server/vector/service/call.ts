@@ -1,11 +1,10 @@
-/** The context of a Milvus RPC handler: one call, and the node's collection services. */
+/** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
 import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
-import { MilvusError, statusOf } from '../../../milvus/status.ts'
-import type { CollectionsChange } from '../../../vector/catalog/change.ts'
+import { MilvusError } from '../../../milvus/status.ts'
 import {
   type Collection,
   type Collections,
@@ -15,7 +14,6 @@ import {
   type Partition,
   partitionNamed,
 } from '../../../vector/catalog/collections.ts'
-import { hybridTime } from '../../../vector/hybrid-time.ts'
 import type { CollectionCatalog } from '../collections/collection-catalog.ts'
 import type { CollectionViews } from '../collections/collection-views.ts'
 import type { CollectionWriter } from '../collections/collection-writer.ts'
@@ -31,7 +29,7 @@ export type CollectionParts = {
   readonly logger: Logger
   readonly catalog: CollectionCatalog
   readonly writer: CollectionWriter
-  readonly reader: ShardReader
+  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'nextSequence'>
   readonly router: ShardRouter
   readonly feeds: ShardFeeds
   readonly views: CollectionViews
@@ -49,6 +47,8 @@ export type CallContext = {
   readonly origin?: Origin
   /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
   readonly signal?: AbortSignal | undefined
+  /** Equal in all attempts of a write. Milvus clients send it as a header instead. */
+  readonly requestId?: string | undefined
   /** The gRPC stream of the call. Absent for calls from within the process. */
   readonly stream?:
     | {
@@ -62,7 +62,7 @@ export type CallContext = {
 
 export type Call = Omit<CollectionParts, 'catalog'> &
   CallContext & {
-    /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (rbac/authorize.ts). */
+    /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
     readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
     readonly access: Access
     readonly principal: Principal
@@ -78,13 +78,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly authorizedId?: number | null
   }
 
-/** An RPC handler. Request fields keep their protocol names, and each handler declares those that it reads. */
-export type Method<Request> = (call: Call, request: Request) => Promise<object>
-
 export type OfDatabase = { readonly db_name: string }
 export type OfCollection = OfDatabase & { readonly collection_name: string }
-
-export const OK = statusOf(null)
 
 /** The caller's privileges, for methods that list only the objects that the caller may see. */
 export function callerRights({ principal }: Call): Rights {
@@ -127,14 +122,6 @@ export function requireDatabase(collections: Collections, name: string): Databas
   return found
 }
 
-/**
- * The timestamp of the collection's last change. Clients send it back with writes, to identify the schema for which they
- * encoded the rows.
- */
-export function schemaTimestamp({ updatedMs }: Collection): string {
-  return String(hybridTime(updatedMs))
-}
-
 /** Rejects a feature below cluster version 3, because nodes before release 0.3 would ignore it and return different results. */
 export function requireVersion3({ clusterVersion }: Call, feature: string): void {
   if (clusterVersion() < 3)
@@ -150,14 +137,12 @@ export function partitionOf(collection: Collection, name: string): Partition {
   return found
 }
 
-export async function change(call: Call, wanted: CollectionsChange): Promise<object> {
-  await call.catalog.change(wanted)
-  return OK
-}
-
 export function nameOf(
   call: Call,
   request: OfCollection,
 ): { readonly database: string; readonly collection: string } {
   return { database: databaseOf(call, request), collection: request.collection_name }
 }
+
+/** The work of a call. `request` is the one that was authorized, in which an alias may have been resolved. */
+export type Action<Request, Result> = (call: Call, request: Request) => Promise<Result>

@@ -1,16 +1,11 @@
 /** The privilege that each method requires. A method without an entry is refused to all but administrators, and fails a test. */
-import type { Principal } from '../../../../auth/access.ts'
-import { PUBLIC_ROLE } from '../../../../auth/model.ts'
-import type { KeyValue } from '../../../../milvus/messages.ts'
-import { type Entity, type GrantEntity, nameIn } from '../../../../milvus/rbac/grant-codec.ts'
-import { ANY, type Privilege } from '../../../../milvus/rbac/privileges.ts'
-import type { QualifiedName, Rights } from '../../../../milvus/rbac/rights.ts'
-import {
-  type Collections,
-  collectionNamed,
-  collectionWithId,
-} from '../../../../vector/catalog/collections.ts'
-import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../../vector/catalog/row-life.ts'
+import type { Principal } from '../../../auth/access.ts'
+import { PUBLIC_ROLE } from '../../../auth/model.ts'
+import { type Entity, type GrantEntity, nameIn } from '../../../milvus/rbac/grant-codec.ts'
+import { ANY, type Privilege } from '../../../milvus/rbac/privileges.ts'
+import type { QualifiedName, Rights } from '../../../milvus/rbac/rights.ts'
+import { type Collections, collectionNamed, collectionWithId } from '../../../vector/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../vector/catalog/row-life.ts'
 
 export type Subject = {
   readonly principal: Principal
@@ -121,7 +116,11 @@ function mayPointAlias(subject: Subject, { db_name, collection_name, alias }: Of
 /** Whether the user may set these properties. A TTL deletes rows, so it also requires Delete or DropCollection. */
 function mayAlter(
   subject: Subject,
-  { db_name, collection_name, properties }: OfCollection & { readonly properties: readonly KeyValue[] },
+  {
+    db_name,
+    collection_name,
+    properties,
+  }: OfCollection & { readonly properties: readonly { readonly key: string }[] },
 ): boolean {
   const { rights } = subject
   const { database, collection } = resolve(subject, db_name, collection_name)
@@ -202,9 +201,10 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
   ),
   'DropCollection TruncateCollection': onDatabase('DropCollection'),
   RenameCollection: custom('RenameCollection', mayRename, 'In both databases'),
-  ShowCollections: custom<OfDatabase & { readonly collection_names: readonly string[] }>(
+  ShowCollections: custom<OfDatabase & { readonly collection_names?: readonly string[] }>(
     'login',
-    (subject, request) => request.collection_names.every((name) => canSee(subject, request.db_name, name)),
+    (subject, { db_name, collection_names = [] }) =>
+      collection_names.every((name) => canSee(subject, db_name, name)),
     FILTERED.note,
   ),
   HasCollection: custom<OfCollection>(

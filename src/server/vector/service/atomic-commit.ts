@@ -13,8 +13,10 @@ import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
+import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
+import type { Schema } from '../../../vector/schema.ts'
 import { parseGuardedOutcome } from '../../../vector/shard/guarded-write.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../collections/commit-router.ts'
 import { bytesOfCommand } from '../collections/shard-router.ts'
@@ -25,13 +27,16 @@ import {
   pauseBeforeRetry,
   type ShardWrite,
 } from '../collections/shard-writer.ts'
-import type { Call, Method } from './call.ts'
-import { authorized } from './rbac/authorize.ts'
-import { type DeleteRequest, planDelete, planUpsert, type WriteRequest } from './write-methods.ts'
+import { authorized } from './authorize.ts'
+import { type Call, describedCollection, type OfCollection } from './call.ts'
+import { planDelete, planUpsert, type RowSource } from './write-rows.ts'
 
-export type RowRequest =
-  | { readonly method: 'Upsert'; readonly request: WriteRequest }
-  | { readonly method: 'Delete'; readonly request: DeleteRequest }
+/** An upsert of no rows has null `rows`. Its collection is still resolved and authorized. */
+export type RowRequest = OfCollection &
+  (
+    | { readonly method: 'Upsert'; readonly rows: RowSource | null }
+    | { readonly method: 'Delete'; readonly filter: (schema: Schema) => Filter }
+  )
 
 export type CommitRequest = Omit<Commit, 'shards'> & { readonly rows: readonly RowRequest[] }
 export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused' | 'split' }>
@@ -41,8 +46,6 @@ export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused
  * the collection.
  */
 export const ROW_CHANGES_MAX = 1_024
-
-const PLANNERS = { Upsert: planUpsert, Delete: planDelete } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
@@ -133,16 +136,16 @@ function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonl
 
 /** Plans one write for each affected shard. Every attempt resolves the collections and checks the grants again. */
 async function planShards(call: Call, rows: readonly RowRequest[]): Promise<readonly ShardWrite[]> {
-  const planned = await Promise.all(
-    rows.map(({ method, request }) => {
-      const plan = PLANNERS[method] as Method<unknown>
-      const checked = call.principal.permissions.isAdmin ? plan : authorized(method, plan)
-      return checked(call, request) as Promise<readonly ShardWrite[]>
-    }),
-  )
+  const planned = await Promise.all(rows.map((change) => authorized(change.method, planChange)(call, change)))
   return [...Map.groupBy(planned.flat(), ({ shard }) => shard)].map(([shard, writes]) =>
     combine(shard, writes),
   )
+}
+
+async function planChange(call: Call, change: RowRequest): Promise<readonly ShardWrite[]> {
+  const collection = await describedCollection(call, change)
+  if (change.method === 'Delete') return planDelete(call, collection, change.filter(collection.schema))
+  return change.rows === null ? [] : planUpsert(collection, change.rows)
 }
 
 /**

@@ -1,9 +1,8 @@
 /** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 
 import assert from 'node:assert/strict'
-import { ConsistencyLevel, type ConsistencyMessage, decodeConsistency } from '../../../milvus/consistency.ts'
-import type { Filter } from '../../../milvus/filter.ts'
-import type { KeyValue } from '../../../milvus/messages.ts'
+import { ConsistencyLevel } from '../../../milvus/consistency.ts'
+import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
@@ -18,7 +17,6 @@ import { withinGroups } from '../search/within-groups.ts'
 import {
   type Call,
   databaseOf,
-  describedCollection,
   findCollection,
   type OfCollection,
   partitionOf,
@@ -34,35 +32,19 @@ type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
  */
 export async function collectionToRead(
   call: Call,
-  request: OfCollection & ConsistencyMessage,
+  request: OfCollection,
+  consistency: ConsistencyLevel | null = ConsistencyLevel.strong,
 ): Promise<Collection> {
   const { catalog, reader, earlySequences } = call
   const copy = catalog.known
   const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
   earlySequences.discard()
-  if (known !== null && !mustBeFresh(known, decodeConsistency(request))) return known
+  if (known !== null && !mustBeFresh(known, consistency)) return known
   if (known !== null && known.loaded !== null) earlySequences.request(reader, known)
   const current = await catalog.read()
   // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
   if (current.version !== copy.version) earlySequences.discard()
   return findCollection(current, call, request)
-}
-
-/** Iterators send the id of the collection that they started on, because its name or alias may move to another. */
-export async function iteratedCollection(
-  call: Call,
-  request: OfCollection & ConsistencyMessage,
-  parameters: readonly KeyValue[],
-): Promise<Collection> {
-  const id = parameters.find(({ key }) => key === 'collection_id')?.value || '0'
-  const known = await collectionToRead(call, request)
-  if (id === '0' || id === String(known.id)) return known
-  const current = await describedCollection(call, request)
-  if (id === String(current.id)) return current
-  throw new MilvusError(
-    'parameterInvalid',
-    `collection_id ${id} is not the id of '${request.collection_name}': the name or alias now means another collection; start a new iterator`,
-  )
 }
 
 export function choiceOf(

@@ -1,9 +1,9 @@
 /**
- * Writes the administrative calls of the Milvus port to the audit log. Permission denials and changes to users are logged
+ * Writes the administrative calls of the collection service to the audit log. Permission denials and changes to users are logged
  * where they occur.
  */
-import { PermissionDenied } from '../../../../milvus/status.ts'
-import type { Call } from '../call.ts'
+import { PermissionDenied } from '../../../milvus/status.ts'
+import type { Call } from './call.ts'
 
 export const AUDITED_METHODS: ReadonlySet<string> = new Set([
   'CreateDatabase',

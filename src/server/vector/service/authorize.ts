@@ -1,52 +1,39 @@
 /**
- * Authenticates a call and enforces `METHOD_PRIVILEGES`.
+ * Enforces `METHOD_PRIVILEGES`.
  *
  * Failure model: a denial does not depend on whether the object exists. Every catalog that a method reads is checked first,
  * so an alias that moves during the call cannot lead it to another user's collection. A node refreshes its copies of the
  * catalog and the grants separately, and checks a privilege only when names refer to the same objects in both.
  */
 import assert from 'node:assert/strict'
-import { Buffer } from 'node:buffer'
-import type { Access, Login, Origin } from '../../../../auth/access.ts'
-import { BOUND_GRANTS_VERSION } from '../../../../auth/model.ts'
-import { storageError } from '../../../../base/errors/errors.ts'
-import { levelOf } from '../../../../milvus/rbac/privileges.ts'
-import { rightsOf } from '../../../../milvus/rbac/rights.ts'
-import { PermissionDenied } from '../../../../milvus/status.ts'
-import type { CollectionsChange } from '../../../../vector/catalog/change.ts'
-import { type Collections, collectionNamed } from '../../../../vector/catalog/collections.ts'
-import { type Call, databaseOf, type Method, type OfCollection } from '../call.ts'
+import { BOUND_GRANTS_VERSION } from '../../../auth/model.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { levelOf } from '../../../milvus/rbac/privileges.ts'
+import { rightsOf } from '../../../milvus/rbac/rights.ts'
+import { PermissionDenied } from '../../../milvus/status.ts'
+import type { CollectionsChange } from '../../../vector/catalog/change.ts'
+import { type Collections, collectionNamed } from '../../../vector/catalog/collections.ts'
 import { objectOf } from './audit-calls.ts'
+import { type Action, type Call, databaseOf, type OfCollection } from './call.ts'
 import { ADMIN, METHOD_PRIVILEGES, type Requirement } from './method-privileges.ts'
 
 const READS_MAX = 16
 
-/** `authorization` is base64 of `user:password`. */
-export function logIn(
-  access: Access,
-  authorization: string | undefined,
-  origin: Origin,
-): Login | Promise<Login> {
-  if (!authorization) {
-    const principal = access.anonymous
-    return principal === null ? { kind: 'denied' } : { kind: 'accepted', principal }
-  }
-  const token = Buffer.from(authorization, 'base64').toString('latin1')
-  const colon = token.indexOf(':')
-  // A token without a colon is an API key, which must not reach the audit log as a user name.
-  return access.authenticate(token.slice(0, Math.max(colon, 0)), token.slice(colon + 1), origin)
-}
-
-export function authorized(name: string, method: Method<unknown>): Method<unknown> {
-  return (call, request) => callAuthorized(name, method, call, request)
-}
-
-async function callAuthorized(
+/** Returns an action that runs `method` only if the caller has the privilege of the method `name`. */
+export function authorized<Request, Result>(
   name: string,
-  method: Method<unknown>,
+  method: Action<Request, Result>,
+): Action<Request, Result> {
+  return (call, request) =>
+    call.principal.permissions.isAdmin ? method(call, request) : callAuthorized(name, method, call, request)
+}
+
+async function callAuthorized<Request, Result>(
+  name: string,
+  method: Action<Request, Result>,
   call: Call,
-  request: unknown,
-): Promise<object> {
+  request: Request,
+): Promise<Result> {
   const { principal, catalog, database } = call
   const requirement = METHOD_PRIVILEGES.get(name) ?? ADMIN
   const isMet = (collections: Collections): boolean =>
@@ -64,7 +51,7 @@ async function callAuthorized(
   // Reread before denying: the grant or the alias may have just been created through another node.
   else await checked.reread()
   if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
-  const named = request as OfCollection
+  const named = request as Request & OfCollection
   const found = collectionNamed(await checked.read(), databaseOf(call, named), named.collection_name)
   if (found !== null && call.clusterVersion() >= BOUND_GRANTS_VERSION) checked.restrictChangesTo(found.id)
   return method(
@@ -74,7 +61,7 @@ async function callAuthorized(
 }
 
 /** Whether every name refers to the same object in this catalog as in this node's copy of the grants. */
-export function agreesWithGrants(
+function agreesWithGrants(
   { access: { state } }: Call,
   { version, accessRevision = 0 }: Collections,
 ): boolean {

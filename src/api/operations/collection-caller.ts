@@ -1,0 +1,119 @@
+/** Calls the collection service on behalf of one operation, with backpressure, and waits for collections that are loading. */
+
+import { bytesToBuffer } from '../../base/bytes.ts'
+import { StorageError } from '../../base/errors/errors.ts'
+import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
+import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
+import type { CallerContext, CollectionCalls } from '../../server/vector/service/collection-calls.ts'
+import { collectionToRead } from '../../server/vector/service/read-rows.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import { invalidArgument } from '../arguments.ts'
+import type { AuthenticatedCall } from './call-options.ts'
+import type { RequestWindow } from './request-window.ts'
+import { sizeOf } from './value-size.ts'
+
+const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearch', 'Delete', 'UpdateRows'])
+/**
+ * The maximum number of attempts while a collection loads. The node waits 10 s per attempt, and then expects its client to
+ * retry.
+ */
+const LOAD_ATTEMPTS_MAX = 30
+
+export class CollectionCaller {
+  readonly #service: CollectionCalls
+  readonly #context: CallerContext
+  readonly #database: string
+  readonly #admit: RequestWindow
+  readonly #methods: readonly string[]
+
+  /**
+   * `methods` are those that the operation declares in table.ts. Any other is rejected, because the privilege reference is
+   * generated from those declarations.
+   */
+  constructor(
+    service: CollectionCalls,
+    { principal, origin, database, requestId: tag, signal }: AuthenticatedCall,
+    admit: RequestWindow,
+    methods: readonly string[],
+  ) {
+    const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
+    this.#service = service
+    this.#context = { principal, origin, signal, requestId }
+    this.#database = database
+    this.#admit = admit
+    this.#methods = methods
+  }
+
+  /** Runs `action` with the privilege check of `method`. The size of `input` counts against the request window. */
+  run<Result>(
+    method: string,
+    name: string,
+    action: Action<OfCollection, Result>,
+    input?: unknown,
+  ): Promise<Result> {
+    const target = this.targetOf(method, name)
+    const execute = (): Promise<Result> => this.#service.run(method, target, action, this.#context)
+    return this.#admit(sizeOf(input), READS_ROWS.has(method) ? () => retryWhileLoading(execute) : execute)
+  }
+
+  /** As `run`, for a strong read of a collection's rows. */
+  read<Result>(
+    method: string,
+    name: string,
+    action: Action<Collection, Result>,
+    input?: unknown,
+  ): Promise<Result> {
+    return this.run(
+      method,
+      name,
+      async (call, target) => action(call, await collectionToRead(call, target)),
+      input,
+    )
+  }
+
+  /** As `run`, for a write to a collection's rows. */
+  write<Result>(
+    method: string,
+    name: string,
+    action: Action<Collection, Result>,
+    input: unknown,
+  ): Promise<Result> {
+    return this.run(
+      method,
+      name,
+      async (call, target) => action(call, await describedCollection(call, target)),
+      input,
+    )
+  }
+
+  describe(name: string): Promise<Collection> {
+    return this.run('DescribeCollection', name, describedCollection)
+  }
+
+  commit(request: CommitRequest, input: unknown): Promise<CommitResult> {
+    const execute = (): Promise<CommitResult> => this.#service.commit(request, this.#context)
+    // Bypass the window: later commits could fill it while they wait for this one.
+    if (request.position !== undefined) return execute()
+    const readsRows = request.rows.some(({ method }) => READS_ROWS.has(method))
+    return this.#admit(sizeOf(input), readsRows ? () => retryWhileLoading(execute) : execute)
+  }
+
+  targetOf(method: string, name: unknown): OfCollection {
+    if (!this.#methods.includes(method))
+      throw invalidArgument(`the operation does not declare the method ${method} in the table of operations`)
+    if (typeof name !== 'string') throw invalidArgument('a collection name must be a string')
+    return { db_name: this.#database, collection_name: name }
+  }
+}
+
+/** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */
+async function retryWhileLoading<Reply>(execute: () => Promise<Reply>): Promise<Reply> {
+  for (let attempt = 1; attempt < LOAD_ATTEMPTS_MAX; attempt++) {
+    try {
+      return await execute()
+    } catch (error) {
+      if (!(error instanceof StorageError && error.name === 'groupUnavailable')) throw error
+    }
+  }
+  return execute()
+}

@@ -1,0 +1,92 @@
+/** Validates the options of `create()`, and derives the collection's fields from them. */
+
+import {
+  checkFieldName,
+  checkFields,
+  MAX_CAPACITY_MAX,
+  MAX_LENGTH_MAX,
+  makeDynamicField,
+  requireAnalyzer,
+} from '../../milvus/schema-rules.ts'
+import { isHashTag } from '../../vector/catalog/hash-tag.ts'
+import { DataType, DIMENSION_MAX, FIRST_FIELD_ID, type Field, type Schema } from '../../vector/schema.ts'
+import { checkOptions, invalidArgument } from '../arguments.ts'
+import { parseSchema, type SchemaField } from '../field-types.ts'
+import type { CollectionOptions } from '../value-types.ts'
+
+const OPTIONS = ['dimension', 'metric', 'id', 'analyzer', 'schema', 'indexes', 'onDisk', 'hashTag']
+const METRICS = ['COSINE', 'IP', 'L2']
+const ID_TYPES = ['integer', 'string', 'auto']
+
+export type CreateOptions = CollectionOptions & { readonly schema?: unknown }
+
+export type Definition = CollectionOptions &
+  Required<Pick<CollectionOptions, 'id' | 'metric' | 'indexes'>> & {
+    readonly analyzerParams: string | undefined
+    /** Null without a `schema`: the collection then has a dynamic field. */
+    readonly columns: readonly SchemaField[] | null
+  }
+
+export function parseDefinition(options: CreateOptions): Definition {
+  checkOptions('create()', options, OPTIONS)
+  const { dimension, metric = 'COSINE', id = 'integer', indexes = [], analyzer, onDisk, hashTag } = options
+  if (onDisk !== undefined && typeof onDisk !== 'boolean') throw invalidArgument('onDisk must be a boolean')
+  const isTextOnly = dimension === undefined && analyzer !== undefined
+  if (!isTextOnly && !Number.isInteger(dimension)) throw invalidArgument('dimension must be an integer')
+  if (!METRICS.includes(metric)) throw invalidArgument(`metric must be one of ${METRICS.join(', ')}`)
+  if (!ID_TYPES.includes(id)) throw invalidArgument("id must be 'integer', 'string' or 'auto'")
+  if (hashTag !== undefined && typeof hashTag !== 'string') throw invalidArgument('hashTag must be a string')
+  const analyzerParams = JSON.stringify(typeof analyzer === 'string' ? { type: analyzer } : analyzer)
+  const columns = options.schema === undefined ? null : parseSchema(options.schema)
+  if (!Array.isArray(indexes))
+    throw invalidArgument("indexes must be an array of fields, for example ['tenant']")
+  const definition = { ...options, metric, id, indexes, analyzerParams, columns }
+  const builtIn = builtInFields(definition)
+  const taken = columns?.find((column) => builtIn.some(({ name }) => name === column.name))
+  if (taken !== undefined)
+    throw invalidArgument(
+      `the options id, dimension and analyzer declare the field '${taken.name}'; omit it from schema`,
+    )
+  return definition
+}
+
+/** The schema of a new collection. */
+export function schemaOf(name: string, definition: Definition): Schema {
+  const { dimension, analyzerParams, columns, hashTag } = definition
+  if (dimension !== undefined && (dimension < 1 || dimension > DIMENSION_MAX))
+    throw invalidArgument(`dimension must be from 1 to ${DIMENSION_MAX}, not ${dimension}`)
+  if (hashTag !== undefined && !isHashTag(hashTag))
+    throw invalidArgument(
+      `hashTag must be text without braces, such as 'app' for the keys {app}…, not '${hashTag}'`,
+    )
+  if (analyzerParams !== undefined) requireAnalyzer(analyzerParams, 'analyzer')
+  const fields = [...builtInFields(definition), ...(columns ?? []).map(columnField)]
+  checkFields(name, fields)
+  if (columns === null) fields.push(makeDynamicField(0))
+  return { fields: fields.map((field, at) => ({ ...field, id: FIRST_FIELD_ID + at })) }
+}
+
+function builtInFields({ id, dimension, analyzerParams }: Definition): Field[] {
+  const keyType = id === 'string' ? DataType.varChar : DataType.int64
+  const fields = [{ ...makeField('id', keyType), isPrimaryKey: true, isAutoId: id === 'auto' }]
+  if (dimension !== undefined) fields.push({ ...makeField('vector', DataType.floatVector), dimension })
+  if (analyzerParams === undefined) return fields
+  const bm25 = { name: 'bm25', description: '', input: FIRST_FIELD_ID + fields.length }
+  return [
+    ...fields,
+    { ...makeField('text', DataType.varChar), analyzerParams, isMatchEnabled: true },
+    { ...makeField('text_bm25', DataType.sparseFloatVector), bm25 },
+  ]
+}
+
+export function columnField({ name, type, elementType, isOptional }: SchemaField): Field {
+  checkFieldName(name)
+  return { ...makeField(name, type, elementType), isNullable: isOptional }
+}
+
+/** A field without an ID, whose strings and arrays have the highest limits. */
+function makeField(name: string, type: DataType, elementType: DataType | null = null): Field {
+  const maxLength = (elementType ?? type) === DataType.varChar ? MAX_LENGTH_MAX : 0
+  const maxCapacity = elementType === null ? 0 : MAX_CAPACITY_MAX
+  return { ...makeDynamicField(0), isDynamic: false, name, type, elementType, maxLength, maxCapacity }
+}

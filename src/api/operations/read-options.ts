@@ -1,0 +1,97 @@
+/** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
+import { isDate } from 'node:util/types'
+import { showValue } from '../../milvus/json/bad-value.ts'
+import { narrow } from '../../milvus/json/exact-json.ts'
+import {
+  type Filter as BoundFilter,
+  checkValueName,
+  type FilterValue,
+  RESULTS_MAX,
+} from '../../milvus/read-plans.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../vector/schema.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
+import { HoldfastError } from '../holdfast-error.ts'
+import { toJsonText } from '../json-text.ts'
+import type { Filter, Id, QueryOptions } from '../value-types.ts'
+import { isInt64, withoutDate } from './row-encoding.ts'
+
+export const FILTER_OPTIONS = ['filter', 'values']
+export const QUERY_OPTIONS: readonly string[] = [...FILTER_OPTIONS, 'limit', 'offset', 'fields']
+
+export function filterOf({ filter = '', values = {} }: Filter): BoundFilter {
+  if (typeof filter !== 'string')
+    throw invalidArgument('filter must be a string, for example "year >= {since}"')
+  if (!isPlainObject(values)) throw invalidArgument('values must be an object')
+  const bound = new Map<string, FilterValue>()
+  for (const name of Object.keys(values)) {
+    checkValueName(name)
+    bound.set(name, filterValue(values[name], `filter value '${name}'`))
+  }
+  return { expression: filter.trim(), values: bound }
+}
+
+/** A Date becomes its ISO 8601 string, which filters compare with a Timestamptz and with a Date stored in JSON. */
+function filterValue(given: unknown, what: string): FilterValue {
+  const value = withoutDate(given, what)
+  if (isInt64(value)) return narrow(BigInt(value))
+  if (typeof value === 'string') return value.toWellFormed()
+  if (typeof value === 'number' || typeof value === 'boolean') return value
+  if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
+  return Array.from(value, (item: unknown, at) => {
+    if (typeof item === 'string') return item
+    return isInt64(item)
+      ? narrow(BigInt(item))
+      : (JSON.parse(toJsonText(item, `item ${at} of ${what}`)) as FilterValue)
+  })
+}
+
+export function byIds(schema: Schema, ids: readonly Id[]): Filter {
+  if (!Array.isArray(ids)) throw invalidArgument('ids must be an array')
+  const { name, type } = primaryKeyOf(schema)
+  const isText = type !== DataType.int64
+  const wrong = ids.findIndex((id: unknown) =>
+    isText ? typeof id !== 'string' && !isDate(id) : typeof id !== 'bigint' && !Number.isFinite(id),
+  )
+  if (wrong >= 0)
+    throw invalidArgument(
+      `ids[${wrong}] must be ${isText ? 'a string' : 'an integer'}, like the primary key '${name}', not ${showValue(ids[wrong])}`,
+    )
+  return { filter: `${name} in {ids}`, values: { ids } }
+}
+
+/** The rows that a write selects, by key or by filter. `what` names the method in errors. */
+export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | Filter): BoundFilter {
+  if (Array.isArray(rows)) return filterOf(byIds(schema, rows))
+  checkOptions(what, rows, FILTER_OPTIONS)
+  return filterOf(rows as Filter)
+}
+
+/** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */
+export function numberOption(name: string, value: unknown): number | null {
+  if (value === undefined || value === '') return null
+  const number = typeof value === 'object' || typeof value === 'boolean' ? Number.NaN : Number(value)
+  if (Number.isFinite(number)) return number
+  throw invalidArgument(`${name} must be a number, not ${showValue(value)}`)
+}
+
+/** A number of rows. Null if the option is absent. */
+export function countOption(name: string, value: unknown, min: number): number | null {
+  const count = numberOption(name, value)
+  if (count === null || (Number.isInteger(count) && count >= min && count <= RESULTS_MAX)) return count
+  throw invalidArgument(`${name} must be an integer from ${min} to ${RESULTS_MAX}, not ${count}`)
+}
+
+export function offsetOf(options: QueryOptions, limit: number | null): number {
+  const offset = countOption('offset', options.offset, 0) ?? 0
+  if (limit === null || limit + offset <= RESULTS_MAX) return offset
+  throw new HoldfastError({
+    code: 'parameterTooLarge',
+    message: `offset plus limit must not exceed ${RESULTS_MAX}; scan() reads any number of rows`,
+  })
+}
+
+export function outputOf({ fields = ['*'] }: QueryOptions): readonly string[] {
+  if (!Array.isArray(fields) || fields.some((name) => typeof name === 'object'))
+    throw invalidArgument('fields must be an array of names')
+  return fields.map(String)
+}

@@ -1,0 +1,113 @@
+/** Converts stored columns to JavaScript values. Integers stay exact: those beyond 2^53 become bigints. */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { type Column, hasValue, type Rows } from '../../vector/column.ts'
+import { pickMembers } from '../../vector/json-object.ts'
+import { DataType, dynamicFieldOf, type Field } from '../../vector/schema.ts'
+import type { OutputFields } from '../output-fields.ts'
+import { formatTimestamp } from '../timestamps.ts'
+import { narrow } from './exact-json.ts'
+
+type Row = Record<string, unknown>
+
+export function objectsFromRows(
+  { count, columns }: Rows,
+  { fields, dynamicKeys, time }: OutputFields,
+): Row[] {
+  const columnOf = ({ id }: Field): Column =>
+    columns.get(id) ?? assert.fail(`rows have no column of field ${id}`)
+  const rows: Row[] = []
+  for (let row = 0; row < count; row++) rows.push({})
+  for (const field of fields) {
+    if (field.isDynamic) continue
+    const values = storedValues(field, columnOf(field), time?.zone)
+    for (let row = 0; row < count; row++) setMember(rows[row] as Row, field.name, values[row])
+  }
+  const dynamic = dynamicFieldOf({ fields })
+  if (dynamic === null) return rows
+  const column = columnOf(dynamic)
+  assert(column.kind === 'texts', 'the dynamic field is JSON')
+  const extras = storedValues(dynamic, dynamicKeys === null ? column : pickMembers(column, dynamicKeys))
+  for (const [at, row] of rows.entries()) {
+    const extra = (extras[at] ?? {}) as Row
+    // A field that was added to the schema hides an older dynamic value of the same name.
+    for (const name of Object.keys(extra)) if (!Object.hasOwn(row, name)) setMember(row, name, extra[name])
+  }
+  return rows
+}
+
+/** An assignment to `__proto__` would set the prototype. */
+function setMember(row: Row, name: string, value: unknown): void {
+  if (name !== '__proto__') row[name] = value
+  else Object.defineProperty(row, name, { value, enumerable: true, writable: true, configurable: true })
+}
+
+/** Timestamps become ISO 8601 strings in `zone`. */
+export function storedValues(
+  field: Pick<Field, 'type' | 'elementType'>,
+  column: Column,
+  zone?: string,
+): unknown[] {
+  const read = readerOf(field, column, zone)
+  const values: unknown[] = []
+  for (let row = 0; row < column.length; row++) values.push(hasValue(column.validity, row) ? read(row) : null)
+  return values
+}
+
+function readerOf(
+  { type, elementType }: Pick<Field, 'type' | 'elementType'>,
+  column: Column,
+  zone?: string,
+): (row: number) => unknown {
+  switch (column.kind) {
+    case 'booleans':
+      return (row) => column.values[row] !== 0
+    case 'numbers':
+      return (row) => column.values[row]
+    case 'longs':
+      if (type === DataType.timestamptz) return (row) => formatTimestamp(column.values[row] as bigint, zone)
+      return (row) => narrow(column.values[row] as bigint)
+    case 'texts': {
+      const { offsets, values } = column
+      if (type === DataType.sparseFloatVector)
+        return (row) => decodeSparse(values.subarray(offsets[row], offsets[row + 1]))
+      const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
+      const text = (row: number): string => bytes.toString(undefined, offsets[row], offsets[row + 1])
+      return type === DataType.json ? (row) => parseStoredJson(text(row)) : text
+    }
+    case 'lists': {
+      const items = storedValues({ type: elementType as DataType, elementType: null }, column.items)
+      return (row) => items.slice(column.offsets[row], column.offsets[row + 1])
+    }
+    case 'vectors':
+      return vectorReader(type, column.values, column.width)
+  }
+}
+
+function vectorReader(type: DataType, values: Uint8Array, width: number): (row: number) => unknown {
+  const bytes = (row: number): Uint8Array => values.subarray(row * width, (row + 1) * width)
+  if (type === DataType.int8Vector) return (row) => [...new Int8Array(bytes(row))]
+  if (type !== DataType.floatVector) return (row) => new Uint8Array(bytes(row))
+  const view = new DataView(values.buffer, values.byteOffset, values.length)
+  return (row) => {
+    const vector: number[] = []
+    for (let at = row * width; at < (row + 1) * width; at += 4) vector.push(view.getFloat32(at, true))
+    return vector
+  }
+}
+
+/** A reviver is ten times slower, so only a text that may hold a large integer is parsed with one. */
+export function parseStoredJson(text: string): unknown {
+  if (text === '') return null
+  if (!/(?<![\d.])\d{16}/.test(text)) return JSON.parse(text)
+  return JSON.parse(text, (_key: string, value: unknown, { source = '' }: { source?: string } = {}) =>
+    /^-?\d{16,}$/.test(source) ? narrow(BigInt(source)) : value,
+  )
+}
+
+export function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {
+  const view = new DataView(buffer, byteOffset, length)
+  const weights: Record<number, number> = {}
+  for (let at = 0; at < length; at += 8) weights[view.getUint32(at, true)] = view.getFloat32(at + 4, true)
+  return weights
+}

@@ -1,0 +1,104 @@
+/**
+ * The rules for the names and fields of a collection, which are those of Milvus.
+ *
+ * Failure model: a violation is a `MilvusError` that says what to change.
+ */
+
+import { FIELDS_MAX } from '../vector/catalog/change-collections.ts'
+import { DataType, DYNAMIC_FIELD_NAME, type Field, isVector } from '../vector/schema.ts'
+import { type Analyzer, analyzerOf } from '../vector/text/analyzer.ts'
+import { AnalyzerError } from '../vector/text/analyzer-options.ts'
+import { type FailureKind, MilvusError } from './status.ts'
+
+const NAME_CHARS_MAX = 255
+const VECTOR_FIELDS_MAX = 10
+export const MAX_LENGTH_MAX = 65_535
+export const MAX_CAPACITY_MAX = 4_096
+
+/** The keywords of filter expressions. */
+const KEYWORDS: ReadonlySet<string> = new Set(
+  ['like', 'exists', 'and', 'or', 'not', 'in', 'is', 'null', 'true', 'false'].flatMap((word) => [
+    word,
+    word.toUpperCase(),
+  ]),
+)
+
+/** Validates the name of a collection, alias or field. */
+export function checkName(what: string, name: string, kind: FailureKind): void {
+  if (name === '') throw new MilvusError(kind, `a ${what} needs a name`)
+  if (name.length > NAME_CHARS_MAX)
+    throw new MilvusError(kind, `a ${what} name is limited to ${NAME_CHARS_MAX} characters: '${name}'`)
+  if (!/^[A-Za-z_]\w*$/.test(name))
+    throw new MilvusError(
+      kind,
+      `'${name}' is not a valid ${what} name: use letters, digits and underscores, and do not start with a digit`,
+    )
+}
+
+export function checkPartitionName(name: string): void {
+  if (/^\w[\w-]{0,254}$/.test(name)) return
+  throw new MilvusError(
+    'parameterInvalid',
+    `'${name}' is not a valid partition name: use up to ${NAME_CHARS_MAX} letters, digits, _ and -, and do not start with -`,
+  )
+}
+
+export function checkFieldName(name: string): void {
+  checkName('field', name, 'fieldNameInvalid')
+  if (KEYWORDS.has(name))
+    throw new MilvusError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
+}
+
+export function makeDynamicField(id: number): Field {
+  return {
+    id,
+    name: DYNAMIC_FIELD_NAME,
+    description: '',
+    type: DataType.json,
+    elementType: null,
+    dimension: 0,
+    maxLength: 0,
+    maxCapacity: 0,
+    isPrimaryKey: false,
+    isAutoId: false,
+    isPartitionKey: false,
+    isNullable: false,
+    isDynamic: true,
+    defaultValue: null,
+  }
+}
+
+export function checkFields(name: string, fields: readonly Field[]): void {
+  const names = new Set<string>()
+  for (const field of fields) {
+    if (names.has(field.name)) throw invalid(name, `has two fields named '${field.name}'`)
+    names.add(field.name)
+  }
+  const count = (isOne: (field: Field) => boolean) => fields.filter(isOne).length
+  const primaryKeys = count(({ isPrimaryKey }) => isPrimaryKey)
+  if (primaryKeys !== 1) throw invalid(name, `has ${primaryKeys} primary keys; it needs one`)
+  if (count(({ isPartitionKey }) => isPartitionKey) > 1)
+    throw invalid(name, 'has several partition keys; it can have one')
+  if (count(({ isClusteringKey }) => isClusteringKey === true) > 1)
+    throw invalid(name, 'has several clustering keys; it can have one')
+  const vectors = count(({ type }) => isVector(type))
+  if (vectors === 0) throw invalid(name, 'has no vector field; it needs one')
+  if (vectors > VECTOR_FIELDS_MAX)
+    throw invalid(name, `has ${vectors} vector fields; it can have ${VECTOR_FIELDS_MAX}`)
+  if (fields.length > FIELDS_MAX)
+    throw invalid(name, `has ${fields.length} fields; it can have ${FIELDS_MAX}`)
+}
+
+export function requireAnalyzer(params: string, source: string): Analyzer {
+  try {
+    return analyzerOf(params)
+  } catch (error) {
+    throw error instanceof AnalyzerError
+      ? new MilvusError('parameterInvalid', `${source}: ${error.message}`)
+      : error
+  }
+}
+
+function invalid(name: string, what: string): MilvusError {
+  return new MilvusError('parameterInvalid', `collection '${name}' ${what}`)
+}

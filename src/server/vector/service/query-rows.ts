@@ -1,0 +1,41 @@
+/** Runs a query or a count on the shards of a collection. */
+
+import type { Filter, QueryRequest } from '../../../milvus/read-plans.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import type { Rows } from '../../../vector/column.ts'
+import { SEED_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
+import { sliceRows } from '../../../vector/gather-rows.ts'
+import { type Call, requireVersion3 } from './call.ts'
+import { askForRows, choiceOf, mustBeFresh, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
+import { countRows } from './row-counts.ts'
+
+/** Without `output`, the result has the number of matching rows and no columns. */
+export async function queryRows(
+  call: Call,
+  collection: Collection,
+  { partitions, filter, output, orderBy, limit, offset, consistency }: QueryRequest,
+): Promise<Rows> {
+  refuseOwnPartitions(collection, partitions, 'parameterInvalid')
+  requireLoaded(collection)
+  const choice = choiceOf(call, collection, withSeed(call, filter), partitions)
+  const isFresh = mustBeFresh(collection, consistency)
+  if (output === null)
+    return { count: await countRows(call, collection, choice, isFresh), columns: new Map() }
+  if (orderBy.length > 0) requireVersion3(call, 'an ordered query')
+  const fields = output.fields.map(({ id }) => id)
+  for (const { field } of orderBy) fields.push(field)
+  const request = {
+    kind: 'query',
+    choice,
+    fields,
+    limit: limit === null ? Number.MAX_SAFE_INTEGER : offset + limit,
+    ...(orderBy.length > 0 && { orderBy }),
+  } as const
+  const rows = await askForRows(call, collection, request, isFresh)
+  return offset === 0 ? rows : sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
+}
+
+function withSeed({ random }: Call, filter: Filter): Filter {
+  if (!/random_sample/i.test(filter.expression)) return filter
+  return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
+}
