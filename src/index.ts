@@ -43,6 +43,19 @@ export type {
 } from './api/api.ts'
 export type { AtomicOperation, CommitResult, Revision } from './api/atomic-types.ts'
 export type {
+  Job,
+  JobInfo,
+  JobOptions,
+  JobState,
+  Queue,
+  QueueStats,
+  Queues,
+  QueueWorker,
+  ScheduleInfo,
+  ScheduleOptions,
+  WorkOptions,
+} from './api/queue-types.ts'
+export type {
   ExplainOptions,
   FieldType,
   Json,

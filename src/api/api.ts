@@ -7,6 +7,7 @@ import type {
   SnapshotInfo,
 } from '../server/vector/collections/snapshots/snapshot-info.ts'
 import type { AtomicOperation, Revision } from './atomic-types.ts'
+import type { Queues } from './queue-types.ts'
 import type {
   IfDates,
   Indexes,
@@ -114,6 +115,7 @@ export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoi
 export interface Database extends AsyncDisposable {
   readonly keys: Keys
   readonly collections: Collections
+  readonly queues: Queues
   readonly snapshots: Snapshots
   /** Resolves with the number of subscribers that received the message. */
   publish(channel: Argument, message: Argument): Promise<number>
@@ -125,7 +127,7 @@ export interface Database extends AsyncDisposable {
   atomic(): AtomicOperation
   /** Backs up all keys, collections and users while they stay in use. Resolves when the backup is complete. */
   backup(options?: BackupOptions): Promise<BackupInfo>
-  /** Waits for calls in progress, then releases the directory, ports and threads. Can be called repeatedly. */
+  /** Stops queue workers and waits for calls in progress, then releases the directory, ports and threads. Can be called repeatedly. */
   close(): Promise<void>
 }
 

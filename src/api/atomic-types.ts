@@ -1,5 +1,6 @@
 /** The types of `db.atomic()`. Part of the public API: see docs/guide/atomic.md. */
 
+import type { Job, JobOptions } from './queue-types.ts'
 import type { Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'
 
@@ -7,7 +8,7 @@ import type { Argument, CommandReply, Id, Row } from './value-types.ts'
 export type Revision = number | null
 
 export type CommitResult =
-  /** `replies` has one entry for each `set`, `setJson`, `delete` and `command`, in order. */
+  /** `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue` and `complete`, in order. */
   | { readonly ok: true; readonly replies: CommandReply[] }
   /** Nothing was written. `failedChecks` lists the keys whose revisions differed. */
   | { readonly ok: false; readonly failedChecks: Argument[] }
@@ -31,6 +32,14 @@ export interface AtomicOperation {
   ): this
   /** A filter matches the rows as they were before the commit, so it never deletes a row that the commit writes. */
   deleteRows(collection: string | { readonly name: string }, rows: Selection<Id>): this
+  /** Adds a job; its reply is the job's ID. Pass a queue handle instead of a name to have the data type-checked. */
+  enqueue<T = unknown>(
+    queue: string | { readonly name: string; readonly add: (data: T) => unknown },
+    data: NoInfer<T>,
+    options?: JobOptions,
+  ): this
+  /** Completes the job of a handler. If its lease is lost, `commit` rejects with `leaseLost` and writes nothing. */
+  complete(job: Job<unknown>): this
   /** Resolves when the commit is durable or a check has failed. Rejects on any other failure. */
   commit(): Promise<CommitResult>
 }

@@ -9,9 +9,12 @@ import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-type
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { toJsonText } from '../api/json-text.ts'
 import type { Check, RowChange } from '../api/operations/atomic-operations.ts'
+import type { Job, JobOptions } from '../api/queue-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { trimRows } from './collections.ts'
 import { decodeReply, encodeArgument, encodeCommand } from './keys.ts'
+import { type Lease, leaseOf } from './queues/lease.ts'
+import { checkText, encodeJob } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
 import type { Transport } from './transport.ts'
 
@@ -24,6 +27,7 @@ export class AtomicBuilder implements AtomicOperation {
   readonly #checks: Check[] = []
   readonly #commands: ByteString[][] = []
   readonly #changes: RowChange[] = []
+  readonly #leases = new Set<Lease>()
 
   constructor(transport: Pick<Transport, 'call'>) {
     this.#transport = transport
@@ -63,7 +67,25 @@ export class AtomicBuilder implements AtomicOperation {
     return this
   }
 
-  async commit(): Promise<CommitResult> {
+  enqueue(queue: Named, data: unknown, options?: JobOptions): this {
+    const name = checkText('the name of a queue', nameOf(queue, 'queue'))
+    return this.command('holdfast.qadd', name, ...encodeJob(data, options))
+  }
+
+  complete(job: Job<unknown>): this {
+    const lease = leaseOf(job)
+    if (this.#leases.has(lease)) throw invalidArgument('the commit already completes this job')
+    this.#leases.add(lease)
+    return this.command('holdfast.qcomplete', lease.queue, job.id, job.token)
+  }
+
+  commit(): Promise<CommitResult> {
+    const result = this.#commit()
+    for (const lease of this.#leases) lease.track(result.then(({ ok }) => ok))
+    return result
+  }
+
+  async #commit(): Promise<CommitResult> {
     const result = await this.#transport.call(
       'commit',
       [...this.#checks],
@@ -87,10 +109,9 @@ export class AtomicBuilder implements AtomicOperation {
   }
 }
 
-function nameOf(collection: Named): string {
-  const name: unknown =
-    typeof collection === 'string' ? collection : (collection as { name: unknown } | null)?.name
-  if (typeof name !== 'string') throw invalidArgument('a collection is given as its name or its handle')
+function nameOf(handle: Named, kind: string = 'collection'): string {
+  const name: unknown = typeof handle === 'string' ? handle : (handle as { name: unknown } | null)?.name
+  if (typeof name !== 'string') throw invalidArgument(`a ${kind} is given as its name or its handle`)
   return name
 }
 

@@ -6,6 +6,7 @@ import { AtomicBuilder } from './atomic.ts'
 import { createCollections } from './collections.ts'
 import { orderCommits } from './commit-order.ts'
 import { createKeys } from './keys.ts'
+import { createQueues } from './queues/queues.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import type { Transport } from './transport.ts'
@@ -15,14 +16,18 @@ export function createDatabase(node: Transport, endpoints: Endpoints): Database 
   const closing = new AbortController()
   // Disable the listener limit, because each subscription adds a listener.
   setMaxListeners(0, closing.signal)
-  const close = (): Promise<void> => {
+  const release = (): Promise<void> => {
     closing.abort()
     return transport.close()
   }
+  const { queues, stopWorkers } = createQueues(transport, node)
+  // Handlers use the database until their workers have stopped.
+  const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
   return {
     endpoints,
     keys,
+    queues,
     atomic: () => new AtomicBuilder(transport),
     collections: createCollections(transport),
     snapshots: createSnapshots(transport),

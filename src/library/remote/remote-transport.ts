@@ -194,7 +194,9 @@ export class RemoteTransport implements Transport {
     const { retry, isOrdered } = this.#operations.get(name) ?? UNKNOWN_OPERATION
     if ((isOrdered || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
       return this.#keys.add({ name, message: call, bytes: call.bytes, retry, ...keysOf(name, args) })
-    const result = this.#admit(call.bytes, () => this.#send(call, retry))
+    const send = (): Promise<unknown> => this.#send(call, retry)
+    // A lease renewal must not wait behind a burst of row calls.
+    const result = name === 'unorderedCommand' ? send() : this.#admit(call.bytes, send)
     const forget = (): boolean => this.#calls.delete(result)
     this.#calls.add(result)
     void result.then(forget, forget)

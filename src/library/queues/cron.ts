@@ -1,0 +1,23 @@
+/** Computes the next time of a cron pattern. */
+import type * as Croner from 'croner'
+import { invalidArgument } from '../../api/arguments.ts'
+
+let loading: Promise<typeof Croner> | undefined
+
+/** Memoized, so that the simulator can load the module before virtual time starts. */
+export function loadCron(): Promise<typeof Croner> {
+  loading ??= import('croner')
+  return loading
+}
+
+/** The first time after `afterMs`, or null if the pattern has none. */
+export async function nextTickMs(cron: string, timeZone: string, afterMs: number): Promise<number | null> {
+  const { Cron } = await loadCron()
+  try {
+    return new Cron(cron, { timezone: timeZone }).nextRun(new Date(afterMs))?.getTime() ?? null
+  } catch (error) {
+    throw invalidArgument(
+      `invalid cron pattern '${cron}' or time zone '${timeZone}': ${(error as Error).message}`,
+    )
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * Decides when a worker claims, and fires the schedules that a claim reports as due. A claim is a log entry, so an idle worker
+ * only reads: it waits on the node for a ready job or an earlier due time, and sets a timer for the due time that it knows.
+ *
+ * Failure model: an error is reported, and the source checks the queue again after a backoff.
+ */
+import { backoff } from '../../base/backoff.ts'
+import { delay } from '../../client/client-env.ts'
+import { encodeCommand } from '../keys.ts'
+import type { Transport } from '../transport.ts'
+import { nextTickMs } from './cron.ts'
+import { type JobReply, type Outlook, type QueueCall, queueCall, readStats } from './queue-calls.ts'
+
+/** An idle worker reads the queue this often, in case its wait is stuck or the cluster's clock has jumped. */
+const IDLE_MS_MAX = 30_000
+const RETRY_MS_MIN = 200
+const RETRY_MS_MAX = 5_000
+
+type DueSchedule = [name: string, cron: string, timeZone: string, revision: number]
+type ClaimReply = [timeMs: number, nextMs: number | null, token: number, jobs: JobReply[], due: DueSchedule[]]
+
+export type JobSink = {
+  readonly leaseMs: number
+  /** Null if the claim need not wait. */
+  readonly beforeClaim: () => Promise<void> | null
+  readonly start: (job: JobReply, token: number) => void
+  readonly report: (error: unknown) => void
+  /** Called when `isDue` becomes true. */
+  readonly wake: () => void
+}
+
+export class JobSource {
+  readonly #transport: Transport
+  readonly #name: string
+  readonly #call: QueueCall
+  readonly #sink: JobSink
+  #step: 'check' | 'claim' | 'wait' | 'backOff' = 'check'
+  #nextMs: number | null = null
+  /** The end of the wait or the backoff, on the monotonic clock. */
+  #resumeMs = 0
+  /** After a schedule failed to fire, for example on a full disk, claims continue but ignore schedules until this time. */
+  #fireFromMs = Number.NEGATIVE_INFINITY
+  #failures = 0
+  #watch: AbortController | null = null
+
+  constructor(transport: Transport, name: string, sink: JobSink) {
+    this.#transport = transport
+    this.#name = name
+    this.#call = queueCall(transport, name)
+    this.#sink = sink
+  }
+
+  /** Whether `poll` may find jobs. */
+  get isDue(): boolean {
+    return this.#step === 'check' || this.#step === 'claim'
+  }
+
+  /** Claims up to `count` jobs, or reads the queue to learn whether a claim is worthwhile. Never rejects. */
+  async poll(count: number): Promise<void> {
+    if (this.#step === 'backOff') return
+    this.unwatch()
+    try {
+      this.#plan(await (this.#step === 'check' ? readStats(this.#call) : this.#claim(count)))
+    } catch (error) {
+      this.#backOff(error)
+    }
+  }
+
+  /** Arranges a call of `wake`. */
+  watch(): void {
+    if (this.#watch !== null) return
+    this.#watch = new AbortController()
+    const { signal } = this.#watch
+    const end = (update: () => unknown): void => {
+      if (signal.aborted) return
+      this.unwatch()
+      update()
+      this.#sink.wake()
+    }
+    const delayMs = Math.max(1, this.#resumeMs - this.#nowMs)
+    void delay(this.#transport.env, delayMs, signal).then(() => end(() => (this.#step = 'check')))
+    if (this.#step === 'backOff') return
+    void this.#transport
+      .wait(encodeCommand(['holdfast.qwait', this.#name, this.#nextMs ?? 0, 0]), signal)
+      .then(
+        () => end(() => (this.#step = 'claim')),
+        (error: unknown) => end(() => this.#backOff(error)),
+      )
+  }
+
+  /** The node wakes one worker for each change, so a worker must not stay in the wait queue when it may become busy. */
+  unwatch(): void {
+    this.#watch?.abort(null)
+    this.#watch = null
+  }
+
+  get #nowMs(): number {
+    return this.#transport.env.clock.monotonicMs()
+  }
+
+  async #claim(count: number): Promise<Outlook> {
+    const sink = this.#sink
+    const renewal = sink.beforeClaim()
+    if (renewal !== null) await renewal
+    const [timeMs, nextMs, token, jobs, due] = await this.#call<ClaimReply>('qclaim', count, sink.leaseMs)
+    this.#failures = 0
+    for (const job of jobs) sink.start(job, token)
+    if (due.length > 0 && this.#nowMs >= this.#fireFromMs)
+      await Promise.all(due.map((schedule) => this.#fire(schedule, timeMs)))
+    return { timeMs, nextMs }
+  }
+
+  async #fire([name, cron, timeZone, revision]: DueSchedule, timeMs: number): Promise<void> {
+    try {
+      await this.#call('qfire', name, revision, (await nextTickMs(cron, timeZone, timeMs)) ?? 0)
+    } catch (error) {
+      this.#fireFromMs = this.#nowMs + RETRY_MS_MAX
+      this.#sink.report(error)
+    }
+  }
+
+  #plan({ timeMs, nextMs }: Outlook): void {
+    const dueInMs = nextMs === null ? IDLE_MS_MAX : nextMs - timeMs
+    const waitMs = nextMs === 0 ? 0 : Math.max(dueInMs, this.#fireFromMs - this.#nowMs)
+    this.#step = waitMs > 0 ? 'wait' : 'claim'
+    this.#nextMs = nextMs
+    this.#resumeMs = this.#nowMs + Math.min(waitMs, IDLE_MS_MAX)
+  }
+
+  #backOff(error: unknown): void {
+    const jitter = (1 + this.#transport.env.random()) / 2
+    this.#step = 'backOff'
+    this.#resumeMs = this.#nowMs + jitter * backoff(RETRY_MS_MIN, RETRY_MS_MAX, this.#failures++)
+    this.#sink.report(error)
+  }
+}

@@ -1,0 +1,86 @@
+/** One attempt at a job: the `Job` that its handler receives, and the record of how the handler tried to settle it. */
+import { inspect } from 'node:util'
+import type { Argument } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { Job } from '../../api/queue-types.ts'
+import { ERROR_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { checkDuration, type JobReply, jobInfoOf, type QueueCall } from './queue-calls.ts'
+
+const leases = new WeakMap<object, Lease>()
+
+export function leaseOf(job: object): Lease {
+  const lease = leases.get(job)
+  if (lease === undefined) throw invalidArgument('complete() takes the job that a handler received')
+  return lease
+}
+
+export class Lease {
+  readonly queue: string
+  readonly job: Job<unknown>
+  readonly dataLength: number
+  /** A commit, `defer` or `fail` has succeeded. */
+  isSettled: boolean = false
+  /** The error of the latest commit, `defer` or `fail` that did not succeed. */
+  failure: Error | null = null
+  /** Resolves when the commits, `defer` and `fail` calls in flight have ended. Null if there are none. */
+  settling: Promise<unknown> | null = null
+  readonly #call: QueueCall
+  readonly #controller = new AbortController()
+
+  constructor(queue: string, call: QueueCall, reply: JobReply, token: number) {
+    const controller = this.#controller
+    this.queue = queue
+    this.dataLength = reply[1].length
+    this.#call = call
+    this.job = {
+      ...jobInfoOf(reply),
+      token,
+      // A controller creates its signal on first use, and most handlers never use it.
+      get signal() {
+        return controller.signal
+      },
+      defer: (delayMs) => this.#settle(() => ['defer', checkDuration('delayMs', delayMs)]),
+      fail: (error) => this.#settle(() => ['fail', describeError(error)]),
+    }
+    leases.set(this.job, this)
+  }
+
+  abort(reason: Error): void {
+    this.#controller.abort(reason)
+  }
+
+  async release(...args: Argument[]): Promise<void> {
+    await this.#call('qrelease', this.job.id, this.job.token, ...args)
+  }
+
+  /** Records an attempt to settle the job, which resolves with false if a check failed. */
+  track(attempt: Promise<boolean>): void {
+    const recorded = attempt.then(
+      (isDone) => {
+        const message = 'a check of the commit that completes the job failed'
+        if (isDone) this.isSettled = true
+        else this.failure = new HoldfastError({ code: 'checksFailed', message })
+      },
+      (error: Error) => {
+        this.failure = error
+      },
+    )
+    const settling: Promise<void> = Promise.all([this.settling, recorded]).then(() => {
+      if (this.settling === settling) this.settling = null
+    })
+    this.settling = settling
+  }
+
+  /** An invalid argument also counts as a failed attempt to settle, so that the handler's return does not complete the job. */
+  #settle(argsOf: () => Argument[]): Promise<void> {
+    const released = (async () => this.release(...argsOf()))()
+    this.track(released.then(() => true))
+    return released
+  }
+}
+
+export function describeError(error: unknown): string {
+  const message: unknown = error instanceof Error ? error.message : error
+  return (typeof message === 'string' && message !== '' ? message : inspect(error)).slice(0, ERROR_BYTES_MAX)
+}

@@ -1,0 +1,119 @@
+/** Validates and encodes the arguments of queue commands, and decodes their replies. */
+import { Buffer } from 'node:buffer'
+import { isDate } from 'node:util/types'
+import type { Argument } from '../../api/api.ts'
+import { checkOptions, invalidArgument } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import { toJsonText } from '../../api/json-text.ts'
+import type { JobInfo, JobOptions, JobState, QueueStats } from '../../api/queue-types.ts'
+import {
+  INT32_MAX,
+  JOB_DATA_BYTES_MAX,
+  NAME_BYTES_MAX,
+  TIME_MS_MAX,
+} from '../../kv/types/queue/queue-limits.ts'
+import { parseExactJson } from '../../milvus/json/exact-json.ts'
+import { decodeReply, encodeCommand } from '../keys.ts'
+import type { Transport } from '../transport.ts'
+
+/** Sends a command for one queue. `command` is its name without `holdfast.`. */
+export type QueueCall = <Result>(command: string, ...args: Argument[]) => Promise<Result>
+export type JobReply = [
+  id: string,
+  data: string,
+  state: JobState,
+  attempt: number,
+  runAtMs: number,
+  error: string | null,
+]
+/** The cluster's time, and the earliest time at which a claim has work to do. */
+export type Outlook = { readonly timeMs: number; readonly nextMs: number | null }
+
+export function queueCall(
+  transport: Transport,
+  name: string,
+  operation: 'command' | 'unorderedCommand' = 'command',
+): QueueCall {
+  return async (command, ...args) =>
+    decodeReply(
+      await transport.call(operation, encodeCommand([`holdfast.${command}`, name, ...args])),
+    ) as never
+}
+
+export async function readStats(call: QueueCall): Promise<Outlook & { readonly stats: QueueStats }> {
+  const flat = await call<unknown[]>('qstats')
+  const field = (name: string): number => flat[flat.indexOf(name) + 1] as number
+  const counts = ['waiting', 'delayed', 'active', 'failed', 'completed'].map((name) => [name, field(name)])
+  const stats = { ...Object.fromEntries(counts), oldestWaitingMs: field('oldest-waiting-ms') } as QueueStats
+  return { stats, timeMs: field('time-ms'), nextMs: field('next-ms') }
+}
+
+export function jobInfoOf([id, text, state, attempt, runAtMs, error]: JobReply): JobInfo<unknown> {
+  return { id, data: parseData(text), state, attempt, runAt: new Date(runAtMs), error }
+}
+
+/** A Redis client can add data that is not JSON. It reads as a string, so that it stops neither a scan nor a worker. */
+export function parseData(text: string): unknown {
+  try {
+    return parseExactJson(text)
+  } catch {
+    return text
+  }
+}
+
+export function encodeData(data: unknown): string {
+  const text = toJsonText(data, 'the data of a job')
+  if (Buffer.byteLength(text) > JOB_DATA_BYTES_MAX)
+    throw new HoldfastError({
+      code: 'valueTooLarge',
+      message: `the data of a job is limited to ${JOB_DATA_BYTES_MAX} bytes of JSON`,
+      hint: 'Store the data in a key, and put the name of the key in the job.',
+    })
+  try {
+    // Refuse what the worker could not parse, such as very deep nesting.
+    parseExactJson(text)
+  } catch (error) {
+    throw invalidArgument(`the data of a job is not valid: ${(error as Error).message}`)
+  }
+  return text
+}
+
+/** The arguments of QADD after the key. */
+export function encodeJob(data: unknown, options: JobOptions = {}): Argument[] {
+  checkOptions('a job', options, ['delayMs', 'runAt', 'priority', 'maxAttempts', 'dedupeKey', 'orderKey'])
+  const { delayMs, runAt, priority, maxAttempts, dedupeKey, orderKey } = options
+  const args: Argument[] = [encodeData(data)]
+  if (delayMs !== undefined) args.push('delay', checkDuration('delayMs', delayMs))
+  if (runAt !== undefined) {
+    if (delayMs !== undefined) throw invalidArgument('a job takes either delayMs or runAt')
+    if (!isDate(runAt) || !(runAt.getTime() <= TIME_MS_MAX))
+      throw invalidArgument('runAt must be a valid Date before the year 6400')
+    args.push('at', Math.max(0, runAt.getTime()))
+  }
+  if (priority !== undefined) args.push('priority', checkInteger('priority', priority, -INT32_MAX))
+  if (maxAttempts !== undefined) args.push('attempts', checkInteger('maxAttempts', maxAttempts, 1))
+  if (dedupeKey !== undefined) args.push('dedupe', checkText('dedupeKey', dedupeKey))
+  if (orderKey !== undefined) args.push('order', checkText('orderKey', orderKey))
+  return args
+}
+
+export function checkInteger(what: string, value: number, min: number): number {
+  if (Number.isInteger(value) && value >= min && value <= INT32_MAX) return value
+  throw invalidArgument(`${what} must be an integer from ${min} to ${INT32_MAX}`)
+}
+
+/** Rounds up to whole milliseconds. */
+export function checkDuration(
+  what: string,
+  value: number,
+  min: number = 0,
+  max: number = TIME_MS_MAX,
+): number {
+  if (typeof value === 'number' && value >= min && value <= max) return Math.ceil(value)
+  throw invalidArgument(`${what} must be a number of milliseconds from ${min} to ${max}`)
+}
+
+export function checkText(what: string, value: unknown, bytesMax: number = NAME_BYTES_MAX): string {
+  if (typeof value === 'string' && value !== '' && Buffer.byteLength(value) <= bytesMax) return value
+  throw invalidArgument(`${what} must be a string of 1 to ${bytesMax} bytes`)
+}
