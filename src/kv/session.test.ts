@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { createKvClient, type KvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
 import type { DedupTag } from './command.ts'
+import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from './ordered-session.ts'
 import { isError, type Reply } from './reply.ts'
 import {
   SESSION_CLOCK_TOLERANCE_MS,
@@ -31,6 +32,17 @@ test('a duplicate gets the stored reply and does not execute', () => {
   assert.equal(client.log(['incr', 'n'], tag(2, 1)), 2)
   assert.equal(client.log(['incr', 'n'], tag(1, 1)), 1)
   assert.equal(client.call('get', 'n'), '2')
+})
+
+test('an ordered session refuses an overtaken write to any key, and still returns recorded replies', () => {
+  const client = createKvClient()
+  const id = Buffer.from(ORDERED_SESSION_PREFIX.padEnd(32, '7'), 'hex').toString('latin1')
+  assert.equal(client.log(['incr', 'a'], tag(1, 1, { id })), 1)
+  assert.equal(client.log(['incr', 'b'], tag(4, 1, { id })), 1)
+  assert.deepEqual(client.log(['incr', 'b'], tag(2, 1, { id })), SESSION_OVERTAKEN)
+  assert.deepEqual(client.log(['incr', 'c'], tag(3, 1, { id })), SESSION_OVERTAKEN)
+  assert.equal(client.log(['incr', 'a'], tag(1, 1, { id })), 1)
+  assert.deepEqual(client.call('mget', 'a', 'b', 'c'), ['1', '1', null])
 })
 
 test('long replies, errors and nil are stored too', () => {

@@ -2,10 +2,9 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { ABSENT_REVISION } from '../../kv/atomic-outcome.ts'
 import type { WatchedKey } from '../../kv/command.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
+import { type Reply } from '../../kv/reply.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
 import {
-  internalCommand,
   type ParsedCommand,
   type ParsedTransaction,
   type ReservedPosition,
@@ -21,6 +20,7 @@ import type { CollectionCaller } from './collection-caller.ts'
 import type { OperationContext } from './context.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
 import { selectionOf } from './read-options.ts'
+import { readRevision } from './read-revision.ts'
 import { rowSource } from './row-encoding.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
@@ -44,23 +44,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
   return {
     async revision(key) {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
-      // Check existence separately, because a key that was watched keeps a revision even while it does not exist.
-      let isPresent = false
-      const notePresence = (reply: Reply): boolean => {
-        isPresent = reply === 1
-        return false
-      }
-      const { info, args } = internalCommand(['holdfast.watch', key])
-      const replies = await Promise.all([
-        keys.execute({ ...internalCommand(['exists', key]), needsLog: notePresence }),
-        // A hash with expired fields has no revision until `holdfast.watch` has deleted them.
-        keys.execute({
-          ...internalCommand(['holdfast.revisions', key]),
-          needsLog: (reply) => isPresent && !isError(reply) && firstOf(reply) === null,
-          logged: { info, args },
-        }),
-      ])
-      return replies.find(isError) ?? (replies[0] === 0 ? null : firstOf(replies[1]))
+      return readRevision(keys, key, requestId)
     },
     async commit(checks, given, changes, isOrdered) {
       if (![checks, given, changes].every(Array.isArray))
@@ -89,10 +73,6 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send) : send()
     },
   }
-}
-
-function firstOf(replies: Reply): Reply {
-  return (replies as readonly Reply[])[0] ?? null
 }
 
 function watchOf(check: Check): WatchedKey {

@@ -4,6 +4,7 @@ import { commandKeys } from '../../kv/command-keys.ts'
 import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { blockingRequestOf } from '../../redis/blocking-request.ts'
+import { isCheapRead } from '../../redis/cheap-reads.ts'
 import { ClientTransaction } from '../../redis/client-transaction.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
 import { type DataRequest, isPublish, type ParsedCommand } from '../../redis/data-request.ts'
@@ -29,7 +30,9 @@ export function keyOperations({ keys, requestId, signal }: OperationContext): Ke
   const command: KeyOperations['command'] = async (args) => {
     const entry = resolveCommand(args)
     if (entry.kind === 'error') return entry
-    return isDeduplicated(entry) ? submit(parseCommand(entry, args)) : keys.execute(parseCommand(entry, args))
+    return isDeduplicated(entry) || isCheapRead(entry.info.name, args)
+      ? submit(parseCommand(entry, args))
+      : keys.execute(parseCommand(entry, args))
   }
   return {
     command,

@@ -26,7 +26,7 @@ export type Hello = {
   readonly commands: Readonly<Record<string, NativeCommand>>
 }
 
-/** `hasOneKey`: the command touches only the key in its first argument. */
+/** `hasOneKey`: the command touches only the key in its first argument. Clients of release 0.4 use it. */
 export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe'; readonly hasOneKey: boolean }
 
 /** `unavailable`: not executed, and a retry may succeed. `unknown`: perhaps executed. `rejected`: a retry would fail too. */

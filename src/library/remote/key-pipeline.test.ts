@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import { encodeValue } from '../../api/wire/value-codec.ts'
+import { bufferToBytes } from '../../base/bytes.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
@@ -11,6 +13,8 @@ import type { RemoteHost } from './remote-host.ts'
 
 const UNAVAILABLE = { kind: 'error', text: 'TRYAGAIN 8002 noLeader: the group has no leader' } as const
 
+const outcome = (result: RespReply): RespReply => [0, bufferToBytes(encodeValue(['answered', result]))]
+
 class FakeConnection {
   /** Each command, with its sequence number if it has one. */
   readonly sent: string[] = []
@@ -19,7 +23,8 @@ class FakeConnection {
   onClose = (_cause: Error): void => {}
 
   send(words: readonly string[], prefix: readonly string[] = []): void {
-    this.sent.push([...words, ...prefix.slice(3, 4)].join(' '))
+    if (words[0] === 'holdfast.call') this.sent.push(`call ${words[5]?.split(' ')[2] ?? 'without ID'}`)
+    else this.sent.push([...words, ...prefix.slice(3, 4)].join(' '))
   }
 
   reply(...replies: RespReply[]): void {
@@ -46,7 +51,7 @@ function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
   t.after(() => pipeline.drain())
   const add = (retry: KeyRequest['retry'], name: string, key: string | null): Promise<unknown> =>
     pipeline
-      .add({ name, message: key === null ? [name] : [name, key], bytes: 1, retry, key })
+      .add({ name, message: key === null ? [name] : [name, key], bytes: 1, retry, isCheap: name === 'get' })
       .catch(({ code }: { code: string }) => code)
   const connection = async (number: number): Promise<FakeConnection> => {
     while (opened.length <= number) await delay(1)
@@ -78,7 +83,7 @@ test('after a lost connection, calls are resent in order under their request IDs
   assert.deepEqual(await Promise.all(results), [1, 2, 'outcomeUnknown', '2'])
 })
 
-test('a write waits only for earlier reads that may touch its key', async (t) => {
+test('a write waits for all earlier reads that the session does not record', async (t) => {
   const { add, connection } = setUp(t)
   const results = [
     add('read', 'get', 'a'),
@@ -88,11 +93,44 @@ test('a write waits only for earlier reads that may touch its key', async (t) =>
     add('once', 'set', 'c'),
   ]
   const first = await connection(0)
-  assert.deepEqual(first.sent, ['get a', 'set b 1'])
+  assert.deepEqual(first.sent, ['get a'])
   first.reply(null, 'OK')
-  assert.deepEqual(first.sent.slice(2), ['set a 2', 'keys'])
+  assert.deepEqual(first.sent.slice(1), ['set b 1', 'set a 2', 'keys'])
   first.reply('OK', [], 'OK')
   assert.deepEqual(await Promise.all(results), [null, 'OK', 'OK', [], 'OK'])
+})
+
+test('a cheap read between two writes is sent and resent under a request ID', async (t) => {
+  const { add, connection } = setUp(t)
+  const results = [add('once', 'set', 'a'), add('read', 'get', 'a'), add('once', 'set', 'a')]
+  const first = await connection(0)
+  assert.deepEqual(first.sent, ['set a 1', 'call 2', 'set a 3'])
+  first.reply('OK')
+  first.close()
+  const second = await connection(1)
+  assert.deepEqual(second.sent, ['call 2', 'set a 3'])
+  second.reply(outcome('recorded'), 'OK')
+  assert.deepEqual(await Promise.all(results), ['OK', 'recorded', 'OK'])
+})
+
+test('reads are not recorded after a large reply', async (t) => {
+  const { add, connection } = setUp(t)
+  const results = ['a', 'b'].flatMap((key) => [add('read', 'get', key), add('once', 'set', key)])
+  const first = await connection(0)
+  first.reply('v'.repeat(5_000), 'OK', 'v', 'OK')
+  await Promise.all(results)
+  assert.deepEqual(first.sent, ['get a', 'set a 1', 'get b', 'set b 2'])
+})
+
+test('a read between writes succeeds although the log accepts no entries', async (t) => {
+  const { add, connection } = setUp(t)
+  const full = { kind: 'error', text: 'OOM 2002 diskFull: no space' } as const
+  const results = [add('once', 'set', 'a'), add('read', 'get', 'a'), add('once', 'set', 'a')]
+  ;(await connection(0)).reply(full, outcome(full), full)
+  const second = await connection(1)
+  assert.deepEqual(second.sent, ['call without ID'])
+  second.reply(outcome('v'))
+  assert.deepEqual(await Promise.all(results), ['diskFull', 'v', 'diskFull'])
 })
 
 test('a read that follows a failed write is resent after that write', async (t) => {
@@ -134,6 +172,6 @@ test('a permission error is not retried, and is outcomeUnknown if an earlier att
 
 test('at the deadline, only a write that was already sent rejects with outcomeUnknown', async (t) => {
   const { add } = setUp(t, 200)
-  const results = [add('once', 'set', 'a'), add('read', 'get', 'b'), add('once', 'set', 'b')]
+  const results = [add('once', 'set', 'a'), add('read', 'hgetall', 'b'), add('once', 'set', 'b')]
   assert.deepEqual(await Promise.all(results), ['outcomeUnknown', 'deadlineExceeded', 'deadlineExceeded'])
 })

@@ -3,10 +3,10 @@
  *
  * After a failure, the calls without a result are resent in order to a node that answers. The writes belong to an ordered
  * session, so the cluster returns the recorded result of each, executes it in order, or refuses it as overtaken
- * (docs/internals/design/call-order.md). The pipeline covers what the session does not record:
- * - A write waits for earlier reads that may touch its keys, and a read that follows a failed call is resent with it.
- * - A write waits for earlier writes of another session, or of none.
- * - A failed write that the cluster does not order rejects once a later write has been applied.
+ * (docs/internals/design/call-order.md). A cheap read between two writes joins that session.
+ *
+ * The session does not cover other calls, so a write waits until all calls in flight belong to its session, and a read that
+ * follows a failed call is resent with it. A failed call outside the session rejects once a later write has been applied.
  *
  * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
  * results keep arriving.
@@ -27,7 +27,7 @@ import { isRespError, type RespError, type RespReply } from '../../client/resp-p
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
-import { callWords, decodeOutcome, type EncodedCall, toHoldfastError } from './call-frames.ts'
+import { callWords, decodeOutcome, type EncodedCall, encodeCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteHost } from './remote-host.ts'
 
 export type KeyRequest = {
@@ -36,10 +36,8 @@ export type KeyRequest = {
   readonly message: readonly ByteString[] | EncodedCall
   readonly bytes: number
   readonly retry: 'read' | 'once' | 'unsafe'
-  /** The only key that the request accesses. Null if it may access any key. */
-  readonly key: ByteString | null
-  /** For a write without `key`: a superset of the keys that it changes, if one is known. */
-  readonly possibleKeys?: readonly ByteString[]
+  /** A read that the session can record. */
+  readonly isCheap: boolean
   /** While this returns true, the call outlives its deadline. */
   readonly keepsWaiting?: (() => boolean) | undefined
 }
@@ -56,7 +54,7 @@ export type KeyPipelineOptions = {
 }
 
 type Entry = {
-  readonly request: KeyRequest
+  request: KeyRequest
   readonly resolve: (result: unknown) => void
   readonly reject: (error: Error) => void
   /** The value of `#ticks` when the call started. */
@@ -69,6 +67,12 @@ type Entry = {
 /** The maximum number of requests in flight: half of the number that one write deduplication session allows. */
 const WINDOW_REQUESTS = 1_024
 const WINDOW_BYTES = 16 * 1024 * 1024
+/** The longest run of reads that is recorded. A longer one costs more than the WAL sync that it saves. */
+const RECORDED_READS_MAX = 8
+/** The session stores recorded replies, so after a larger reply the next `WINDOW_REQUESTS` cheap reads are not recorded. */
+const RECORDED_REPLY_BYTES_MAX = 4 * 1024
+/** Matches an error of the catalogue, such as a full disk. */
+const STORAGE_ERROR = /^[A-Z]+ \d{4} /
 const TICKS_PER_ATTEMPT = 4
 
 export class KeyPipeline {
@@ -79,11 +83,10 @@ export class KeyPipeline {
   /** To be resent once `#sent` is empty. */
   #failed: Entry[] = []
   #sentBytes = 0
-  #sentWrites = 0
-  /** The session of all sent writes. Undefined if they have no request IDs. */
+  #sentPlainReads = 0
+  /** The session of all other sent calls. Undefined if they have no request IDs. */
   #sentSession: string | undefined
-  /** The number of sent reads by key. */
-  readonly #reads = new Map<ByteString | null, number>()
+  #readsUntilRecording = 0
   #link: { readonly host: RemoteHost; readonly connection: RespConnection } | null = null
   #isConnecting = false
   #isChecking = false
@@ -153,25 +156,33 @@ export class KeyPipeline {
     } else if (this.#sent.length === 0) connection.close(this.#failed[0]?.failure)
   }
 
+  /** Also assigns the request ID. */
   #maySend(entry: Entry): boolean {
-    const { retry, key, possibleKeys } = entry.request
     if (this.#sent.length >= WINDOW_REQUESTS || this.#sentBytes >= WINDOW_BYTES) return false
-    if (retry === 'read') return true
-    if (retry === 'once') entry.id ??= this.#options.ids.next()
-    if (this.#sentWrites > 0 && entry.id?.session !== this.#sentSession) return false
-    const reads = this.#reads
-    if (reads.size === 0) return true
-    if (reads.has(null)) return false
-    return key === null ? possibleKeys?.some((each) => reads.has(each)) === false : !reads.has(key)
+    if (isPlainRead(entry)) {
+      if (!this.#shouldRecordRead()) return true
+      const { request } = entry
+      if (!('operation' in request.message))
+        entry.request = { ...request, message: encodeCall('command', '', [request.message]) }
+    }
+    if (this.#sentPlainReads > 0) return false
+    if (entry.request.retry !== 'unsafe') entry.id ??= this.#options.ids.next()
+    return this.#sent.length === 0 || entry.id?.session === this.#sentSession
+  }
+
+  /** Whether only a few cheap reads keep the next write from sharing a WAL sync with the writes in flight. */
+  #shouldRecordRead(): boolean {
+    if (this.#sentPlainReads > 0 || this.#sent.length === 0 || this.#readsUntilRecording > 0) return false
+    let count = 0
+    while (count < RECORDED_READS_MAX && this.#unsent.at(count)?.request.isCheap === true) count += 1
+    const next = this.#unsent.at(count)
+    return next?.request.retry === 'once' && next.id === null && this.#options.isOrderEnforced()
   }
 
   #send(connection: RespConnection, entry: Entry): void {
-    const { message, bytes, retry, key } = entry.request
-    if (retry === 'read') this.#reads.set(key, (this.#reads.get(key) ?? 0) + 1)
-    else {
-      this.#sentWrites += 1
-      this.#sentSession = entry.id?.session
-    }
+    const { message, bytes } = entry.request
+    if (isPlainRead(entry)) this.#sentPlainReads += 1
+    else this.#sentSession = entry.id?.session
     this.#sent.push(entry)
     this.#sentBytes += bytes
     if ('operation' in message) connection.send(callWords(0, message, entry.id))
@@ -180,15 +191,8 @@ export class KeyPipeline {
 
   #takeSent(): Entry {
     const entry = this.#sent.shift() as Entry
-    const { bytes, retry, key } = entry.request
-    this.#sentBytes -= bytes
-    if (retry !== 'read') {
-      this.#sentWrites -= 1
-      return entry
-    }
-    const count = this.#reads.get(key) as number
-    if (count === 1) this.#reads.delete(key)
-    else this.#reads.set(key, count - 1)
+    this.#sentBytes -= entry.request.bytes
+    if (isPlainRead(entry)) this.#sentPlainReads -= 1
     return entry
   }
 
@@ -205,6 +209,8 @@ export class KeyPipeline {
       const { text } = result as RespError
       const verdict = classifyErrorReply(text)
       if (text === SESSION_OVERTAKEN.text) this.#rejectOvertaken(entry)
+      else if (verdict === 'rejected' && isRecordedRead(entry) && STORAGE_ERROR.test(text))
+        this.#retryAsPlainRead(entry, text)
       else if (verdict !== 'answered') this.#fail(entry, verdict, new ReplyError(text))
       else if (isOperation && result === reply) this.#fail(entry, 'rejected', new ReplyError(text))
       else this.#succeed(entry, result)
@@ -214,11 +220,15 @@ export class KeyPipeline {
 
   #succeed(entry: Entry, result: unknown): void {
     if (this.#failed.length > 0) {
-      if (entry.request.retry === 'read') {
+      if (isPlainRead(entry)) {
         this.#failed.push(entry)
         return
       }
-      if (entry.id === null || !this.#options.isOrderEnforced()) this.#abandonFailedWrites()
+      this.#abandonUnordered()
+    }
+    if (entry.request.isCheap) {
+      const isLarge = typeof result === 'string' && result.length > RECORDED_REPLY_BYTES_MAX
+      this.#readsUntilRecording = isLarge ? WINDOW_REQUESTS : Math.max(0, this.#readsUntilRecording - 1)
     }
     this.#rounds = 0
     this.#progressTick = this.#ticks
@@ -226,10 +236,21 @@ export class KeyPipeline {
     entry.resolve(result)
   }
 
-  #abandonFailedWrites(): void {
-    const writes = this.#failed.filter(({ request }) => request.retry !== 'read')
-    this.#failed = this.#failed.filter(({ request }) => request.retry === 'read')
-    for (const write of writes) this.#giveUp(write, 'a later call was applied first', write.failure)
+  /** Rejects the failed calls that the cluster would execute out of order. */
+  #abandonUnordered(): void {
+    for (const entry of this.#failed.splice(0)) {
+      if (entry.id === null || !this.#options.isOrderEnforced())
+        this.#giveUp(entry, 'a later call was applied first', entry.failure)
+      else this.#failed.push(entry)
+    }
+  }
+
+  /** A node whose log accepts no entries still serves reads. */
+  #retryAsPlainRead(entry: Entry, text: string): void {
+    entry.id?.release()
+    entry.id = null
+    this.#readsUntilRecording = WINDOW_REQUESTS
+    this.#fail(entry, 'unavailable', new ReplyError(text))
   }
 
   #rejectOvertaken(entry: Entry): void {
@@ -361,4 +382,12 @@ export class KeyPipeline {
     this.#timer?.cancel()
     this.#timer = null
   }
+}
+
+function isPlainRead({ request, id }: Entry): boolean {
+  return request.retry === 'read' && id === null
+}
+
+function isRecordedRead({ request, id }: Entry): boolean {
+  return request.retry === 'read' && id !== null
 }

@@ -17,10 +17,11 @@ import { RequestIds } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
 import { ORDERED_SESSION_PREFIX, ORDERED_SESSIONS_VERSION } from '../../kv/ordered-session.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
+import { isCheapRead } from '../../redis/cheap-reads.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from '../transport.ts'
 import { CHUNK_BYTES, controlCall, type EncodedCall, encodeCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
-import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
+import { KeyPipeline } from './key-pipeline.ts'
 import { RemoteHost, UntrustedHostError } from './remote-host.ts'
 import { subscribeRemotely } from './remote-subscription.ts'
 
@@ -41,8 +42,6 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 const WAITS_MAX = 10_000
 /** How often a handle in use asks whether a rolling upgrade has finished. */
 const VERSION_POLL_MS = 5_000
-/** A larger commit is assumed to write any key. */
-const COMMIT_WORDS_MAX = 256
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
 
 export class RemoteTransport implements Transport {
@@ -181,19 +180,25 @@ export class RemoteTransport implements Transport {
     let bytes = 0
     for (const { length } of words) bytes += length
     const retry = native?.retry ?? (name === 'xread' ? 'read' : 'once')
-    const key = native?.hasOneKey === true ? (words[1] ?? null) : null
     // Send a large command as an operation: a node closes the connection if a plain command exceeds `proto-max-bulk-len`, but
     // answers an operation with an error.
     const isNative = native !== undefined && bytes <= CHUNK_BYTES
     const message = isNative ? words : encodeCall('command', this.#settings.database, [words])
-    return this.#keys.add({ name, message, bytes, retry, key, keepsWaiting })
+    return this.#keys.add({
+      name,
+      message,
+      bytes,
+      retry,
+      isCheap: retry === 'read' && isCheapRead(name, words),
+      keepsWaiting,
+    })
   }
 
   #operation(name: string, args: readonly unknown[]): Promise<unknown> {
     const call = encodeCall(name, this.#settings.database, args)
     const { retry, isOrdered } = this.#operations.get(name) ?? UNKNOWN_OPERATION
     if ((isOrdered || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
-      return this.#keys.add({ name, message: call, bytes: call.bytes, retry, ...keysOf(name, args) })
+      return this.#keys.add({ name, message: call, bytes: call.bytes, retry, isCheap: name === 'revision' })
     const send = (): Promise<unknown> => this.#send(call, retry)
     // A lease renewal must not wait behind a burst of row calls.
     const result = name === 'unorderedCommand' ? send() : this.#admit(call.bytes, send)
@@ -244,15 +249,6 @@ export class RemoteTransport implements Transport {
       result.status === 'fulfilled' ? 'answered' : classifyError(result.reason)
     return this.#failover.run({ operation, kind, send, classify })
   }
-}
-
-function keysOf(operation: string, args: readonly unknown[]): Pick<KeyRequest, 'key' | 'possibleKeys'> {
-  if (operation === 'revision') return { key: args[0] as ByteString }
-  // A commit has no scripts, so it writes only keys that are among the words of its commands.
-  const words = operation === 'commit' ? (args[1] as ByteString[][]).flat() : null
-  return words === null || words.length > COMMIT_WORDS_MAX
-    ? { key: null }
-    : { key: null, possibleKeys: words }
 }
 
 function classifyOutcome(result: PromiseSettledResult<Outcome>): Verdict {

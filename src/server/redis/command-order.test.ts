@@ -65,6 +65,10 @@ class Harness {
     this.order.add({ ...internalCommand(['eval']), args }, true, () => {})
   }
 
+  dispatch(name: string, route: number): void {
+    this.#open.get(name)?.dispatched(1 as GroupId, route)
+  }
+
   answer(name: string, reply: Reply = null): void {
     const command = this.#open.get(name)
     assert.ok(command !== undefined, `${name} was not started`)
@@ -203,6 +207,21 @@ test('a read whose large reply is discarded is retried with the later reads, bef
   assert.deepEqual(harness.started, ['r1', 'r2', 'r3', 'r2', 'r3', 'w4'])
   assert.deepEqual([harness.answered, harness.replies.get('r3')], [['r1', 'r2', 'r3'], 'new'])
 })
+
+for (const cause of ['retried', 'redirected', 'on another route'])
+  test(`a read that was answered early is repeated if its predecessor is ${cause}`, async () => {
+    const harness = new Harness()
+    for (const name of ['r1', 'r2']) harness.send(name)
+    harness.dispatch('r1', 0)
+    harness.dispatch('r2', cause === 'on another route' ? 1 : 0)
+    harness.answer('r2', 'old')
+    if (cause === 'retried') harness.dispatch('r1', 0)
+    if (cause === 'redirected') harness.answer('r1', MOVED)
+    await harness.pass(10)
+    for (const name of ['r1', 'r2']) harness.answer(name, 'new')
+    assert.deepEqual([harness.answered, harness.replies.get('r2')], [['r1', 'r2'], 'new'])
+    assert.ok(harness.order.isIdle)
+  })
 
 test('on a congested node a connection has only one command in flight', () => {
   const harness = new Harness()

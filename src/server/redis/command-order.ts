@@ -12,6 +12,7 @@ import type { KvCommand } from '../../kv/command.ts'
 import type { ErrorReply, Reply } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
+import { isCheapRead } from '../../redis/cheap-reads.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import type { OperationFailure, OperationResponder } from '../routing/operation.ts'
 import { CommandFlow, type FlowCommand, type FlowSources, type ReplyForecast } from './command-flow.ts'
@@ -226,12 +227,8 @@ export class CommandOrder {
   #delaysCommit({ isWrite, serial, request, forecast }: OrderedCommand): boolean {
     const commit = this.#commits.first
     if (commit === undefined || isWrite || this.#openWrites === 0 || request.kind !== 'command') return false
-    const { info, args } = request
-    const isCheap = info.flags.includes('fast') && info.flags.includes('readonly') && info.keys !== null
-    const readsOneValue = args.length === 2 || (args.length === 3 && info.keys?.last === 1)
     return (
-      isCheap &&
-      readsOneValue &&
+      isCheapRead(request.info.name, request.args) &&
       commit - serial <= LOGGED_READS_MAX &&
       forecast.bytes <= LOGGED_REPLY_BYTES_MAX
     )

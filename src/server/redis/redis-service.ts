@@ -17,6 +17,7 @@ import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { isLoggedScriptCommand } from '../../kv/script/script-names.ts'
 import { needsAuthentication } from '../../redis/authentication.ts'
 import type { CallHandlerFactory, KeySession } from '../../redis/call-handler.ts'
+import { isCheapRead } from '../../redis/cheap-reads.ts'
 import type { CommandTable, TableEntry } from '../../redis/command-table.ts'
 import type { RedisConnection } from '../../redis/connection-contract.ts'
 import {
@@ -512,6 +513,8 @@ function isWriteRequest(request: DataRequest): boolean {
   // Even a read-only transaction goes through the log, so that its commands see the same log position.
   if (request.kind === 'transaction') return true
   const { info } = request
+  // So does a cheap read with a request ID, whose reply the session records.
+  if (request.tag !== undefined && isCheapRead(info.name, request.args)) return true
   const known = writeCommands.get(info)
   if (known !== undefined) return known
   const isWrite = info.flags.includes('write') || isLoggedScriptCommand(info.name)
