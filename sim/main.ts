@@ -30,6 +30,7 @@ Force a feature in every seed:
   --users        user changes and logins
   --tenants      grants on collections that are renamed and dropped
   --documents    atomic commits of keys, rows and jobs
+  --library      connect() clients and queue workers
   --archive      the log archive and restores from it`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
@@ -54,6 +55,7 @@ async function main(): Promise<number> {
       hosts: { type: 'boolean', default: false },
       tenants: { type: 'boolean', default: false },
       documents: { type: 'boolean', default: false },
+      library: { type: 'boolean', default: false },
       archive: { type: 'boolean', default: false },
       losses: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },

@@ -3,7 +3,9 @@
  * Consensus bugs show soonest in isolation: thousands of small Raft groups cost as much as a few whole
  * clusters, whose transports and nodes also mask some of those bugs.
  */
+
 import { runCommits } from './commits/run-commits.ts'
+import { runLibrary } from './library/run-library.ts'
 import { runLogCorruption } from './log/log-corruption.ts'
 import { runLogSeed } from './log/log-schedule.ts'
 import { runLogScrub } from './log/log-scrub.ts'
@@ -20,6 +22,7 @@ export const SIMULATION_NAMES = [
   'moves',
   'snapshots',
   'commits',
+  'library',
   'cluster',
 ] as const
 export type SimulationName = (typeof SIMULATION_NAMES)[number]
@@ -37,6 +40,7 @@ export const EXTRAS = [
   'tenants',
   'documents',
   'archive',
+  'library',
 ] as const
 export type Extra = (typeof EXTRAS)[number]
 
@@ -65,6 +69,9 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     case 'commits':
       await runCommits(seed)
       return
+    case 'library':
+      await runLibrary(seed)
+      return
     case 'cluster':
       await runSeed(seed, {
         collections: extra === 'collections',
@@ -76,6 +83,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
         users: extra === 'users',
         tenants: extra === 'tenants',
         documents: extra === 'documents',
+        library: extra === 'library',
       })
   }
 }

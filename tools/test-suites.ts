@@ -31,6 +31,7 @@ const REAL_TIME =
 const SWEEPS = [
   'sim/commits/run-commits.test.ts',
   'sim/faults/corrupt-log.test.ts',
+  'sim/library/run-library.test.ts',
   'sim/moves/crash-sweep.test.ts',
   'sim/moves/run-moves.test.ts',
   'sim/seeds/access-scenarios.test.ts',

@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { serveCalls } from '../../src/api/wire/serve-calls.ts'
 import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'
 import { makeLogIndex } from '../../src/base/log-entry.ts'
@@ -59,6 +60,7 @@ import {
 const REPORT_FAILURE = eventTag('finding')
 export const REDIS_PORT = 6379
 export const PEER_PORT = 7400
+export const DRAIN_TIMEOUT_MS = 3_000
 export const ARCHIVE_URL = 'sim://archive'
 
 /** The bounds on wall clock skew and drift, which are drawn at each start. */
@@ -255,6 +257,7 @@ export class SimNode {
       (node) => {
         if (!isPresent()) return
         this.#running = node
+        node.serveCalls(serveCalls(node, (url) => url))
         void node.failed.then((error) => {
           checkError(error)
           if (isPresent()) this.failure = error
@@ -468,7 +471,7 @@ export class SimNode {
       scrubIntervalMs: 5_000,
       scrubBytesPerSecond: 8 * 1024 * 1024,
       logSegmentBytes: 256 * 1024,
-      drainTimeoutMs: 3_000,
+      drainTimeoutMs: DRAIN_TIMEOUT_MS,
       ...this.#world.options,
       ...this.changes,
     }

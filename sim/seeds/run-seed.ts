@@ -25,6 +25,8 @@ import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
+import { LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
+import { startSeedClients } from '../library/seed-clients.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
 import { ArchiveWorkload } from '../workloads/archive-workload.ts'
@@ -225,6 +227,7 @@ class SeedRun {
     | DocumentClients
   )[] = []
   #tenants: TenantClients | null = null
+  #library: LibraryClients | null = null
   #operator: SlotOperator | null = null
   #types: TypeClients | null = null
   #collections: CollectionUsers | null = null
@@ -323,6 +326,7 @@ class SeedRun {
     const reads = this.#serials.map((client, at) => client.readAll(servers[at % servers.length] as Address))
     reads.push(...this.#verifiedClients.map((clients) => clients.verify(servers[0] as Address)))
     await this.#until('every serial number and job is read', this.#serveMs, Promise.all(reads))
+    await this.#until('the library calls end', LIBRARY_VERIFY_MS, this.#library?.verify() ?? null)
     await this.#until('the script ledger is read', this.#serveMs, this.#scripts?.checkLedger() ?? null)
     await this.#until('every node checks logins', this.#serveMs, this.#access?.verify() ?? null)
     await this.#until('every node returns all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
@@ -452,6 +456,8 @@ class SeedRun {
     }
     if (this.#plan.hasDocuments)
       this.#verifiedClients.push(new DocumentClients(this.#cluster, (key) => this.#movedKeys.push(key)))
+    if (this.#plan.hasLibrary)
+      this.#library = startSeedClients(this.#nemesis, this.#plan, (key) => this.#movedKeys.push(key))
     this.#operator = this.#makeOperator(world)
     this.#collections = this.#makeCollectionUsers()
     for (let number = 1; number <= this.#plan.serialClients; number++) {
@@ -513,6 +519,7 @@ class SeedRun {
       ...collections,
       ...(this.#types === null ? [] : [this.#types]),
     ]
+    this.#library?.stop()
     for (const client of clients) client.stop()
     await this.#until('every client ends', CLIENTS_END_MS, Promise.all(clients.map((client) => client.done)))
   }

@@ -37,6 +37,8 @@ export type SeedPlan = {
   readonly hasTenants: boolean
   /** Atomic commits of keys, rows and jobs: workloads/document-clients.ts. */
   readonly hasDocuments: boolean
+  /** The `connect()` client and queue workers: library/library-clients.ts. */
+  readonly hasLibrary: boolean
   /** Clients of collections: workloads/collection-users.ts; null: there are none. */
   readonly collections: CollectionUsersWorkload | null
   readonly faults: FaultPlan
@@ -71,6 +73,8 @@ export type PlanLimits = {
   readonly tenants?: boolean
   /** Overrides whether clients replace documents with atomic commits. */
   readonly documents?: boolean
+  /** Overrides whether applications use `connect()`. */
+  readonly library?: boolean
   /** Overrides whether the log is archived. */
   readonly archive?: boolean
   /** If true, disk wipes replace the faults that the seed would draw. */
@@ -94,6 +98,7 @@ const ARCHIVE_SHARE = 0.25
 const USERS_SHARE = 0.3
 const TENANTS_SHARE = 0.2
 const DOCUMENTS_SHARE = 0.3
+const LIBRARY_SHARE = 0.3
 const RARE_FAULT_SHARE = 0.1
 /** The longest run, including healing, which bounds how far clocks can drift apart. */
 const RUN_SECONDS_MAX = 150
@@ -139,6 +144,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     hasArchive: limits.archive ?? random.fork('archive').chance(ARCHIVE_SHARE),
     ...drawUsers(random, limits),
     hasDocuments: limits.documents ?? random.fork('documents').chance(DOCUMENTS_SHARE),
+    hasLibrary: limits.library ?? random.fork('library').chance(LIBRARY_SHARE),
     collections: drawCollections(random.fork('collections'), limits.collections),
     faults,
     groupOptions: isSmall || mustCompact ? smallGroupOptions(random.fork('limits'), mustCompact) : {},

@@ -33,6 +33,11 @@ export interface Gate {
 }
 
 export interface SimClock extends Clock, Gate {
+  /**
+   * The length of an event loop iteration. If it is positive, timers and I/O that are due within it run before its `endOfTurn`
+   * callbacks, as they do in a busy Node.js process.
+   */
+  turnMs: number
   /** Moves the wall clock, backwards too. Monotonic time is not touched. */
   jump(byMs: number): void
   freeze(): void
@@ -73,6 +78,8 @@ class IncarnationClock implements SimClock {
   #state: 'running' | 'frozen' | 'killed' = 'running'
   #backlog: (() => void)[] = []
   #isThawScheduled = false
+  #turnRuns: (() => void)[] = []
+  turnMs = 0
 
   constructor(scheduler: Scheduler, options: SimClockOptions) {
     const driftPerMillion = options.driftPerMillion ?? 0
@@ -108,6 +115,7 @@ class IncarnationClock implements SimClock {
 
   endOfTurn(run: () => void): void {
     if (this.#state === 'killed') return
+    if (this.turnMs > 0 || this.#turnRuns.length > 0) return this.#endLongTurn(run)
     this.#scheduler.endOfTurn(() => {
       if (this.#isOpen()) run()
       else this.deliver(run)
@@ -145,6 +153,15 @@ class IncarnationClock implements SimClock {
   /** Whether events can be delivered now. It is a method because a private getter costs 9 ns, and a method 1 ns. */
   #isOpen(): boolean {
     return this.#state === 'running' && this.#backlog.length === 0
+  }
+
+  #endLongTurn(run: () => void): void {
+    if (this.#turnRuns.push(run) > 1) return
+    this.setTimer(this.turnMs, () => {
+      // The loop also visits the callbacks that these callbacks add.
+      for (const queued of this.#turnRuns) if (this.#state !== 'killed') queued()
+      this.#turnRuns = []
+    })
   }
 
   #elapsedMs(): number {

@@ -13,6 +13,7 @@ export type CallHandlerFactory = (caller: {
   readonly principal: Principal
   readonly origin: Origin
   readonly keys: KeySession
+  readonly wallMs: () => number
 }) => CallHandler
 
 /** The interface through which an operation executes Redis commands. */

@@ -97,7 +97,12 @@ export class LibraryCalls {
     const { session, server, callHandlers } = this.#options
     const principal = principalOf(session, server) as Principal
     if (this.#handler?.principal === principal) return this.#handler.run
-    const run = callHandlers?.()?.({ principal, origin: originOf(session), keys: this.#keySession() })
+    const run = callHandlers?.()?.({
+      principal,
+      origin: originOf(session),
+      keys: this.#keySession(),
+      wallMs: () => server.wallMs(),
+    })
     this.#handler = run === undefined ? null : { principal, run }
     return run ?? null
   }

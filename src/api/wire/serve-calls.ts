@@ -36,7 +36,7 @@ import { decodeValue, encodeValue } from './value-codec.ts'
 const DECODING_BUDGET = 8_000_000
 
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
-  return ({ principal, origin, keys }) => {
+  return ({ principal, origin, keys, wallMs }) => {
     const execute = createExecutor({ node, toStoreUrl, principal, origin, keys })
     return async ({ operation, chunks, requestId, database }, signal) => {
       try {
@@ -47,7 +47,7 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
             requestId,
             signal,
           })
-        else if (operation === 'hello') result = { ...hello(), clusterVersion: node.clusterVersion() }
+        else if (operation === 'hello') result = { ...hello(wallMs()), clusterVersion: node.clusterVersion() }
         else if (operation === 'probe') result = await probe(node)
         else throw unknownOperation(operation)
         return encodeOutcome(['answered', result])
@@ -102,7 +102,7 @@ async function probe(node: RunningNode): Promise<number> {
 
 let tables: Omit<Hello, 'timeMs'> | undefined
 
-function hello(): Hello {
+function hello(timeMs: number): Hello {
   tables ??= {
     operations: Object.fromEntries(
       Object.entries(OPERATIONS).map(([name, { retry, privilege }]) => [
@@ -129,7 +129,7 @@ function hello(): Hello {
         .map((entry) => [entry.info.name, describe(entry)]),
     ),
   }
-  return { ...tables, timeMs: Date.now() }
+  return { ...tables, timeMs }
 }
 
 function describe(entry: TableEntry): NativeCommand {

@@ -1,0 +1,49 @@
+/** All workloads of the `connect()` client. A violation during the run surfaces as an unhandled rejection. */
+import type { SimNode } from '../cluster/sim-node.ts'
+import type { LibraryWorkload, LibraryWorld } from './application.ts'
+import { BlockingPops } from './blocking-pops.ts'
+import { GracefulStops } from './graceful-stops.ts'
+import { Pipelines } from './pipelines.ts'
+import { Revisions } from './revisions.ts'
+
+/** The time within which a healed cluster must end all calls and jobs. */
+export const LIBRARY_VERIFY_MS = 90_000
+
+/** The number of checked results, by workload. */
+export type LibraryCounts = Readonly<Record<string, number>>
+
+export class LibraryClients {
+  readonly #stopping = new AbortController()
+  readonly #drains: GracefulStops
+  readonly #stops: Promise<void>[] = []
+  readonly #workloads: Readonly<Record<string, LibraryWorkload>>
+
+  constructor(options: Omit<LibraryWorld, 'stopping'>) {
+    const world = { ...options, stopping: this.#stopping.signal }
+    this.#drains = new GracefulStops(world)
+    this.#workloads = {
+      pipelines: new Pipelines(world),
+      revisions: new Revisions(world),
+      pops: new BlockingPops(world),
+      drains: this.#drains,
+    }
+  }
+
+  /** See `GracefulStops`. */
+  stopUnderLoad(node: SimNode, stop: () => void): Promise<void> {
+    const stopped = this.#drains.stopUnderLoad(node, stop)
+    this.#stops.push(stopped)
+    return stopped
+  }
+
+  stop(): void {
+    this.#stopping.abort()
+  }
+
+  async verify(): Promise<LibraryCounts> {
+    await Promise.all(this.#stops)
+    const counts: Record<string, number> = {}
+    for (const [name, workload] of Object.entries(this.#workloads)) counts[name] = await workload.verify()
+    return counts
+  }
+}

@@ -1,0 +1,9 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { runLibrary } from './run-library.ts'
+
+test('every connect() workload makes progress under faults, and the seed determines the run', async () => {
+  const first = await runLibrary(1)
+  for (const [name, count] of Object.entries(first.counts)) assert(count > 0, `${name} checked no result`)
+  assert.deepEqual(await runLibrary(1), first)
+})
