@@ -6,13 +6,14 @@ import { AtomicBuilder } from './atomic.ts'
 import { createCollections } from './collections.ts'
 import { orderCommits } from './commit-order.ts'
 import { createKeys } from './keys.ts'
+import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import type { Transport } from './transport.ts'
 
 export function createDatabase(node: Transport, endpoints: Endpoints): Database {
-  const transport = orderCommits(node)
+  const transport = batchAdds(orderCommits(node))
   const closing = new AbortController()
   // Disable the listener limit, because each subscription adds a listener.
   setMaxListeners(0, closing.signal)

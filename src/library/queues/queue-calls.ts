@@ -16,6 +16,9 @@ import { parseExactJson } from '../../milvus/json/exact-json.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 
+/** Keeps the apply time of one command to a few milliseconds. */
+export const BATCH_JOBS = 256
+
 /** Sends a command for one queue. `command` is its name without `holdfast.`. */
 export type QueueCall = <Result>(command: string, ...args: Argument[]) => Promise<Result>
 export type JobReply = [

@@ -4,6 +4,8 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Queue, Queues, ScheduleOptions } from '../../api/queue-types.ts'
 import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import { CLOSED, type Transport } from '../transport.ts'
+import { decodeReply, encodeArgument } from '../keys.ts'
+import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
 import {
   checkText,
@@ -27,12 +29,13 @@ export type QueueHandles = {
 }
 
 /** Workers use `node`, which bypasses the commit order of `transport`, so that claims and commits do not wait for each other. */
-export function createQueues(transport: Transport, node: Transport): QueueHandles {
+export function createQueues(transport: BatchingTransport, node: Transport): QueueHandles {
   const workers = new Set<JobWorker>()
   let isClosing = false
   const get = (name: string): Queue<unknown> => ({
     ...createQueue(queueCall(transport, checkText('the name of a queue', name))),
     name,
+    add: async (data, options) => decodeReply(await transport.addJob(encodeArgument(name), encodeJob(data, options).map(encodeArgument))) as string,
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
       const worker = new JobWorker(node, name, handler, options)
@@ -50,9 +53,8 @@ export function createQueues(transport: Transport, node: Transport): QueueHandle
   }
 }
 
-function createQueue(call: QueueCall): Omit<Queue<unknown>, 'name' | 'work'> {
+function createQueue(call: QueueCall): Omit<Queue<unknown>, 'name' | 'add' | 'work'> {
   return {
-    add: async (data, options) => call('qadd', ...encodeJob(data, options)),
     async get(id) {
       const job = await call<JobReply | null>('qget', checkText('the ID', id))
       return job === null ? null : jobInfoOf(job)

@@ -15,13 +15,11 @@ import { JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import type { Transport } from '../transport.ts'
 import { JobSource } from './job-source.ts'
 import { describeError, Lease } from './lease.ts'
-import { checkDuration, checkInteger, type QueueCall, queueCall } from './queue-calls.ts'
+import { BATCH_JOBS, checkDuration, checkInteger, type QueueCall, queueCall } from './queue-calls.ts'
 
 const HOUR_MS = 3_600_000
 const TIMER_MS_MAX = 24 * 24 * HOUR_MS
 const LEASE_MS_MIN = 10
-/** Keeps the apply time of one command to a few milliseconds. */
-const BATCH_JOBS = 256
 
 type Outcome = 'returned' | 'stopped' | { readonly error: unknown }
 
@@ -109,6 +107,8 @@ export class JobWorker implements QueueWorker {
         if (free > 0) this.#source.watch()
         await new Promise<void>((resolve) => (this.#wake = resolve))
       }
+      // Let the handlers that need no more I/O return, so that they join this round.
+      await new Promise((resolve) => process.nextTick(resolve))
     }
     this.#renewal?.cancel()
   }

@@ -1,35 +1,46 @@
 /** The commands that add, retry and remove jobs. */
 import { SYNTAX_ERROR } from '../../errors.ts'
-import { error, type Reply } from '../../reply.ts'
+import { error, isError, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { type NewJob, openQueue } from './queue.ts'
-import { bounded, checkedData, checkedName, identifier } from './queue-arguments.ts'
+import { bounded, refusalOfData, checkJobCount, checkedName, identifier } from './queue-arguments.ts'
 import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import { positionAt, Section } from './queue-records.ts'
 
 const ID_IN_USE = error('ERR the queue already has a job with this ID')
 
 /**
- * QADD key data [DELAY ms | AT ms] [PRIORITY n] [ATTEMPTS n] [DEDUPE key] [ORDER key]
+ * QADD key data [DELAY ms | AT ms] [PRIORITY n] [ATTEMPTS n] [DEDUPE key] [ORDER key] [JOB data …]
  *
+ * Several jobs get a reply each, so that oversized data refuses only its own job.
  * A restore also passes ID id, USED attempts, and ERROR message or FAILED message.
  */
 export function qadd(transaction: KvTransaction, args: Args): Reply {
-  const job: NewJob = {}
-  for (let at = 3; at < args.length; at += 2)
-    Object.assign(job, parseOption(transaction, args[at] as string, args[at + 1] ?? fail(SYNTAX_ERROR)))
-  const data = checkedData(transaction, args[2])
+  const jobs = parseJobs(transaction, args)
   const queue = openQueue(transaction, args[1])
-  if (job.id !== undefined && queue.job(job.id) !== null) fail(ID_IN_USE)
-  const id = queue.add(data, job)
-  queue.save('qadd')
-  return String(id)
+  queue.prefetchKeys(jobs)
+  const replies = jobs.map((job) => {
+    const isInUse = job.id !== undefined && queue.job(job.id) !== null
+    return isInUse ? ID_IN_USE : (refusalOfData(transaction, job.data) ?? String(queue.add(job)))
+  })
+  if (!replies.every(isError)) queue.save('qadd')
+  return replies.length === 1 ? (replies[0] as Reply) : replies
 }
 
-function parseOption({ timeMs }: KvTransaction, name: string, value: string): NewJob {
-  switch (name.toLowerCase()) {
+function parseJobs(transaction: KvTransaction, args: Args): readonly NewJob[] {
+  const jobs: NewJob[] = [{ data: args[2] }]
+  for (let at = 3; at < args.length; at += 2) {
+    const [name, value] = [(args[at] as string).toLowerCase(), args[at + 1] ?? fail(SYNTAX_ERROR)]
+    if (name !== 'job') Object.assign(jobs.at(-1) as NewJob, parseOption(transaction, name, value))
+    else checkJobCount(jobs.push({ data: value }))
+  }
+  return jobs
+}
+
+function parseOption({ timeMs }: KvTransaction, name: string, value: string): Partial<NewJob> {
+  switch (name) {
     case 'delay':
       return { runAtMs: timeMs + bounded('DELAY', value, 0, TIME_MS_MAX) }
     case 'at':

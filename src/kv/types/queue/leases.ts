@@ -11,7 +11,7 @@ import { fail, loaded, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { jobReply, loadBatch } from './inspection.ts'
 import { type JobQueue, openQueue } from './queue.ts'
-import { bounded, identifier } from './queue-arguments.ts'
+import { bounded, checkJobCount, identifier } from './queue-arguments.ts'
 import { BATCH_JOBS_MAX, ERROR_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import { indexEntryOf, named, positionAt, Section, type StoredJob } from './queue-records.ts'
 import { dueSchedules } from './schedules.ts'
@@ -20,7 +20,6 @@ import { dueSchedules } from './schedules.ts'
 const LEASE_LOST = error(
   'ERR 8020 leaseLost: the lease on the job has expired, or the job was completed, released or removed',
 )
-const TOO_MANY_JOBS = error(`ERR a command can name at most ${BATCH_JOBS_MAX} jobs`)
 const LEASE_EXPIRED = 'the lease expired: the worker stopped, stalled or lost its connection'
 
 /** QCLAIM key count leaseMs. Replies with the time, the next due time, the token, the jobs and the due schedules. */
@@ -128,7 +127,7 @@ function findLeased(
   pairs: readonly ByteString[],
 ): { readonly jobs: readonly StoredJob[]; readonly results: readonly number[] } {
   if (pairs.length % 2 !== 0) fail(SYNTAX_ERROR)
-  if (pairs.length > 2 * BATCH_JOBS_MAX) fail(TOO_MANY_JOBS)
+  checkJobCount(pairs.length / 2)
   const offsets = Array.from({ length: pairs.length / 2 }, (_, at) => 2 * at)
   const found = mapTogether(queue.transaction, offsets, (at) => leasedJob(queue, pairs[at], pairs[at + 1]))
   const jobs = [...new Map(found.filter((job) => job !== null).map((job) => [job.id, job])).values()]

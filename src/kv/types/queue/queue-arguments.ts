@@ -1,11 +1,10 @@
 /** Argument parsers of the queue commands. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../../integers.ts'
-import { error } from '../../reply.ts'
+import { type ErrorReply, error } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
-import { checkValueSize } from '../aggregate/limits.ts'
-import { JOB_DATA_BYTES_MAX, NAME_BYTES_MAX } from './queue-limits.ts'
+import { BATCH_JOBS_MAX, JOB_DATA_BYTES_MAX, NAME_BYTES_MAX } from './queue-limits.ts'
 
 export function bounded(what: string, text: ByteString | undefined, min: number, max: number): number {
   const value = parseInteger(text ?? '')
@@ -28,9 +27,11 @@ export function checkedName(
   return fail(error(`ERR ${what} must have 1 to ${bytesMax} bytes`))
 }
 
-export function checkedData(transaction: KvTransaction, data: ByteString): ByteString {
-  if (data.length > JOB_DATA_BYTES_MAX)
-    fail(error(`ERR the data of a job is limited to ${JOB_DATA_BYTES_MAX} bytes`))
-  checkValueSize(transaction, data)
-  return data
+export function checkJobCount(count: number): void {
+  if (count > BATCH_JOBS_MAX) fail(error(`ERR a command can name at most ${BATCH_JOBS_MAX} jobs`))
+}
+
+export function refusalOfData({ limits }: KvTransaction, data: ByteString): ErrorReply | null {
+  const bytesMax = Math.min(JOB_DATA_BYTES_MAX, limits.maxValueBytes)
+  return data.length > bytesMax ? error(`ERR the data of a job is limited to ${bytesMax} bytes`) : null
 }

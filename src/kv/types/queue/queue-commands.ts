@@ -21,7 +21,7 @@ type Row = readonly [
 ]
 
 const ROWS: readonly Row[] = [
-  ['qadd', -3, GROW, qadd, 'Adds a job to a queue.'],
+  ['qadd', -3, GROW, qadd, 'Adds jobs to a queue.'],
   ['qclaim', 4, WRITE, qclaim, 'Leases the next jobs, and returns the due schedules.'],
   ['qrenew', -5, WRITE, qrenew, 'Extends leases.'],
   ['qcomplete', -4, WRITE, qcomplete, 'Completes and deletes leased jobs.'],

@@ -10,7 +10,7 @@ export const NAME_BYTES_MAX = 1_024
 export const SCHEDULE_NAME_BYTES_MAX = 256
 /** A longer error message is truncated. */
 export const ERROR_BYTES_MAX = 2_048
-/** The number of jobs that one command claims, promotes, renews, completes or lists. */
+/** The number of jobs that one command adds, claims, promotes, renews, completes or lists. */
 export const BATCH_JOBS_MAX = 1_000
 /** Bounds times and delays (about the year 6400), so that their sums are valid dates. */
 export const TIME_MS_MAX = 2 ** 47

@@ -105,6 +105,12 @@ test('invalid arguments, and commands on a missing queue, write nothing', () => 
   assert.deepEqual(client.host.records(), [])
 })
 
+test('oversized data refuses only its own job of a batch', () => {
+  const { q, claim } = start(createKvClient({ maxValueBytes: 4 }))
+  const replies = q('add', 'job', 'job', 'large', 'job', 'b', 'priority', 1) as Reply[]
+  assert.deepEqual([replies.map(isError), claim().data], [[false, true, false], ['b', 'job']])
+})
+
 test('only the commands that add are refused on a full disk', () => {
   const refused = QUEUE_COMMANDS.filter(({ info }) => info.flags.includes('denyoom')).map(
     ({ info }) => info.name,
@@ -206,9 +212,9 @@ for (const seed of [2, 3]) {
 }
 
 test('a job behind 100,000 of another order key is in the first claim, and each command reads a few pages', () => {
-  const { client, q, claim } = start(createKvClient({ readBytesMax: 32_000 }))
-  const add = ['holdfast.qadd', 'q', 'bulk', 'order', 'a']
-  for (let at = 0; at < 100; at++) client.transact(Array.from({ length: 1_000 }, () => add))
+  const { q, claim } = start(createKvClient({ readBytesMax: 32_000 }))
+  const add = Array.from({ length: 1_000 }, () => ['job', 'bulk', 'order', 'a']).flat().slice(1)
+  for (let at = 0; at < 100; at++) q('add', ...add)
   assert.equal(q('add', 'other', 'order', 'b'), String(TEST_START_MS * 1_000 + 100_000))
   const { data, jobs, token } = claim()
   assert.deepEqual(data, ['bulk', 'other'])

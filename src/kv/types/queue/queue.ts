@@ -28,7 +28,7 @@ import {
 const COUNTERS_BYTES = 16
 const DEFAULT_MAX_ATTEMPTS = 20
 
-export type NewJob = { -readonly [Field in keyof StoredJob]?: StoredJob[Field] }
+export type NewJob = Partial<StoredJob> & { readonly data: ByteString }
 
 export class JobQueue {
   readonly transaction: KvTransaction
@@ -95,8 +95,8 @@ export class JobQueue {
   }
 
   /** Returns the ID of the new job, or of the job that has absorbed the data. */
-  add(data: ByteString, given: NewJob): number {
-    const { dedupeKey = '', orderKey = '' } = given
+  add(given: NewJob): number {
+    const { data, dedupeKey = '', orderKey = '' } = given
     const duplicate = dedupeKey === '' ? null : this.index.find(named(Section.dedupe, dedupeKey))
     if (duplicate !== null) return this.#replaceData(this.#jobOf(duplicate), data)
     const id = given.id ?? this.#nextPosition()
@@ -164,6 +164,15 @@ export class JobQueue {
     this.index.removeKey(indexEntryOf(job))
     this.jobs.removeKey(u64Bytes(job.id))
     this.payloads.removeKey(u64Bytes(job.id))
+  }
+
+  /** Loads the pages that `add` needs for deduplication keys and order keys. */
+  prefetchKeys(jobs: readonly NewJob[]): void {
+    mapTogether(this.transaction, jobs, ({ dedupeKey, orderKey }) => {
+      if (orderKey !== undefined) this.index.request([named(Section.order, orderKey), `${named(Section.blocked, orderKey)}\xff`])
+      const duplicate = dedupeKey === undefined ? null : this.index.find(named(Section.dedupe, dedupeKey))
+      if (duplicate !== null) this.payloads.request([u64Bytes(this.#jobOf(duplicate).id)])
+    })
   }
 
   /** Loads the pages that `fail` and `remove` need for order keys, so that a batch does not run again for each job. */
