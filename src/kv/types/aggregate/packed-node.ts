@@ -25,6 +25,8 @@ export function nodeOf(height: number, items: readonly ByteString[]): TreeNode {
 
 export class TreeNode {
   readonly height: number
+  /** The result of the previous search by key, or -1. Only a hint for the next search. */
+  lastFound: number = -1
   #bytes: ByteString
   /** The offset of each item's length prefix, and the end of the last item. */
   readonly #offsets: number[] = []

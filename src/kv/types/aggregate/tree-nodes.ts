@@ -39,24 +39,28 @@ export function isSparse({ height, length, size }: Extent): boolean {
 
 /** The index of the first element that is not less than `key`. */
 export function lowerBound(leaf: TreeNode, key: ByteString): number {
-  let low = 0
-  for (let high = leaf.length; low < high; ) {
-    const middle = (low + high) >>> 1
-    if (leaf.compare(middle, 0, key) < 0) low = middle + 1
-    else high = middle
-  }
-  return low
+  return search(leaf, 0, 0, key, 0)
 }
 
 /** The child in which `key` belongs. The first child's separator is ignored. */
 export function childForKey(branch: TreeNode, key: ByteString): number {
-  let low = 1
-  for (let high = branch.length; low < high; ) {
-    const middle = (low + high) >>> 1
-    if (branch.compare(middle, SEPARATOR_AT, key) <= 0) low = middle + 1
-    else high = middle
+  return search(branch, 1, SEPARATOR_AT, key, 1) - 1
+}
+
+/**
+ * The first index from `from` whose comparison with `key` is at least `least`. The keys of a batch are mostly adjacent, so a
+ * repeated search of a node probes the previous result and its neighbour before it bisects.
+ */
+function search(node: TreeNode, from: number, skip: number, key: ByteString, least: 0 | 1): number {
+  let low = from
+  let nearProbes = node.lastFound < 0 ? 0 : 2
+  for (let high = node.length; low < high; ) {
+    const probe = nearProbes-- > 0 ? Math.max(low, Math.min(high - 1, node.lastFound)) : (low + high) >>> 1
+    if (node.compare(probe, skip, key) < least) low = probe + 1
+    else high = probe
   }
-  return low - 1
+  node.lastFound = low
+  return low
 }
 
 /** The child that holds a rank, and the rank within it. The rank after the last element belongs to the last child. */
