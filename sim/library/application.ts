@@ -14,6 +14,7 @@ export type LibraryWorld = {
   readonly cluster: SimCluster
   /** Scales the pauses between calls. */
   readonly pace: number
+  readonly leaseMs: number
   /** False if the cluster version may be too low to order resent writes. */
   readonly hasOrderedSessions: boolean
   readonly hasLargeReplies: boolean

@@ -1,8 +1,10 @@
 /** All workloads of the `connect()` client. A violation during the run surfaces as an unhandled rejection. */
+
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { LibraryWorkload, LibraryWorld } from './application.ts'
 import { BlockingPops } from './blocking-pops.ts'
 import { GracefulStops } from './graceful-stops.ts'
+import { JobWorkers } from './job-workers.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
 
@@ -25,6 +27,7 @@ export class LibraryClients {
       pipelines: new Pipelines(world),
       revisions: new Revisions(world),
       pops: new BlockingPops(world),
+      jobs: new JobWorkers(world),
       drains: this.#drains,
     }
   }

@@ -43,6 +43,7 @@ export async function runLibrary(seed: number): Promise<{ counts: LibraryCounts;
     const clients = new LibraryClients({
       cluster,
       pace: 1,
+      leaseMs: 600,
       onKey: (key) => keys.push(key),
       hasOrderedSessions: true,
       hasLargeReplies: random.chance(0.4),

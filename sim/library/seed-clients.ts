@@ -17,6 +17,7 @@ export function startSeedClients(
     cluster,
     onKey,
     pace: PACE,
+    leaseMs: 3_000,
     hasOrderedSessions: !plan.faults.weights.has('rollingUpgrade'),
     // A store that fetches one record at a time would take too long for each large reply.
     hasLargeReplies: plan.groupOptions.store?.ioBatches === undefined && random.chance(0.5),
