@@ -32,6 +32,8 @@ export type Request<Host, Result> = {
   readonly classify: (result: PromiseSettledResult<Result>) => Verdict
   /** Overrides the policy. */
   readonly deadlineMs?: number | undefined
+  /** Ends the call if a host is unavailable this long after the first failure. Unlike the deadline, it ends no attempt. */
+  readonly retryMs?: number
   /** The first attempt waits for this promise, which must not reject. The wait counts towards the deadline. */
   readonly after?: Promise<unknown> | undefined
 }
@@ -59,6 +61,7 @@ export class Call<Host extends Endpoint, Result> {
   #attempts = 0
   #rounds = 0
   #lastFailure: unknown
+  #firstFailureMs: number | null = null
   #mayHaveExecuted = false
   #isDone = false
 
@@ -161,6 +164,11 @@ export class Call<Host extends Endpoint, Result> {
     }
     if (verdict === 'unknown') this.#mayHaveExecuted = true
     if (verdict === 'unknown' && kind === 'unsafe') this.abort('outcomeUnknown', 'it is not safe to retry')
+    else if (this.#hasRetriedEnough() && verdict === 'unavailable')
+      this.abort(
+        'deadlineExceeded',
+        `no host was available for ${this.#request.retryMs} ms (${this.#attempts} attempts)`,
+      )
     else {
       this.#continue()
       emit('retry', { host: host.name, operation, error })
@@ -177,6 +185,12 @@ export class Call<Host extends Endpoint, Result> {
     const nowMs = clock.monotonicMs()
     for (const [host, startedMs] of this.#running)
       if (nowMs - winnerStartedMs < (nowMs - startedMs) * SLOW_RATIO) pool.failed(host, 'slow')
+  }
+
+  #hasRetriedEnough(): boolean {
+    const nowMs = this.#context.clock.monotonicMs()
+    this.#firstFailureMs ??= nowMs
+    return nowMs - this.#firstFailureMs > (this.#request.retryMs ?? Number.POSITIVE_INFINITY)
   }
 
   #continue(): void {

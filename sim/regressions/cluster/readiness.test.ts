@@ -208,3 +208,40 @@ test('a node of a cluster of one or two is ready, and cannot be stopped', async 
     )
   }
 })
+
+test('without a control quorum, stored users are served for 10 s, and the node password throughout', async () => {
+  const scenario = await startReady({ seed: 'users', nodes: 3, node: { password: 'node-secret' } })
+  const { cluster } = scenario
+  const connect = () => connectScenarioClient(scenario, leaderOf(scenario))
+  const [operator, user] = [await connect(), await connect()]
+  assert.equal(await operator.call('AUTH node-secret', 'ACL SETUSER app on nopass +@all ~*'), 'OK')
+  assert.equal(await user.call('AUTH app any'), 'OK')
+  const replicas = cluster.nodes.map((node) => raftOf(node, 0) ?? assert.fail())
+  const steps = replicas.map((raft) => raft.step.bind(raft))
+  for (const raft of replicas) Object.assign(raft, { step: () => {} })
+  await cluster.run(8_000)
+  assert.equal(await user.call('INCR k'), 1)
+  await cluster.run(2_001)
+  assert.match((await user.call('INCR k')) as string, /^TRYAGAIN .*usersUnavailable/)
+  assert.deepEqual([await operator.call('INCR k'), cluster.nodes.every(isReady)], [2, true])
+  for (const [at, raft] of replicas.entries()) Object.assign(raft, { step: steps[at] })
+  await cluster.run(3_000)
+  assert.equal(await user.call('INCR k'), 3)
+})
+
+test('a ready node that lags by more than 5 s becomes unready, and is ready again once it has caught up', async () => {
+  const scenario = await startReady({ seed: 'behind', nodes: 3 })
+  const { cluster } = scenario
+  const leaders = [leaderOf(scenario), leaderOf(scenario, 0)]
+  const slow = cluster.nodes.find((one) => !leaders.includes(one)) as SimNode
+  slow.disk.setFaults(({ operation }) =>
+    operation === 'datasync' ? { kind: 'delay', delayMs: 7_000 } : null,
+  )
+  await write(scenario, leaderOf(scenario), 1)
+  await cluster.run(3_500)
+  assert(isReady(slow))
+  await cluster.run(1_700)
+  assert(!isReady(slow))
+  slow.disk.setFaults(() => null)
+  await cluster.runUntil('it is ready', () => isReady(slow), TIMEOUT_MS)
+})

@@ -73,8 +73,6 @@ export class RemoteTransport implements Transport {
     this.#settings = settings
     this.#hosts = hosts
     this.#failover = new Failover({ hosts, policy, ...env, emit: () => {} })
-    const findHost = (): Promise<RemoteHost> =>
-      this.#onAnyHost('probe', 'read', (host) => host.probe().then(() => host))
     this.#keys = new KeyPipeline({
       policy,
       env,
@@ -83,7 +81,7 @@ export class RemoteTransport implements Transport {
         () => ORDERED_SESSION_PREFIX + env.uniqueId().slice(ORDERED_SESSION_PREFIX.length),
       ),
       isOrderEnforced: () => this.isOrderEnforced,
-      findHost,
+      findHost: this.#findHost,
       hostCount: hosts.length,
     })
   }
@@ -153,7 +151,7 @@ export class RemoteTransport implements Transport {
     return subscribeRemotely(
       request,
       signal,
-      (send) => this.#onAnyHost('subscribe', 'idempotent', send),
+      { onAnyHost: (send) => this.#onAnyHost('subscribe', 'idempotent', send), findHost: this.#findHost },
       this.#settings,
     ).catch((error: unknown) => Promise.reject(toHoldfastError(error)))
   }
@@ -215,8 +213,8 @@ export class RemoteTransport implements Transport {
     try {
       if (kind === 'read' || kind === 'once')
         return await this.#run({ operation, kind, send, classify: classifyOutcome })
-      const classify = classifyUntil(this.env, this.#settings.policy.deadlineMs)
-      return await this.#run({ operation, kind, send, classify, deadlineMs: TIMER_MS_MAX })
+      const limits = { deadlineMs: TIMER_MS_MAX, retryMs: this.#settings.policy.deadlineMs }
+      return await this.#run({ operation, kind, send, classify: classifyOutcome, ...limits })
     } finally {
       id?.release()
     }
@@ -240,6 +238,9 @@ export class RemoteTransport implements Transport {
     throw new HoldfastError(outcome[1])
   }
 
+  readonly #findHost = (): Promise<RemoteHost> =>
+    this.#onAnyHost('probe', 'read', (host) => host.probe().then(() => host))
+
   #onAnyHost<Result>(
     operation: string,
     kind: Retry,
@@ -259,16 +260,4 @@ function classifyError(error: unknown): Verdict {
   if (error instanceof NotSentError) return 'unavailable'
   if (error instanceof ReplyError && classifyErrorReply(error.message) === 'unavailable') return 'unavailable'
   return error instanceof ReplyError || error instanceof HoldfastError ? 'rejected' : 'unknown'
-}
-
-/** Stops the retries `deadlineMs` after the first failure. */
-function classifyUntil({ clock }: ClientEnv, deadlineMs: number): typeof classifyOutcome {
-  let endMs: number | undefined
-  return (result) => {
-    const verdict = classifyOutcome(result)
-    endMs ??= clock.monotonicMs() + deadlineMs
-    return verdict !== 'answered' && clock.monotonicMs() > endMs && verdict !== 'unknown'
-      ? 'rejected'
-      : verdict
-  }
 }

@@ -112,3 +112,21 @@ test('sentinels do not report a node of an older release as the master, even if 
     )
   }
 })
+
+test('a restricted user can discover the master, and no client can order a failover', async () => {
+  const scenario = await startScenario({ seed: 'restricted', nodes: 1, node: { password: 'node-secret' } })
+  const { host } = leaderOf(scenario)
+  const { call } = await connectScenarioClient(scenario, leaderOf(scenario))
+  const ask = 'SENTINEL GET-MASTER-ADDR-BY-NAME mymaster'
+  assert.match((await call(ask)) as string, /^NOAUTH/)
+  await call('AUTH node-secret')
+  for (const order of ['FAILOVER mymaster', 'SET mymaster quorum 1', 'MONITOR other n9 6379 1'])
+    assert.match((await call(`SENTINEL ${order}`)) as string, /^ERR unknown subcommand/)
+  assert.equal(await call('ACL SETUSER app on nopass +sentinel +role +info +subscribe &+switch-master'), 'OK')
+  assert.equal(await call('AUTH app any'), 'OK')
+  assert.deepEqual(await call(ask), [host, String(REDIS_PORT)])
+  assert.deepEqual([await call('SENTINEL SENTINELS mymaster'), await call('ROLE')], [[], ['master', 0, []]])
+  assert.match((await call('INFO')) as string, /role:master/)
+  assert.match((await call('GET k')) as string, /^NOPERM/)
+  assert.deepEqual(await call('SUBSCRIBE +switch-master'), ['subscribe', '+switch-master', 1])
+})

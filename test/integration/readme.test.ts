@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+import { milvusAddress } from './milvus-client.ts'
+
+test('the examples of the README print what they show, the first also after its one-line change to connect()', async (t) => {
+  const readme = readFileSync(new URL('../../README.md', import.meta.url), 'utf8')
+  const examples = [...readme.matchAll(/^```js\n(.*?)^```$/gms)].map(([, code = '']) => code)
+  const [cwd, data] = [await temporaryDirectory(t), await temporaryDirectory(t)]
+  await startNodeProcess(t, data)
+  const { host, port } = (await readEndpointsJson(data)).redis
+  const connected = (examples[0] ?? assert.fail())
+    .replace('{ open }', '{ connect }')
+    .replace(/open\(.*?\)/, `connect('holdfast://${host}:${port}')`)
+    .replaceAll("'colors'", "'remote_colors'")
+  for (const example of [...examples, connected]) {
+    const program = example
+      .replace(
+        /from '(.*)'/g,
+        (_all, name: string) =>
+          `from '${import.meta.resolve(name === 'holdfast' ? '../../src/index.ts' : name)}'`,
+      )
+      .replace('127.0.0.1:19530', await milvusAddress(data))
+    const shown = [...example.matchAll(/console\.log\(.*\/\/ (.*\n)/g)].map(([, line]) => line).join('')
+    const { status, stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program], {
+      cwd,
+      encoding: 'utf8',
+      timeout: 120_000,
+    })
+    assert.deepEqual({ status, stdout }, { status: 0, stdout: shown }, stderr)
+  }
+})
