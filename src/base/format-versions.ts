@@ -18,7 +18,7 @@
  *      Atomic commits, and the placement of collections by hash tag.
  *      One index per path of a JSON field; key lookups in shards that are not loaded.
  *      The log archive, for which every node retains and serves its log.
- *   5  Release 0.5. Ordered sessions.
+ *   5  Ordered sessions.
  *      One catalog record per collection, and more than 4,096 collections.
  *      Job queues.
  */

@@ -3,27 +3,17 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { sleep } from '../../../src/env/clock.ts'
-import { randomHex } from '../../../src/env/random.ts'
-import { connectDatabase } from '../../../src/library/remote/connect.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import { type Scenario, startScenario } from '../../cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../cluster/scenario-client.ts'
-import { openSimSocket } from '../../library/sim-socket.ts'
 import { createSimClock } from '../../world/clock.ts'
+import { attachApplication } from '../library/connect-scenario.ts'
 
 /** Connects to the leader only. */
 async function connect(scenario: Scenario, losesData = (): boolean => false): Promise<Database> {
-  const { scheduler, network, random } = scenario.cluster
-  const clock = createSimClock(scheduler)
-  const sockets = { clock, network: network.attach('application', clock), losesData }
-  const env = { clock, random: () => random.next(), uniqueId: () => randomHex(random, 16) }
   const db = await scenario.settle(
     'connect',
-    connectDatabase(
-      `holdfast://${leaderOf(scenario).host}`,
-      {},
-      { env, openSocket: (address) => openSimSocket(sockets, address) },
-    ),
+    attachApplication(scenario.cluster, losesData)(leaderOf(scenario).host),
   )
   await scenario.settle('the first call', db.keys.set('connected', 1))
   return db

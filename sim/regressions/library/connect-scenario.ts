@@ -24,23 +24,28 @@ export async function runConnected(
   script: (scenario: ConnectScenario) => Promise<void>,
 ): Promise<void> {
   const { cluster, settle } = await startScenario(options)
-  const [clock, random] = [createSimClock(cluster.scheduler), cluster.random.fork('application')]
+  const clock = createSimClock(cluster.scheduler)
   const losses: true[] = []
-  const sockets = {
-    clock,
-    network: cluster.network.attach('application', clock),
-    losesData: () => losses.pop() ?? false,
-  }
-  const env = { clock, random: () => random.next(), uniqueId: () => randomHex(random, 16) }
   const scenario: ConnectScenario = {
     cluster,
-    connect: (hosts = cluster.nodes.map(({ host }) => host).join(), given = {}) =>
-      connectDatabase(`holdfast://${hosts}`, given, {
-        env,
-        openSocket: (address) => openSimSocket(sockets, address),
-      }),
+    connect: attachApplication(cluster, () => losses.pop() ?? false),
     wait: (delayMs) => sleep(clock, delayMs),
     loseNextReply: () => void losses.push(true),
   }
   await settle('the script ends', script(scenario), TIMEOUT_MS)
+}
+
+/** Adds the host `application` to the network, and returns its `connect()`. */
+export function attachApplication(
+  { scheduler, network, random, nodes }: SimCluster,
+  losesData: () => boolean,
+): ConnectScenario['connect'] {
+  const clock = createSimClock(scheduler)
+  const sockets = { clock, network: network.attach('application', clock), losesData }
+  const env = { clock, random: () => random.next(), uniqueId: () => randomHex(random, 16) }
+  return (hosts = nodes.map(({ host }) => host).join(), options = {}) =>
+    connectDatabase(`holdfast://${hosts}`, options, {
+      env,
+      openSocket: (address) => openSimSocket(sockets, address),
+    })
 }
