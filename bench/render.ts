@@ -2,11 +2,13 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { type ApplicationRun, applicationTargets, renderApplication } from './application/report.ts'
 import { type ArchiveRun, archiveTargets, renderArchive } from './archive-report.ts'
 import { type AtomicRun, atomicTargets, renderAtomic } from './atomic-report.ts'
 import { type ConnectRun, connectTargets, renderConnect } from './connect-report.ts'
 import { type GeoRun, geoTargets, renderGeo } from './geo-report.ts'
 import { fillBlock } from './markdown.ts'
+import { type QueueRun, queueTargets, renderQueues } from './queues/report.ts'
 import { type KeyRun, renderKeySummary } from './report.ts'
 import { RESULTS, type RunRecord, readRuns } from './results.ts'
 import { Rounds } from './rounds.ts'
@@ -28,6 +30,8 @@ const types = readRuns<TypesRun>(values.results, 'types')
 const connect = readRuns<ConnectRun>(values.results, 'connect')
 const atomic = readRuns<AtomicRun>(values.results, 'atomic')
 const archive = readRuns<ArchiveRun>(values.results, 'archive')
+const application = readRuns<ApplicationRun>(values.results, 'application')
+const queues = readRuns<QueueRun>(values.results, 'queues')
 const geo = readRuns<GeoRun>(values.results, 'geo')
 const vectors = Object.fromEntries(
   DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(values.results, `vectors-${name}`)]),
@@ -51,9 +55,21 @@ function write(file: string, text: string): void {
   writeFileSync(path, text)
 }
 
-const runs = [...keys, ...types, ...connect, ...atomic, ...archive, ...geo, ...Object.values(vectors).flat()]
+const runs = [
+  ...keys,
+  ...types,
+  ...connect,
+  ...atomic,
+  ...archive,
+  ...application,
+  ...queues,
+  ...geo,
+  ...Object.values(vectors).flat(),
+]
 if (runs.length === 0) throw new Error(`${values.results} has no results; run a benchmark first`)
 const targets = targetTable([
+  ...application.flatMap(applicationTargets),
+  ...queues.flatMap(queueTargets),
   ...vectorTargets(vectors),
   ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
   ...types.flatMap(typeTargets),
@@ -64,6 +80,8 @@ const targets = targetTable([
 ])
 fillPage('bench/targets.md', { targets })
 fillPage('docs/reference/performance.md', {
+  application: application.map(renderApplication).join(''),
+  queues: queues.map(renderQueues).join(''),
   searches: renderConnectSearches(vectors),
   servers: renderServers(vectors),
   libraries: renderLibraries(vectors),

@@ -47,7 +47,7 @@ export async function startServer(
   data: DataSet,
   profiles: string | undefined,
 ): Promise<Server> {
-  if (kind === 'postgres') return startPostgres(directory, data)
+  if (kind === 'postgres') return startPostgres(directory, postgresMemory(data))
   if (kind === 'milvus-lite') return startMilvusLite(directory)
   const node = new BenchNode(directory, profiles, kind === 'released' ? entryPointOf(RELEASE_0_3) : undefined)
   const address = await node.start()
@@ -66,7 +66,10 @@ function postgresMemory(data: DataSet): Readonly<Record<string, string>> {
   }
 }
 
-async function startPostgres(directory: string, data: DataSet): Promise<Server> {
+export async function startPostgres(
+  directory: string,
+  settings: Readonly<Record<string, string>>,
+): Promise<Server> {
   const program = (name: string): string => realpathSync(join(PROGRAMS, 'pgvector/bin', name))
   const isRoot = process.getuid?.() === 0
   const options = { cwd: directory, ...(isRoot ? { uid: NOBODY, gid: NOBODY } : {}) }
@@ -79,7 +82,7 @@ async function startPostgres(directory: string, data: DataSet): Promise<Server> 
     )
   }
   const port = await freePort()
-  const flags = Object.entries({ ...POSTGRES_SETTINGS, ...postgresMemory(data), port }).map(
+  const flags = Object.entries({ ...POSTGRES_SETTINGS, ...settings, port }).map(
     ([name, value]) => `--${name}=${value}`,
   )
   const child = spawn(program('postgres'), ['-D', 'data', ...flags], {

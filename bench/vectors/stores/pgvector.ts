@@ -7,6 +7,7 @@ import assert from 'node:assert/strict'
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { encodeVector } from '../postgres-vector.ts'
 import { CLIENTS_MAX, requirePeer, type StoreDriver } from '../store.ts'
 
 type CopyStream = Writable & { readonly submit: unknown }
@@ -85,12 +86,4 @@ function* copyData(data: DataSet): Generator<Buffer> {
     yield Buffer.concat(parts)
   }
   yield COPY_TRAILER
-}
-
-/** A 16-bit dimension, 16 unused bits, and the components, all big-endian. */
-function encodeVector({ buffer, byteOffset, byteLength, length }: Float32Array): Buffer {
-  const bytes = Buffer.allocUnsafe(4 + byteLength)
-  bytes.set(new Uint8Array(buffer, byteOffset, byteLength), 4)
-  bytes.swap32().writeUInt32BE(length << 16)
-  return bytes
 }

@@ -1,0 +1,73 @@
+/** The servers of the application and queue benchmarks, each in a temporary directory, and their resource use. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { cpus, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
+import { cpuMicroseconds, processTreeCpuMicroseconds, processTreeMib, residentMib } from '../process-usage.ts'
+import { BenchNode } from '../vectors/bench-node.ts'
+import { startPostgres } from '../vectors/servers.ts'
+
+export type MeasuredServer = {
+  readonly url: string
+  cpuUs(): number
+  memoryMib(): number
+  stop(): Promise<void>
+}
+
+/** Loads a package that setup.sh has installed. */
+export const requirePeer = createRequire(new URL('../../.programs/application-peers/', import.meta.url))
+
+/** The share of the host's CPU time below which the host counts as idle. */
+const IDLE_SHARE = 0.12
+
+function temporaryDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'holdfast-application-'))
+  process
+    .setMaxListeners(0)
+    .once('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }))
+  return directory
+}
+
+/** `profiles` is a directory for CPU profiles of the node. */
+export async function holdfastServer(profiles?: string): Promise<MeasuredServer> {
+  const node = new BenchNode(temporaryDirectory(), profiles)
+  await node.start()
+  return {
+    url: `holdfast://${node.redisAddress}`,
+    cpuUs: () => cpuMicroseconds([node.pid]),
+    memoryMib: () => residentMib([node.pid]),
+    stop: () => node.stop(),
+  }
+}
+
+export async function postgresServer(buffersMib: number): Promise<MeasuredServer> {
+  const settings = {
+    shared_buffers: `${buffersMib}MB`,
+    maintenance_work_mem: '512MB',
+    max_connections: '150',
+  }
+  const { address, pid, stop } = await startPostgres(temporaryDirectory(), settings)
+  return processTree(`postgres://bench@${address}/postgres`, pid, stop)
+}
+
+export async function redisServer(): Promise<MeasuredServer> {
+  const redis = await startPeer('redis-7.2', { appendonly: 'yes', appendfsync: 'always' })
+  return processTree(`redis://${redis.endpoint.host}:${redis.endpoint.port}`, redis.pid, () => redis.stop())
+}
+
+function processTree(url: string, pid: number, stop: () => Promise<void>): MeasuredServer {
+  return { url, cpuUs: () => processTreeCpuMicroseconds(pid), memoryMib: () => processTreeMib(pid), stop }
+}
+
+/** Waits until index builds, compaction and other programs have left the host idle for `windowMs`. */
+export async function untilIdle(windowMs: number): Promise<void> {
+  const busyMs = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
+  for (let window = 1; ; window++) {
+    const before = busyMs()
+    await sleep(windowMs)
+    if (busyMs() - before <= IDLE_SHARE * windowMs * cpus().length) return
+    if (window % 20 === 0) console.error('waiting for the host to become idle')
+  }
+}

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Installs the stores and queues that bench/application and bench/queues compare Holdfast with. None of them is a
+# dependency of Holdfast. Needs Linux and micromamba.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+bash tools/setup-conda.sh pgvector redis-7.2
+
+mkdir -p .programs/application-peers
+cd .programs/application-peers
+cat > package.json <<JSON
+{
+  "private": true,
+  "dependencies": {
+    "bullmq": "6.9.0",
+    "graphile-worker": "0.18.0",
+    "ioredis": "6.0.0",
+    "pg": "8.23.1",
+    "pg-boss": "12.40.0",
+    "pg-copy-streams": "7.0.0"
+  }
+}
+JSON
+npm install --ignore-scripts --no-audit --no-fund --loglevel=error

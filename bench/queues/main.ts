@@ -1,0 +1,149 @@
+/**
+ * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Run
+ * `bash bench/application/setup.sh` first.
+ *
+ *   node bench/queues/main.ts [--rounds 3] [--seconds 3] [--backlogs 1000,100000,1000000] [--profile DIRECTORY] [--results DIRECTORY]
+ */
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseArgs } from 'node:util'
+import { connect } from '../../src/index.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { targetTable } from '../targets.ts'
+import {
+  bullMq,
+  CONCURRENCY,
+  type Driver,
+  graphileWorker,
+  holdfast,
+  type Payload,
+  pgBoss,
+} from './drivers.ts'
+import {
+  type Backlog,
+  type QueueName,
+  type QueueRun,
+  queueTargets,
+  renderQueues,
+  type Sample,
+} from './report.ts'
+
+/** The delay is measured at a rate that every queue sustains. */
+const DELAY_JOBS = 100
+const DELAY_INTERVAL_MS = 10
+const FILL_BATCH = 1_000
+const TEXT = 'v'.repeat(100)
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '3' },
+    backlogs: { type: 'string' },
+    profile: { type: 'string' },
+    results: { type: 'string' },
+  },
+})
+const roundCount = numberOption('--rounds', values.rounds)
+const measureMs = numberOption('--seconds', values.seconds) * 1_000
+const backlogSizes = (values.backlogs ?? '1000,100000,1000000')
+  .split(',')
+  .map((text) => numberOption('--backlogs', text))
+const payload = (): Payload => ({ addedAtMs: performance.now(), text: TEXT })
+
+async function measure(driver: Driver, server: MeasuredServer, name: string): Promise<Sample> {
+  const delays: number[] = []
+  const queue = await driver(
+    server.url,
+    name,
+    ({ addedAtMs }) => void delays.push(performance.now() - addedAtMs),
+  )
+  let added = 0
+  const saturate = async (durationMs: number): Promise<number> => {
+    const [first, endMs] = [added, performance.now() + durationMs]
+    const produce = async (): Promise<void> => {
+      for (; performance.now() < endMs; added++) await queue.add(payload())
+    }
+    await Promise.all(Array.from({ length: CONCURRENCY }, produce))
+    while (delays.length < added) await sleep(2)
+    return added - first
+  }
+  // The warm-up opens the pool's connections.
+  await saturate(measureMs / 5)
+  const [startMs, startUs] = [performance.now(), server.cpuUs()]
+  const jobs = await saturate(measureMs)
+  const [elapsedMs, serverUs] = [performance.now() - startMs, server.cpuUs() - startUs]
+  for (let job = 0; job < DELAY_JOBS; job++, added++)
+    await Promise.all([queue.add(payload()), sleep(DELAY_INTERVAL_MS)])
+  while (delays.length < added) await sleep(2)
+  await queue.close()
+  assert.equal(delays.length, added, 'a job ran twice')
+  const sorted = delays.slice(-DELAY_JOBS).sort((left, right) => left - right)
+  const percentile = (share: number): number => sorted[Math.ceil(share * DELAY_JOBS) - 1] as number
+  return {
+    perSecond: (1_000 * jobs) / elapsedMs,
+    serverUs: serverUs / jobs,
+    delayMs: percentile(0.5),
+    delayP99Ms: percentile(0.99),
+  }
+}
+
+/** Each handler adds a job, so the backlog keeps its size. */
+async function measureBacklogs(server: MeasuredServer): Promise<Backlog[]> {
+  const db = await connect(server.url)
+  const queue = db.queues.get<Payload>('backlog')
+  const backlogs: Backlog[] = []
+  for (const waiting of backlogSizes) {
+    console.error(`a backlog of ${waiting} jobs`)
+    for (let missing = waiting - (await queue.stats()).waiting; missing > 0; missing -= FILL_BATCH)
+      await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
+    let jobs = 0
+    const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
+    await sleep(measureMs / 2)
+    const [first, startUs] = [jobs, server.cpuUs()]
+    await sleep(2 * measureMs)
+    backlogs.push({
+      waiting,
+      serverUs: (server.cpuUs() - startUs) / (jobs - first),
+      memoryMib: server.memoryMib(),
+    })
+    await worker.stop()
+  }
+  await db.close()
+  return backlogs
+}
+
+const record = startRun(['queues'])
+const servers = await Promise.all([
+  holdfastServer(values.profile),
+  holdfastServer(),
+  redisServer(),
+  postgresServer(512),
+])
+try {
+  const [ours, oursForBull, redis, postgres] = servers
+  const subjects: readonly (readonly [QueueName, Driver, MeasuredServer])[] = [
+    ['holdfast', holdfast, ours],
+    ['bullRedis', bullMq, redis],
+    ['graphile', graphileWorker, postgres],
+    ['boss', pgBoss(false), postgres],
+    ['bossNotify', pgBoss(true), postgres],
+    ['bullHoldfast', bullMq, oursForBull],
+  ]
+  const rounds: Record<QueueName, Sample>[] = []
+  for (let round = 1; round <= roundCount; round++) {
+    const samples = {} as Record<QueueName, Sample>
+    for (const [name, driver, server] of round % 2 === 0 ? subjects.toReversed() : subjects) {
+      samples[name] = await measure(driver, server, `${name}${round}`)
+      console.error(`round ${round}, ${name}: ${Math.round(samples[name].perSecond)} jobs/s`)
+    }
+    rounds.push(samples)
+  }
+  const run: QueueRun = { ...record, measureMs, rounds, backlogs: await measureBacklogs(ours) }
+  const isSmoke = (values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 9_000
+  console.log(`${renderQueues(run)}\n${targetTable(queueTargets(run))}`)
+  console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'queues', run)}`)
+} finally {
+  await Promise.all(servers.map((server) => server.stop()))
+}
