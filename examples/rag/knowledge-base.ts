@@ -5,7 +5,7 @@
  * three, so a crash never leaves a document half replaced or without its job.
  */
 import { createHash } from 'node:crypto'
-import type { Database, TypedCollection } from 'holdfast'
+import type { Database, Queue, QueueWorker, TypedCollection } from 'holdfast'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
@@ -24,8 +24,9 @@ export const CHUNKS = {
   analyzer: 'english',
   hashTag: 'rag',
   schema: { document: 'string', version: 'integer' },
+  indexes: ['document'],
 } as const
-export const JOBS = '{rag}:jobs'
+export const JOBS = '{rag}:link-jobs'
 export const FINISHED_JOBS = '{rag}:finished-jobs'
 export const metadataKey = (document: string): string => `{rag}:document:${document}`
 export const linksKey = (document: string): string => `{rag}:links:${document}`
@@ -37,9 +38,9 @@ const CANDIDATES = 32
 const RELATED_MAX = 3
 
 type Passage = { readonly document: string; readonly text: string; readonly score: number }
-type StreamReply = [[stream: string, [[id: string, [field: string, value: string]]]]] | null
 
 export class KnowledgeBase {
+  readonly jobs: Queue<Job>
   readonly #db: Database
   readonly #chunks: TypedCollection<typeof CHUNKS>
   readonly #models: Models
@@ -49,6 +50,7 @@ export class KnowledgeBase {
   }
 
   constructor(db: Database, chunks: TypedCollection<typeof CHUNKS>, models: Models) {
+    this.jobs = db.queues.get<Job>(JOBS)
     this.#db = db
     this.#chunks = chunks
     this.#models = models
@@ -73,35 +75,29 @@ export class KnowledgeBase {
         .deleteRows(this.#chunks, { filter: 'document == {document}', values: { document } })
         .upsertRows(this.#chunks, rows)
         .setJson(key, { version, digest, chunks: rows.length } satisfies Metadata)
-        .command('XADD', JOBS, '*', 'job', JSON.stringify({ document, version } satisfies Job))
+        .enqueue(this.jobs, { document, version }, { orderKey: document })
         .commit()
       if (ok) return version
     }
   }
 
   /**
-   * Runs the oldest job, which links a document to related ones. Waits up to `waitMs` for a job, and returns null if none arrives.
+   * Starts a worker that links each document to related ones. The `orderKey` keeps the versions of a document in order.
    *
-   * The result and the removal of the job are one commit, so each job takes effect once, whichever workers race or crash.
+   * The result and the completion of the job are one commit, so each job takes effect once, even if workers crash.
    */
-  async runNextJob(waitMs: number): Promise<Job | null> {
-    const { keys } = this.#db
-    for (;;) {
-      const revision = await keys.revision(FINISHED_JOBS)
-      const reply = (await keys.command('XREAD', 'COUNT', 1, 'BLOCK', waitMs, 'STREAMS', JOBS, 0)) as StreamReply
-      if (reply === null) return null
-      const [[, [[id, [, text]]]]] = reply
-      const job = JSON.parse(text) as Job
-      const links: Links = { version: job.version, related: await this.#findRelated(job.document) }
-      const { ok } = await this.#db
-        .atomic()
-        .check(FINISHED_JOBS, revision)
-        .setJson(linksKey(job.document), links)
-        .command('XDEL', JOBS, id)
-        .command('INCR', FINISHED_JOBS)
-        .commit()
-      if (ok) return job
-    }
+  startWorker(onLinked: (job: Job) => void): QueueWorker {
+    return this.jobs.work(async (job) => {
+      const { document, version } = job.data
+      const links: Links = { version, related: await this.#findRelated(document) }
+      await this.#db.atomic().setJson(linksKey(document), links).command('INCR', FINISHED_JOBS).complete(job).commit()
+      onLinked(job.data)
+    })
+  }
+
+  async pendingJobs(): Promise<number> {
+    const { waiting, delayed, active } = await this.jobs.stats()
+    return waiting + delayed + active
   }
 
   /** Finds candidates by meaning and by keyword, and returns those that answer the question best. */

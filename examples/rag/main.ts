@@ -7,13 +7,14 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connect, open } from 'holdfast'
 import * as models from './models/models.js'
 import { KnowledgeBase } from './knowledge-base.ts'
 
 const SAMPLE_QUESTION = 'One of my servers died. How do I swap in a new one?'
-const JOB_WAIT_MS = 200
+const POLL_MS = 50
 
 const { values: flags, positionals } = parseArgs({
   allowPositionals: true,
@@ -33,9 +34,9 @@ try {
     const version = await base.ingest(file, await readFile(join(flags.documents, file), 'utf8'))
     if (version !== null) console.error(`Ingested ${file}, version ${version}`)
   }
-  // On a cluster, any number of other processes can run this loop.
-  for (let job = await base.runNextJob(JOB_WAIT_MS); job !== null; job = await base.runNextJob(JOB_WAIT_MS))
-    console.error(`Linked ${job.document}`)
+  // On a cluster, any number of other processes can run workers.
+  base.startWorker(({ document }) => console.error(`Linked ${document}`))
+  while ((await base.pendingJobs()) > 0) await sleep(POLL_MS)
   for (const question of positionals.length > 0 ? positionals : [SAMPLE_QUESTION]) {
     console.log(`Question: ${question}\n`)
     for (const { document, text } of await base.search(question, 3)) {

@@ -22,7 +22,6 @@ const DOCUMENTS = ['a', 'b', 'c', 'd']
 /** The number of application instances. Each has a connection, two writers and a worker. */
 const APPLICATIONS = 2
 const VERSIONS_PER_KILL = 20
-const JOB_WAIT_MS = 100
 
 /** The text of each acknowledged version, by `document version`. */
 type Texts = Map<string, string>
@@ -57,11 +56,9 @@ test('the key, rows and jobs of every document stay consistent through five lead
     }
   }
   const work = async (base: KnowledgeBase): Promise<void> => {
-    for (let isLast = false; ; isLast = hasWritten) {
-      const job = await base.runNextJob(JOB_WAIT_MS)
-      if (job !== null) jobs.push(`${job.document} ${job.version}`)
-      else if (isLast) return
-    }
+    const worker = base.startWorker((job) => jobs.push(`${job.document} ${job.version}`))
+    for (let isDone = false; !isDone; await sleep(10)) isDone = hasWritten && (await base.pendingJobs()) === 0
+    await worker.stop()
   }
   const bases = await Promise.all(
     handles.map((db) => KnowledgeBase.create(db, { embed, score: async () => 0 })),
@@ -95,7 +92,7 @@ test('the key, rows and jobs of every document stay consistent through five lead
   }
 })
 
-async function verify({ keys, collections }: Database, texts: Texts): Promise<void> {
+async function verify({ keys, collections, queues }: Database, texts: Texts): Promise<void> {
   let versions = 0
   for (const document of DOCUMENTS) {
     const { version, digest, chunks } = (await keys.getJson<Metadata>(metadataKey(document))) ?? assert.fail()
@@ -110,10 +107,9 @@ async function verify({ keys, collections }: Database, texts: Texts): Promise<vo
     assert.equal((await keys.getJson<Links>(linksKey(document)))?.version, version)
     versions += version
   }
-  const stream = (await keys.command('XINFO', 'STREAM', JOBS)) as unknown[]
-  const field = (name: string): unknown => stream[stream.indexOf(name) + 1]
+  const { completed, waiting, delayed, active, failed } = await queues.get(JOBS).stats()
   assert.deepEqual(
-    [versions, field('entries-added'), Number(await keys.get(FINISHED_JOBS)), field('length')],
+    [versions, completed, Number(await keys.get(FINISHED_JOBS)), waiting + delayed + active + failed],
     [texts.size, texts.size, texts.size, 0],
   )
 }
