@@ -210,6 +210,7 @@ class Demo {
       : 'Data:   start the demo with --sample-data for keys and rows to explore\n'
     return (
       `\n${renderColumns(['NODE', 'REDIS', 'MILVUS', 'HTTP', 'PEERS', 'PID'], rows)}\n` +
+      `URL:    holdfast://${seeds.map((port) => `127.0.0.1:${port}`).join()}\n` +
       `Try:    redis-cli -p ${seeds[0]} set greeting hello\n` +
       `Browse: ${urls[0]}/data/\n${samples}` +
       `Watch:  holdfast status --watch ${target}\n` +

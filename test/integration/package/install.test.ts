@@ -57,6 +57,13 @@ async function installAndCompile(project: string, source: string): Promise<void>
   await createProject(shell, source, ...tools)
   copyFileSync(join(import.meta.dirname, 'library-consumer.mts'), join(shell.cwd, 'main.ts'))
   const flags = '--strict --module nodenext --target es2022 --types node --skipLibCheck false'.split(' ')
+  const quickStart = /^```js\n(.*?)^```$/ms.exec(
+    readFileSync(join(ROOT, 'docs/guide/quick-start.md'), 'utf8'),
+  )
+  writeFileSync(
+    join(shell.cwd, 'hello.mjs'),
+    quickStart?.[1] ?? assert.fail('the quick start has no program'),
+  )
   writeFileSync(join(shell.cwd, 'manual.ts'), readManualProgram())
   await run(shell, 'node_modules/.bin/tsc', ...flags, 'main.ts', 'manual.ts')
 }
@@ -124,6 +131,13 @@ describe('the installed package', { concurrency: 2 }, () => {
   }
 
   for (const project of ['tarball', 'git']) {
+    it(`the quick start (${project})`, async () => {
+      for (const stdout of ['tomato 2\n', 'tomato 4\n'])
+        assert.deepEqual(
+          { ...(await run(shellIn(project, OLDEST), 'node', 'hello.mjs')) },
+          { stdout, stderr: '' },
+        )
+    })
     for (const version of SUPPORTED) {
       it(`as a library (${project}), Node.js ${version}`, async () => {
         const { stdout, stderr } = await run(
@@ -156,6 +170,7 @@ describe('the installed package', { concurrency: 2 }, () => {
       t.after(() => cluster.destroy())
       const hosts = cluster.nodes.map(({ redis }) => `${redis.host}:${redis.port}`)
       await run(shell, 'node', 'api/main.js', `holdfast://${hosts.join()}`)
+      assert.equal((await run(shell, 'node', 'hello.mjs', `holdfast://${hosts.join()}`)).stdout, 'tomato 2\n')
       await cluster.stopAll()
     }
   })
