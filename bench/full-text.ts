@@ -17,6 +17,7 @@ import { FunctionType, MilvusClient, RRFRanker, DataType as SdkType } from '@zil
 import { open } from '../src/index.ts'
 import { VectorArena } from '../src/vector/distance/vector-arena.ts'
 import { DataType } from '../src/vector/schema.ts'
+import { finish } from '../src/vector/task.ts'
 import { analyzerOf } from '../src/vector/text/analyzer.ts'
 import { ShardView } from '../src/vector/view/shard-view.ts'
 import { readWordnet } from '../test/compatibility/retrieval/wordnet.ts'
@@ -77,19 +78,21 @@ function engineSearch(): Search {
   const bm25 = { k1: 1.2, b: 0.75, input, statistics: null }
   return (query) => {
     const bytes = Buffer.from(query)
-    return view.search({
-      filter: null,
-      partitions: null,
-      field,
-      metric: 'BM25',
-      queries: bytes,
-      queryCount: 1,
-      sparse: { offsets: [0, bytes.length], bm25 },
-      limit: LIMIT,
-      expansion: 0,
-      bounds: null,
-      fields: [],
-    }).rows.count
+    return finish(
+      view.search({
+        filter: null,
+        partitions: null,
+        field,
+        metric: 'BM25',
+        queries: bytes,
+        queryCount: 1,
+        sparse: { offsets: [0, bytes.length], bm25 },
+        limit: LIMIT,
+        expansion: 0,
+        bounds: null,
+        fields: [],
+      }),
+    ).rows.count
   }
 }
 

@@ -97,6 +97,7 @@ const SLOW_UNIT_TESTS = [
   'src/server/control/growing.test.ts',
   'src/server/moves/moving-slots.test.ts',
   'src/server/vector/collections/compaction/compaction-scheduler.test.ts',
+  'src/server/vector/collections/view/scalar-indexes.test.ts',
   'src/server/vector/collections/view/segment-indexes.test.ts',
   'src/storage/backup/create-backup.test.ts',
   'src/storage/log/log-crash.test.ts',

@@ -125,8 +125,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/vector/view/search-segment.ts',
-        '  if (covered === segment.count) return near\n',
-        '  if (covered <= segment.count) return near\n',
+        '  const first = indexed?.covered ?? 0\n',
+        '  const first = indexed === null ? 0 : searched.count\n',
       ),
     ],
   },

@@ -60,6 +60,8 @@ export class CollectionAdmin {
     if (!shape.isKeyed)
       await this.insist('CreatePartition', { ...ofCollection(name), partition_name: PARTITION_NAMES[1] })
     if (shape.isAutoId) await this.insist('CreateIndex', indexRequest(name))
+    for (const field_name of shape.indexes ?? [])
+      await this.insist('CreateIndex', { ...indexRequest(name, { index_type: 'INVERTED' }), field_name })
     await this.insist('LoadCollection', ofCollection(name))
     const described = await this.insist('DescribeCollection', { ...ofCollection(name), collectionID: '0' })
     if (described === null) return null

@@ -22,6 +22,8 @@ export type CollectionShape = {
   readonly counters?: readonly string[]
   /** An Int64 array `items`, a `ttl_field` named `expires`, and a JSON field `meta`. */
   readonly hasItemsAndExpiry?: boolean
+  /** Names of the fields that get a scalar index. */
+  readonly indexes?: readonly string[]
 }
 
 export function createRequest(

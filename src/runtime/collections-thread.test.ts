@@ -6,6 +6,7 @@ import { test } from 'node:test'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.ts'
+import { definitionOf, rowsOf, SHARD, storedBatch, where } from '../../test/support/vector/hosted-shard.ts'
 import { joinHits } from '../server/vector/collections/merge-replies.ts'
 import { formatIndexFile, hexOfShard } from '../server/vector/collections/view/index-file-name.ts'
 import type { Hits } from '../server/vector/collections/view-messages.ts'
@@ -111,6 +112,29 @@ test('a failed read leaves the view intact', async () => {
     await views.end()
     await rm(directory, { recursive: true })
   }
+})
+
+test('a write and a read overtake a long scan, which keeps its snapshot and reports the field to index', async (t) => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  t.after(() => views.end().then(() => rm(directory, { recursive: true })))
+  const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+  const fields = [key, makeField(101, 'meta', DataType.json)]
+  views.open(SHARD, definitionOf({ fields }, []))
+  const rows = rowsOf(
+    fields,
+    Array.from({ length: 100_000 }, (_, id) => ({ id: BigInt(id), meta: '{"a":"b"}' })),
+  )
+  views.apply(SHARD, [storedBatch(1, { kind: 'rows', partition: 1, rows })])
+  // While a call is pending, the next ones reach the worker in one message.
+  const settled = views.settled()
+  const scan = views.ask(SHARD, { kind: 'count', choice: where('meta["a"] == "b"') }, 0)
+  views.apply(SHARD, [storedBatch(2, { kind: 'deletion', rows: rowsOf([key], [{ id: 99_999n }]) })])
+  const lookup = views.ask(SHARD, { kind: 'count', choice: where('id in [1, 99999]') }, 0)
+  await settled
+  assert.deepEqual(await Promise.race([scan, lookup]), { kind: 'count', count: 1 })
+  const plan = { access: 'scan', indexes: [], rowsExamined: 100_000, unindexed: ['meta["a"]'] }
+  assert.deepEqual(await scan, { kind: 'count', count: 100_000, plan })
 })
 
 test('end() lets the worker exit by itself, and pending reads fail with a temporary error', async (t) => {

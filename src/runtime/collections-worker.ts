@@ -1,9 +1,10 @@
 /**
  * The worker thread that holds and searches collection views (server/vector/collections/view/view-host.ts). It
- * handles messages in order, so a read sees every batch sent before it.
+ * handles messages in order, so a read sees every batch sent before it. A long read continues on its snapshot between
+ * later messages.
  *
  * When reads are queued, it spreads their index lookups and scans over other threads and waits for those, so a view never
- * changes while it is read (docs/internals/design/parallel-searches.md).
+ * changes while they read it (docs/internals/design/parallel-searches.md).
  *
  * Failure model: a failed read gets an error reply. Any other exception ends the thread; its owner starts
  * another and reloads the views.
@@ -13,6 +14,7 @@ import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
+import { availableMemoryBytes, minFreeMemoryBytes } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
@@ -22,6 +24,7 @@ import { isVectorFile } from '../server/vector/collections/view/index-file-name.
 import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
 import { VectorFiles } from '../server/vector/collections/view/vector-files.ts'
 import { type Prepared, type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
+import type { Task } from '../vector/task.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
 import type {
   CollectionsThreadData,
@@ -30,9 +33,12 @@ import type {
 } from './collections-thread.ts'
 import { ScanThreads } from './scan-threads.ts'
 import { SearchSlots } from './search-slots.ts'
+import { TaskScheduler } from './task-scheduler.ts'
 
 /** The interval between checks for indexes to build. */
 const POLL_MS = 250
+const SCALAR_BUILD_POLL_MS = 1_000
+const MEMORY_WARNING_MS = 600_000
 /** The interval between attempts to write vector files after a failure. */
 const WRITE_RETRY_MS = 5_000
 /** The longest time that a reply waits to be batched with others. */
@@ -82,7 +88,9 @@ const indexes = new SegmentIndexes(
 )
 const scanThreads = new ScanThreads(THREADS - 1, logger)
 const vectorFiles = new VectorFiles((name) => createVectorFile(join(directory, name), diskAvailable), logger)
-const host = new ViewHost(indexes, scanThreads, vectorFiles)
+const host = new ViewHost(indexes, scanThreads, vectorFiles, hasMemoryFor)
+const scheduler = new TaskScheduler(sendAnswers)
+const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
 setInterval(() => scanThreads.trim(), POLL_MS).unref()
 setInterval(() => indexes.poll(), POLL_MS).unref()
@@ -90,6 +98,7 @@ setInterval(() => indexes.poll(), POLL_MS).unref()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 let answers: FromCollectionsThread[] = []
 let sentMs = 0
+let memoryWarnedMs = Number.NEGATIVE_INFINITY
 let load = { average: 0, sampledMs: Number.NEGATIVE_INFINITY }
 
 port.on('message', (messages: ToCollectionsThread[]) => {
@@ -111,9 +120,24 @@ port.on('message', (messages: ToCollectionsThread[]) => {
     }
   }
   sendAnswers()
+  scheduler.resumeIfStarved()
 })
 
-/** Answers consecutive reads, starting at `first`. Returns their number. */
+function* buildScalarIndexes(): Task<void> {
+  yield* host.scalarBuilds.poll()
+  scalarBuildTimer.refresh()
+}
+
+function hasMemoryFor(bytes: number): boolean {
+  if (availableMemoryBytes() - minFreeMemoryBytes() >= bytes) return true
+  if (performance.now() - memoryWarnedMs >= MEMORY_WARNING_MS) {
+    memoryWarnedMs = performance.now()
+    logger.warning('a scalar index does not fit into memory; reads scan until it does', { bytes })
+  }
+  return false
+}
+
+/** Starts the consecutive reads from `first`. Returns their number. */
 function askBatch(messages: readonly ToCollectionsThread[], first: number): number {
   const reads: Read[] = []
   let queryCount = 0
@@ -126,13 +150,13 @@ function askBatch(messages: readonly ToCollectionsThread[], first: number): numb
     reads.push(read)
     queryCount += read.request.kind === 'search' ? read.request.queryCount : 1
   }
-  scanThreads.isActive = THREADS > 1 && queryCount > 1 && !isHostOverloaded()
-  const prepared = scanThreads.isActive ? prepare(reads) : []
+  // The setting also applies to the later steps of suspended reads.
+  scanThreads.isActive = THREADS > 1 && queryCount + scheduler.suspendedCount > 1 && !isHostOverloaded()
+  const prepared = scanThreads.isActive && queryCount > 1 ? prepare(reads) : []
   for (const [at, read] of reads.entries()) {
-    answers.push(ask(messages[first + at] as Question, read, prepared[at]))
+    scheduler.start(ask(messages[first + at] as Question, read, prepared[at]))
     sendAnswersIfDue()
   }
-  scanThreads.isActive = false
   return reads.length
 }
 
@@ -161,14 +185,13 @@ function prepare(reads: readonly Read[]): readonly (Prepared | undefined)[] {
   }
 }
 
-function ask(question: Question, read: Read, prepared: Prepared | undefined): FromCollectionsThread {
-  const { shard, request, sinceSeconds, checkCancelled } = read
+function* ask(question: Question, read: Read, prepared: Prepared | undefined): Task<void> {
   const number = typeof question === 'number' ? question : question.number
   try {
-    const value = host.ask(shard, request, sinceSeconds, checkCancelled, prepared)
-    return typeof question === 'number' && slots.writeHits(number, value) ? number : { number, value }
+    const value = yield* host.read(read, prepared)
+    answers.push(typeof question === 'number' && slots.writeHits(number, value) ? number : { number, value })
   } catch (error) {
-    return { number, value: null, error }
+    answers.push({ number, value: null, error })
   }
 }
 
@@ -205,6 +228,7 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
 /** The thread ends itself, because termination inside a usearch call aborts the process. */
 async function stop(): Promise<void> {
   for (const { shard } of host.status()) host.close(shard)
+  scheduler.finishAll()
   scanThreads.stop()
   await builder.close()
   port.close()

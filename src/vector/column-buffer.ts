@@ -25,6 +25,8 @@ export class ColumnBuffer {
   /** The number of text bytes or list items. */
   #bytes = 0
   readonly #items: ColumnBuffer | null
+  /** Cached until the next append. */
+  #column: Column | null = null
 
   constructor(type: ColumnType) {
     this.#type = type
@@ -48,6 +50,11 @@ export class ColumnBuffer {
 
   /** Views of the current rows. */
   get column(): Column {
+    this.#column ??= this.#createColumn()
+    return this.#column
+  }
+
+  #createColumn(): Column {
     const length = this.#length
     const validity = this.#validity === null ? null : this.#validity.subarray(0, Math.ceil(length / 8))
     const kind = kindOf(this.#type.type)
@@ -111,6 +118,7 @@ export class ColumnBuffer {
         this.#write(column.values, before)
     }
     this.#length = before + column.length
+    this.#column = null
   }
 
   /** Appends null rows, for a field that did not exist when they were written. */
@@ -120,6 +128,7 @@ export class ColumnBuffer {
     if (this.#offsets !== null) this.#appendOffsets(new Int32Array(count + 1), count)
     else this.#values = withCapacity(this.#values, (first + count) * this.#width)
     this.#length = first + count
+    this.#column = null
   }
 
   get #width(): number {

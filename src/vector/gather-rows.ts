@@ -12,7 +12,13 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
       const values = new Uint8Array(offsets[length] as number)
       for (let at = 0; at < length; at++) {
         const row = rows[at] as number
-        values.set(column.values.subarray(column.offsets[row], column.offsets[row + 1]), offsets[at])
+        copyBytes(
+          column.values,
+          column.offsets[row] as number,
+          column.offsets[row + 1] as number,
+          values,
+          offsets[at] as number,
+        )
       }
       return { kind: 'texts', length, validity, offsets, values }
     }
@@ -38,6 +44,14 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
     default:
       return { kind: column.kind, length, validity, values: gatherValues(column.values, rows) } as Column
   }
+}
+
+/** Up to this length, a loop costs less than creating a view. */
+const LOOP_BYTES_MAX = 48
+
+function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, to: number): void {
+  if (end - start > LOOP_BYTES_MAX) target.set(source.subarray(start, end), to)
+  else for (let at = start; at < end; at++) target[to + at - start] = source[at] as number
 }
 
 function gatherValues<Values extends { [index: number]: number | bigint }>(
@@ -84,13 +98,17 @@ export function sliceRows(rows: Rows, from: number, count: number): Rows {
 }
 
 function sliceColumn(column: Column, from: number, length: number): Column {
-  if (column.kind === 'texts' || column.kind === 'lists') return gatherColumn(column, range(from, length))
-  const validity = column.validity === null ? null : gatherValidity(column.validity, range(from, length))
+  if (column.kind === 'texts' || column.kind === 'lists')
+    return gatherColumn(column, consecutiveRows(from, length))
+  const validity =
+    column.validity === null ? null : gatherValidity(column.validity, consecutiveRows(from, length))
   const width = column.kind === 'vectors' ? column.width : 1
   const values = column.values.subarray(from * width, (from + length) * width)
   return { ...column, length, validity, values } as Column
 }
 
-function range(from: number, length: number): Uint32Array {
-  return Uint32Array.from({ length }, (_, at) => from + at)
+export function consecutiveRows(from: number, length: number): Uint32Array {
+  const rows = new Uint32Array(length)
+  for (let at = 0; at < length; at++) rows[at] = from + at
+  return rows
 }

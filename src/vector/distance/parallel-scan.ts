@@ -23,6 +23,7 @@ export type Scan<Block extends ScannedBlock> = {
   readonly blocks: readonly Block[]
   readonly rowBytes: number
   readonly firstRow: number
+  readonly endRow: number
   /** The bitmap of allowed rows; null: all rows. */
   readonly words: Uint32Array | null
   /** The kernel's arguments for `count` rows from row `start` of the block. */
@@ -41,7 +42,7 @@ export const PARALLEL_BYTES_MIN: number = 2 * CALL_BYTES
 
 export function scanInParallel<Block extends ScannedBlock>(
   pool: ScanPool,
-  { blocks, rowBytes, firstRow, words, argumentsOf }: Scan<Block>,
+  { blocks, rowBytes, firstRow, endRow, words, argumentsOf }: Scan<Block>,
   ranking: Ranking,
 ): void {
   const step = words === null ? Math.min(BATCH_ROWS, Math.ceil(CALL_BYTES / rowBytes)) : BATCH_ROWS
@@ -54,16 +55,18 @@ export function scanInParallel<Block extends ScannedBlock>(
       ranking.offer(lane.scores, count, first, words === null ? null : lane.picks)
     batches = []
   }
-  for (const block of blocks)
-    for (let start = Math.max(0, firstRow - block.firstRow); start < block.count; start += step) {
+  for (const block of blocks) {
+    const blockEnd = Math.min(block.count, endRow - block.firstRow)
+    for (let start = Math.max(0, firstRow - block.firstRow); start < blockEnd; start += step) {
       const { region } = block
       const lane = region.lanes[batches.length] as Lane
       const first = block.firstRow + start
-      const end = block.firstRow + Math.min(start + step, block.count)
+      const end = block.firstRow + Math.min(start + step, blockEnd)
       const count = words === null ? end - first : collectAllowed(words, first, end, lane.picks)
       if (count > 0)
         batches.push({ region, args: argumentsOf(block, start, count, lane), lane, first, count })
       if (batches.length === LANE_COUNT) flush()
     }
+  }
   flush()
 }

@@ -167,7 +167,7 @@ export class VectorTable {
   }
 
   /**
-   * Scans the rows from `firstRow` on. Row i may be returned if bit i % 8 of byte i / 8 of `allowed` is set, or if `allowed` is null.
+   * Scans the rows from `firstRow` up to `endRow`. Row i may be returned if bit i % 8 of byte i / 8 of `allowed` is set, or if `allowed` is null.
    * `compareRows` orders equal scores. A scan of a file calls `checkCancelled` regularly.
    */
   nearest(
@@ -179,35 +179,38 @@ export class VectorTable {
     compareRows?: RowOrder,
     firstRow = 0,
     checkCancelled?: () => void,
+    endRow: number = this.#count,
   ): Hits {
     const inverse = this.#loadQuery(metric, query)
     const ranking = new Ranking(metric, limit, this.#count, bounds, compareRows)
-    const words = allowed === null ? null : toWords(allowed, this.#count)
-    if (firstRow < this.#spilledCount) {
+    const words = allowed === null ? null : toWords(allowed, endRow)
+    const spilledEnd = Math.min(endRow, this.#spilledCount)
+    if (firstRow < spilledEnd) {
       const rows = new Uint32Array(BATCH_ROWS)
-      for (let first = firstRow; first < this.#spilledCount; first += BATCH_ROWS) {
+      for (let first = firstRow; first < spilledEnd; first += BATCH_ROWS) {
         checkCancelled?.()
-        const end = Math.min(first + BATCH_ROWS, this.#spilledCount)
+        const end = Math.min(first + BATCH_ROWS, spilledEnd)
         const count = words === null ? end - first : collectAllowed(words, first, end, rows)
         for (let at = 0; at < count; at++) rows[at] = first + (words === null ? at : (rows[at] as number))
         ranking.offer(this.#scoreRows(metric, inverse, rows.subarray(0, count)), count, 0, rows)
       }
     }
     const pool = this.#arena.scanPool
-    if (pool?.isActive === true && this.#isParallelizable(firstRow)) {
+    if (pool?.isActive === true && this.#isParallelizable(firstRow, endRow)) {
       const argumentsOf = (block: RowBlock, start: number, count: number, lane: Lane): ScoreCall['args'] =>
         this.#argumentsOf(metric, inverse, block, start, count, words !== null, lane)
       scanInParallel(
         pool,
-        { blocks: this.#blocks, rowBytes: this.#stride, firstRow, words, argumentsOf },
+        { blocks: this.#blocks, rowBytes: this.#stride, firstRow, endRow, words, argumentsOf },
         ranking,
       )
       return ranking.finish()
     }
     for (const block of this.#blocks) {
       const { scores, picks } = block.region
-      for (let start = Math.max(0, firstRow - block.firstRow); start < block.count; start += BATCH_ROWS) {
-        const end = Math.min(start + BATCH_ROWS, block.count)
+      const blockEnd = Math.min(block.count, endRow - block.firstRow)
+      for (let start = Math.max(0, firstRow - block.firstRow); start < blockEnd; start += BATCH_ROWS) {
+        const end = Math.min(start + BATCH_ROWS, blockEnd)
         if (words === null) {
           this.#score(metric, inverse, block, start, end - start, false)
           ranking.offer(scores, end - start, block.firstRow + start, null)
@@ -223,7 +226,7 @@ export class VectorTable {
     return ranking.finish()
   }
 
-  /** Like `nearest`, but only among `rows`: the distinct candidates from an approximate index. */
+  /** Like `nearest`, but only among `rows`: the distinct candidates from an index. */
   nearestAmong(
     rows: Uint32Array,
     metric: Metric,
@@ -231,6 +234,7 @@ export class VectorTable {
     limit: number,
     allowed: Uint8Array | null,
     compareRows?: RowOrder,
+    bounds: Bounds | null = null,
   ): Hits {
     const kept = new Uint32Array(rows.length)
     let count = 0
@@ -239,7 +243,7 @@ export class VectorTable {
       if (allowed === null || hasBit(allowed, row)) kept[count++] = row
     }
     const candidates = kept.subarray(0, count).sort()
-    const ranking = new Ranking(metric, limit, candidates.length, null, compareRows)
+    const ranking = new Ranking(metric, limit, candidates.length, bounds, compareRows)
     ranking.offer(this.scores(metric, query, candidates), candidates.length, 0, candidates)
     return ranking.finish()
   }
@@ -407,11 +411,9 @@ export class VectorTable {
     ]
   }
 
-  #isParallelizable(firstRow: number): boolean {
+  #isParallelizable(firstRow: number, endRow: number): boolean {
     const fitsLane = this.#kind === 0 || this.#wideBytes <= LANE_WIDE_BYTES
-    return (
-      fitsLane && (this.#count - Math.max(firstRow, this.#spilledCount)) * this.#stride >= PARALLEL_BYTES_MIN
-    )
+    return fitsLane && (endRow - Math.max(firstRow, this.#spilledCount)) * this.#stride >= PARALLEL_BYTES_MIN
   }
 
   #blockOf(row: number): RowBlock {

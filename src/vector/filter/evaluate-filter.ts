@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { finish, type Task } from '../task.ts'
 import type { IndexedRows } from '../text/inverted-index.ts'
 import { BLOCK_ROWS, type Block } from './blocks.ts'
 import { holds } from './fold-constants.ts'
@@ -32,14 +33,17 @@ export type FilterResult = { readonly bitmap: Uint8Array; readonly count: number
 
 /**
  * Returns a bitmap in the layout of `Validity`, with a set bit for each row that passes. Bits beyond the last row are clear.
- * `earlier` is a previous result for the leading rows; its complete blocks are not evaluated again.
  */
-export function evaluateFilter(
+export function evaluateFilter(filter: Filter, rows: IndexedRows): Uint8Array {
+  return finish(evaluateInSteps(filter, rows))
+}
+
+/** `earlier` is a previous result for the leading rows; its complete blocks are not evaluated again. */
+export function* evaluateInSteps(
   filter: Filter,
   rows: IndexedRows,
-  checkCancelled?: () => void,
   earlier?: FilterResult,
-): Uint8Array {
+): Task<Uint8Array> {
   const bitmap = new Uint8Array(Math.ceil(rows.count / 8))
   const first = earlier === undefined ? 0 : earlier.count - (earlier.count % BLOCK_ROWS)
   if (earlier !== undefined) bitmap.set(earlier.bitmap.subarray(0, first / 8))
@@ -51,7 +55,7 @@ export function evaluateFilter(
     )
   }
   for (let start = first; start < rows.count; start += BLOCK_ROWS) {
-    checkCancelled?.()
+    if (start > first) yield
     const count = Math.min(BLOCK_ROWS, rows.count - start)
     const truths = evaluate(filter.condition, { rows, start, count, isSettled: null })
     packTruths(truths, count, bitmap, start / 8)

@@ -107,6 +107,13 @@ export function prefixOf({ parts, isPlain }: LikePattern): Uint8Array | null {
   return isPlain && parts.length === 2 && first !== undefined && second?.length === 0 ? first : null
 }
 
+/** The bytes with which every match starts. */
+export function literalStartOf({ parts }: LikePattern): Uint8Array {
+  const first = parts[0] as Uint8Array
+  const wildcard = first.indexOf(ANY_CHARACTER)
+  return wildcard < 0 ? first : first.subarray(0, wildcard)
+}
+
 export function startsWith(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
   return end - start >= prefix.length && hasBytesAt(bytes, start, prefix, 0, prefix.length)
 }

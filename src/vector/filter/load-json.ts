@@ -22,6 +22,8 @@ import {
 
 type JsonSource = Source & { readonly kind: 'json' }
 
+const UTF8 = new TextEncoder()
+
 /** Numbers, lengths, and booleans as 0 and 1; NaN marks a row without one. */
 export function loadJsonDoubles(texts: TextBlock, { path, type }: JsonSource, count: number): Float64Array {
   const { bytes, starts, ends, isMissing } = texts
@@ -100,10 +102,17 @@ function copyTexts({ bytes, ends }: TextBlock, found: Int32Array, capacity: numb
   return { bytes: copies, starts: offsets, ends: offsets.subarray(1), isMissing }
 }
 
-function copyText(bytes: Uint8Array, start: number, end: number, copies: Buffer, to: number): number {
+/** Decodes a string token into `copies`, and returns its length. */
+export function copyText(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  copies: Uint8Array,
+  to: number,
+): number {
   for (let at = start + 1; at < end - 1; at++) {
     const byte = bytes[at] as number
-    if (byte === 0x5c) return copies.write(readString(bytes, start, end), to, 'utf8')
+    if (byte === 0x5c) return UTF8.encodeInto(readString(bytes, start, end), copies.subarray(to)).written
     copies[to + at - start - 1] = byte
   }
   return end - start - 2

@@ -59,8 +59,14 @@ export function testTextMatch({ field, terms, minimum, phrase }: TextMatch, bloc
   const index = block.rows.indexes?.get(field)
   assert(index !== undefined && column.kind === 'texts', `field ${field} has no inverted index`)
   const found = new Uint32Array(count)
+  const numbers = block.rows.numbers?.subarray(start, start + count)
   for (const term of terms) {
     const { rows } = index.postingsOf(term)
+    if (numbers !== undefined) {
+      for (const [at, row] of numbers.entries())
+        if (rows[lowerBound(rows, row)] === row) found[at] = (found[at] as number) + 1
+      continue
+    }
     const end = lowerBound(rows, start + count)
     for (let at = lowerBound(rows, start); at < end; at++) {
       const row = (rows[at] as number) - start

@@ -66,6 +66,15 @@ export function findWide({ slots, salt }: WideSet, low: number, high: number): n
   }
 }
 
+/** A copy of the members, in no particular order. */
+export function wideValuesOf({ slots }: WideSet, form: 'doubles' | 'longs'): Float64Array | BigInt64Array {
+  const words: number[] = []
+  for (let at = 0; at < slots.length; at += 3)
+    if (slots[at + 2] !== 0) words.push(slots[at] as number, slots[at + 1] as number)
+  const { buffer } = new Int32Array(words)
+  return form === 'longs' ? new BigInt64Array(buffer) : new Float64Array(buffer)
+}
+
 /** UTF-8 strings, compared bytewise. */
 export type TextSet = {
   readonly size: number

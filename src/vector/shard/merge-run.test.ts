@@ -8,6 +8,7 @@ import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { decodeStoredBatch, encodeRecordBatch, extractBatch, type PlainBatch } from '../record-batch.ts'
 import { DataType, type Schema } from '../schema.ts'
+import { finish } from '../task.ts'
 import { ShardView } from '../view/shard-view.ts'
 import { formatMerge, hasMerged, ShardStep } from './execute-shard.ts'
 import type { SequencedRecord } from './merge-run.ts'
@@ -124,8 +125,8 @@ function batchOf(
 }
 
 function contentOf(view: ShardView): readonly unknown[] {
-  const partitions = [1, 2, 3].map((one) => view.count({ filter: null, partitions: new Set([one]) }))
-  return [tableOf(view.query(EVERYTHING)), partitions, view.rowCount]
+  const partitions = [1, 2, 3].map((one) => finish(view.count({ filter: null, partitions: new Set([one]) })))
+  return [tableOf(finish(view.query(EVERYTHING))), partitions, view.rowCount]
 }
 
 /** The second merge stores the rows with keys 3 and 5 in a different order than they have in memory. */
@@ -191,9 +192,9 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
       }
       for (const view of views) assert.deepEqual(contentOf(view), contentOf(shard.live))
       const sinceSeconds = Math.max(0, shard.timeMs / 1_000 - 5)
-      const young = views.map((view) => tableOf(view.query({ ...EVERYTHING, sinceSeconds })))
+      const young = views.map((view) => tableOf(finish(view.query({ ...EVERYTHING, sinceSeconds }))))
       shard.write([{ kind: 'expiry', beforeSeconds: sinceSeconds }], views)
-      for (const table of young) assert.deepEqual(table, tableOf(shard.live.query(EVERYTHING)))
+      for (const table of young) assert.deepEqual(table, tableOf(finish(shard.live.query(EVERYTHING))))
     }),
     { numRuns: 100, examples: [[REORDERED]] },
   )

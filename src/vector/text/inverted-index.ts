@@ -9,13 +9,17 @@ import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
 import { type Analyzer, analyzerOf } from './analyzer.ts'
-import { PostingLists, type Postings } from './posting-lists.ts'
+import { lowerBound, PostingLists, type Postings, PROBE_COST } from './posting-lists.ts'
 import { NO_TERM, TermDictionary } from './term-dictionary.ts'
 import { withCapacity } from './with-capacity.ts'
 
 export type TextColumn = Extract<Column, { readonly kind: 'texts' }>
 /** Rows of a segment, with its inverted indexes by field id. */
-export type IndexedRows = Rows & { readonly indexes?: ReadonlyMap<number, InvertedIndex> }
+export type IndexedRows = Rows & {
+  readonly indexes?: ReadonlyMap<number, InvertedIndex>
+  /** Each row's number in the segment, if the rows are a selection. */
+  readonly numbers?: Uint32Array
+}
 
 const NO_POSTINGS: Postings = { rows: new Uint32Array(0), weights: new Float32Array(0) }
 const SPARSE_ITEM_BYTES = 8
@@ -34,16 +38,18 @@ export class InvertedIndex {
   #rowCount = 0
   #documentCount = 0
   #tokenCount = 0
-  #hasDeletions = false
-  /** The number of deleted rows in each long posting list, by term id. Valid until the next deletion. */
-  readonly #deletedPostings = new Map<number, number>()
+  /** The deleted rows, in the order of their deletion. */
+  #deletions = new Uint32Array(0)
+  #deletionCount = 0
+  /** For each long posting list, by term id: how many of the first `deletionCount` deleted rows it contains. */
+  readonly #deletedPostings = new Map<number, { readonly deleted: number; readonly deletionCount: number }>()
 
   constructor({ analyzerParams }: Field) {
     this.#analyzer = analyzerParams === undefined ? null : analyzerOf(analyzerParams)
   }
 
   get memoryBytes(): number {
-    const own = this.#lengths.byteLength + this.#isCounted.byteLength
+    const own = this.#lengths.byteLength + this.#isCounted.byteLength + this.#deletions.byteLength
     return own + this.#dictionary.memoryBytes + this.#postings.memoryBytes
   }
 
@@ -75,13 +81,20 @@ export class InvertedIndex {
     const id = this.#dictionary.find(term)
     if (id === NO_TERM) return 0
     const { rows } = this.#postings.of(id)
-    if (!this.#hasDeletions) return rows.length
     const cached = this.#deletedPostings.get(id)
-    if (cached !== undefined) return rows.length - cached
-    let live = 0
-    for (let at = 0; at < rows.length; at++) live += this.#isCounted[rows[at] as number] as number
-    if (rows.length >= CACHED_POSTINGS_MIN) this.#deletedPostings.set(id, rows.length - live)
-    return live
+    const deletionCount = this.#deletionCount
+    const from = cached?.deletionCount ?? 0
+    let deleted = cached?.deleted ?? 0
+    if (from === deletionCount) return rows.length - deleted
+    if ((deletionCount - from) * PROBE_COST < rows.length) {
+      for (const row of this.#deletions.subarray(from, deletionCount))
+        if (rows[lowerBound(rows, row)] === row) deleted += 1
+    } else {
+      deleted = rows.length
+      for (let at = 0; at < rows.length; at++) deleted -= this.#isCounted[rows[at] as number] as number
+    }
+    if (rows.length >= CACHED_POSTINGS_MIN) this.#deletedPostings.set(id, { deleted, deletionCount })
+    return rows.length - deleted
   }
 
   /** Indexes the live rows that were appended to the column since the last call. */
@@ -111,8 +124,8 @@ export class InvertedIndex {
     this.#isCounted[row] = 0
     this.#documentCount -= 1
     this.#tokenCount -= this.#lengths[row] as number
-    this.#hasDeletions = true
-    if (this.#deletedPostings.size > 0) this.#deletedPostings.clear()
+    this.#deletions = withCapacity(this.#deletions, this.#deletionCount + 1)
+    this.#deletions[this.#deletionCount++] = row
   }
 }
 

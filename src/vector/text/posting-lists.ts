@@ -8,6 +8,8 @@ import { withCapacity } from './with-capacity.ts'
 export type Postings = { readonly rows: Uint32Array; readonly weights: Float32Array }
 
 const NO_BLOCK = -1
+/** A binary search costs about as much as scanning this many postings. */
+export const PROBE_COST = 8
 
 export class PostingLists {
   #rows = new Uint32Array(0)
@@ -76,10 +78,37 @@ export class PostingLists {
   }
 }
 
-/** The first index at which `rows` holds `row` or a higher one. */
-export function lowerBound(rows: Uint32Array, row: number): number {
-  let low = 0
-  let high = rows.length
+/** The postings of the rows below `rowCount`. */
+export function postingsBelow(postings: Postings, rowCount: number): Postings {
+  const { rows, weights } = postings
+  return (rows.at(-1) ?? -1) < rowCount
+    ? postings
+    : { rows: rows.subarray(0, lowerBound(rows, rowCount)), weights }
+}
+
+/** The postings of the ascending `wanted` rows. The cost follows the shorter of the two lists. */
+export function postingsAmong({ rows, weights }: Postings, wanted: Uint32Array): Postings {
+  const kept = new Uint32Array(Math.min(rows.length, wanted.length))
+  const keptWeights = new Float32Array(kept.length)
+  let count = 0
+  for (let at = 0, next = 0; at < rows.length && next < wanted.length; ) {
+    const [row, other] = [rows[at] as number, wanted[next] as number]
+    if (row < other) at = lowerBound(rows, other, at + 1, Math.min(rows.length, at + other - row))
+    else if (other < row)
+      next = lowerBound(wanted, row, next + 1, Math.min(wanted.length, next + row - other))
+    else {
+      kept[count] = row
+      keptWeights[count++] = weights[at++] as number
+      next += 1
+    }
+  }
+  return { rows: kept.subarray(0, count), weights: keptWeights }
+}
+
+/** The first index in [from, to) at which `rows` holds `row` or a higher one, or else `to`. */
+export function lowerBound(rows: Uint32Array, row: number, from = 0, to: number = rows.length): number {
+  let low = from
+  let high = to
   while (low < high) {
     const middle = (low + high) >>> 1
     if ((rows[middle] as number) < row) low = middle + 1

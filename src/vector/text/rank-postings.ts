@@ -8,7 +8,7 @@ import { hasBit } from '../bitmap.ts'
 import type { Bounds, Hits } from '../distance/metric.ts'
 import { Ranking, type RowOrder } from '../distance/ranking.ts'
 import type { InvertedIndex } from './inverted-index.ts'
-import { lowerBound, type Postings } from './posting-lists.ts'
+import { lowerBound, type Postings, PROBE_COST } from './posting-lists.ts'
 import { withCapacity } from './with-capacity.ts'
 
 export type QueryTerm = { readonly term: string; readonly weight: number }
@@ -28,14 +28,14 @@ export type RankOptions = {
   readonly bounds: Bounds | null
   /** Rows that may be returned; null: all. */
   readonly allowed: Uint8Array | null
+  /** The postings of a term that the search may see. */
+  readonly postingsOf: (term: string) => Postings
   readonly compareRows: RowOrder
   readonly checkCancelled: (() => void) | undefined
 }
 
 /** Scores are compared as f32, so a row within rounding distance of the threshold may still tie with it. */
 const ROUNDING_MARGIN = 1 - 1e-6
-/** A binary search costs about as much as scanning this many postings. */
-const PROBE_COST = 8
 
 // Shared by all searches of the thread. `sums` and `isCandidate` are all zero between searches.
 let sums = new Float64Array(0)
@@ -54,7 +54,7 @@ export function rankPostings(index: InvertedIndex, query: TermQuery, options: Ra
   try {
     for (const { term, weight } of terms) {
       options.checkCancelled?.()
-      const postings = index.postingsOf(term)
+      const postings = options.postingsOf(term)
       if (canPrune && count >= limit && postings.rows.length > count) {
         const needed = thresholdOf(count, limit) * ROUNDING_MARGIN - remaining
         isClosed ||= needed > 0

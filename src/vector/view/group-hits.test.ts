@@ -5,6 +5,7 @@ import { makeColumn, makeField, tableOf } from '../../../test/support/vector/arb
 import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { DataType } from '../schema.ts'
+import { finish } from '../task.ts'
 import { searchGroups } from './group-hits.ts'
 import { ShardView } from './shard-view.ts'
 
@@ -37,11 +38,13 @@ test('a grouping search returns the nearest rows of the nearest groups, even wit
         metric: 'L2',
         queries: bytesOf(0),
       } as const
-      const found = searchGroups(
-        view,
-        { ...search, queryCount: 1, limit, expansion: 1, bounds: null, fields: [PLACE] },
-        { field: COLOUR, size: members, isStrict: true },
-        null,
+      const found = finish(
+        searchGroups(
+          view,
+          { ...search, queryCount: 1, limit, expansion: 1, bounds: null, fields: [PLACE] },
+          { field: COLOUR, size: members, isStrict: true },
+          null,
+        ),
       )
       const expected = grouped(rows, limit, members)
       assert.deepEqual(tableOf(found.rows), tableOf(rowsOf(expected)))

@@ -6,10 +6,15 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue } from '../column.ts'
+import { BLOCK_ROWS } from '../filter/blocks.ts'
 import { gatherRows } from '../gather-rows.ts'
 import type { Field } from '../schema.ts'
-import { allowedIn, type SearchResult } from './search.ts'
+import type { Task } from '../task.ts'
+import { bytesPerRow, checkResultSize } from './result-size.ts'
+import { gatherPlaces } from './row-places.ts'
+import { type SearchResult, ShardSearch } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
+import type { ShardRead } from './shard-read.ts'
 import type { ShardView } from './shard-view.ts'
 
 /**
@@ -25,52 +30,70 @@ export function searchGroups(
   request: SearchRequest,
   grouping: Grouping,
   proposer: Proposer | null,
-): SearchResult {
+): Task<SearchResult> {
+  return view.read(request, (read) => findGroups(read, request, grouping, proposer))
+}
+
+function* findGroups(
+  read: ShardRead,
+  request: SearchRequest,
+  grouping: Grouping,
+  proposer: Proposer | null,
+): Task<SearchResult> {
+  const search = new ShardSearch(read, request, proposer)
+  const rowCount = read.snapshots.reduce((sum, { aliveCount }) => sum + aliveCount, 0)
   let hitsMax: number | null = null
   for (let factor = FIRST_FACTOR; ; factor *= FIRST_FACTOR) {
-    const limit = Math.min(view.rowCount, request.limit * grouping.size * factor)
+    const limit = Math.min(rowCount, request.limit * grouping.size * factor)
     // Most candidates are discarded, so the output fields are read only for the final hits.
-    const hits = view.search({ ...request, limit: Math.max(1, limit), fields: [grouping.field] }, proposer)
-    const isAll = hits.counts.every((count) => count < limit) || limit >= view.rowCount
-    const { result, isEnough } = pickGroups(hits, request.limit, grouping)
+    const hits = yield* search.run({ ...request, limit: Math.max(1, limit), fields: [grouping.field] })
+    const isAll = hits.counts.every((count) => count < limit) || limit >= rowCount
+    const { result, picked, isEnough } = pickGroups(hits, request.limit, grouping)
     if (!isAll && !isEnough) {
-      hitsMax ??= maxHits(view, request, grouping)
+      hitsMax ??= yield* maxHits(read, search, request.limit, grouping)
+      yield
       if (result.counts.some((count) => count !== hitsMax)) continue
     }
-    const keys = result.rows.columns.get(view.keyField.id)
-    assert(keys !== undefined)
-    const fields = [view.keyField, grouping.field, ...request.fields]
-    return { ...result, rows: view.rowsWithKeys(keys, [...new Set(fields)]) }
+    const fields = [...new Set([read.keyField, grouping.field, ...request.fields])]
+    checkResultSize(picked.length, bytesPerRow(read.segments, fields))
+    const places = picked.map((hit) => hits.places[hit] as number)
+    return { ...result, rows: gatherPlaces(read.segments, fields, places) }
   }
 }
 
 /**
- * The maximum number of hits that a query can return, if the allowed rows form at most `request.limit`
+ * The maximum number of hits that a query can return, if the allowed rows form at most `groupsMax`
  * groups. A query that has this many need not search further. Infinity if there are more groups.
  */
-function maxHits(view: ShardView, request: SearchRequest, { field, size }: Grouping): number {
+function* maxHits(
+  read: ShardRead,
+  search: ShardSearch,
+  groupsMax: number,
+  { field, size }: Grouping,
+): Task<number> {
   const members = new Map<string, number>()
-  for (const segment of view.segments) {
-    const column = segment.rowsWith([field.id]).columns.get(field.id)
-    const allowed = allowedIn(segment, request)
-    assert(column !== undefined)
-    for (let row = 0; row < segment.count; row++) {
+  for (const [number, segment] of read.segments.entries()) {
+    const column = segment.columnOf(field.id)
+    const { listed, allowed, count: rowCount } = yield* search.segment(number)
+    for (let at = 0; at < (listed?.length ?? rowCount); at++) {
+      if ((at + 1) % BLOCK_ROWS === 0) yield
+      const row = listed?.[at] ?? at
       if (!hasValue(allowed, row)) continue
       const name = groupName(column, row)
       const count = members.get(name) ?? 0
-      if (count === 0 && members.size === request.limit) return Number.POSITIVE_INFINITY
+      if (count === 0 && members.size === groupsMax) return Number.POSITIVE_INFINITY
       if (count < size) members.set(name, count + 1)
     }
   }
   return [...members.values()].reduce((sum, count) => sum + count, 0)
 }
 
-/** `hits` must include the grouping field. */
+/** `hits` must include the grouping field. `picked` holds the positions of the result's hits in `hits`. */
 export function pickGroups(
   hits: SearchResult,
   groupsMax: number,
   { field, size, isStrict }: Grouping,
-): { readonly result: SearchResult; readonly isEnough: boolean } {
+): { readonly result: SearchResult; readonly picked: Uint32Array; readonly isEnough: boolean } {
   const column = hits.rows.columns.get(field.id)
   assert(column !== undefined)
   const rows: number[] = []
@@ -96,6 +119,7 @@ export function pickGroups(
   const scores = Float32Array.from(rows, (row) => hits.scores[row] as number)
   return {
     result: { counts: Uint32Array.from(counts), scores, rows: gatherRows(hits.rows, wanted) },
+    picked: wanted,
     isEnough,
   }
 }

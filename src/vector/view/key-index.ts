@@ -27,7 +27,7 @@ export function createKeyIndex(kind: Column['kind']): KeyIndex {
 const FREE = 0
 const DELETED = 1
 const TAKEN = 2
-const INITIAL_SLOTS = 1_024
+const INITIAL_SLOTS = 16
 const LOAD_MAX = 0.6
 
 class LongIndex implements KeyIndex {

@@ -3,6 +3,8 @@
  */
 import assert from 'node:assert/strict'
 import type { Column } from '../column.ts'
+import { compareBytes } from '../filter/text-tests.ts'
+import { consecutiveRows } from '../gather-rows.ts'
 
 /** Negative if the left key comes first. */
 export function compareKeys(keys: Column, left: number, right: number): number {
@@ -18,18 +20,13 @@ export function compareKeysOf(left: Column, leftRow: number, right: Column, righ
   }
   assert(left.kind === 'texts' && right.kind === 'texts', 'a primary key is an Int64 or a VarChar')
   return compareBytes(
-    left.values.subarray(left.offsets[leftRow], left.offsets[leftRow + 1]),
-    right.values.subarray(right.offsets[rightRow], right.offsets[rightRow + 1]),
+    left.values,
+    left.offsets[leftRow] as number,
+    left.offsets[leftRow + 1] as number,
+    right.values,
+    right.offsets[rightRow] as number,
+    right.offsets[rightRow + 1] as number,
   )
-}
-
-function compareBytes(left: Uint8Array, right: Uint8Array): number {
-  const length = Math.min(left.length, right.length)
-  for (let at = 0; at < length; at++) {
-    const difference = (left[at] as number) - (right[at] as number)
-    if (difference !== 0) return difference
-  }
-  return left.length - right.length
 }
 
 /** The rows with the `limit` lowest keys, ascending. Avoids a full sort if the limit is small. */
@@ -49,7 +46,7 @@ export function lowestKeys(keys: Column, limit: number): Uint32Array {
 }
 
 function orderOfKeys(keys: Column): Uint32Array {
-  const order = Uint32Array.from({ length: keys.length }, (_, row) => row)
+  const order = consecutiveRows(0, keys.length)
   // Most clients insert ascending keys, so check for that before sorting.
   for (let row = 1; row < keys.length; row++)
     if (compareKeys(keys, row - 1, row) > 0)

@@ -20,3 +20,18 @@ export function mergePlans(plans: readonly ReadPlan[]): ReadPlan {
     unindexed: [...new Set(plans.flatMap(({ unindexed }) => unindexed))],
   }
 }
+
+/** Collects the plan of one read while it runs. */
+export class ReadTrace {
+  rowsExamined = 0
+  hasScanned = false
+  /** The rows that were filtered or sorted without an index or a cached result. */
+  unindexedRows = 0
+  readonly indexes: string[] = []
+  readonly unindexed: string[] = []
+
+  get plan(): ReadPlan {
+    const { hasScanned, indexes, rowsExamined, unindexed } = this
+    return mergePlans([{ access: hasScanned ? 'scan' : 'index', indexes, rowsExamined, unindexed }])
+  }
+}

@@ -43,7 +43,7 @@ export function gatherPlaces(
 type Part = { readonly segment: number; readonly rows: Uint32Array; readonly order: Uint32Array }
 
 /** Groups positions by segment. `order` holds each row's index in `places`. */
-function partsOf(places: Uint32Array): readonly Part[] {
+export function partsOf(places: Uint32Array): readonly Part[] {
   const bySegment = new Map<number, number[]>()
   for (let at = 0; at < places.length; at++) {
     const segment = segmentOf(places[at] as number)
@@ -53,8 +53,8 @@ function partsOf(places: Uint32Array): readonly Part[] {
   }
   return [...bySegment].map(([segment, order]) => ({
     segment,
-    rows: Uint32Array.from(order, (at) => rowOf(places[at] as number)),
-    order: Uint32Array.from(order),
+    rows: new Uint32Array(order.map((at) => rowOf(places[at] as number))),
+    order: new Uint32Array(order),
   }))
 }
 

@@ -9,7 +9,8 @@ import { hasValue } from '../column.ts'
 import type { Hits } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import { type Proposer, proposalSize, rescoredCount, type SearchRequest, scanCost } from './search-segment.ts'
-import type { Segment } from './segment.ts'
+import type { Segment, SegmentSnapshot } from './segment.ts'
+import type { ShardRead } from './shard-read.ts'
 
 const SAMPLE_ROWS = 512
 /** The minimum segment size, in rows per query, for a sampled search. Below it, evaluating the filter on every row costs less. */
@@ -44,37 +45,39 @@ export function isSampled(
 
 /** Null: evaluating the filter on all rows is estimated to cost less. */
 export function planSampledSearch(
-  segment: Segment,
+  read: ShardRead,
   number: number,
   compareRows: RowOrder,
   request: SearchRequest,
   proposer: Proposer,
 ): SampledSearch | null {
   const { field, metric, limit, filter } = request
+  const { segment, count } = read.snapshots[number] as SegmentSnapshot
   const vectors = segment.vectorsOf(field.id)
-  if (vectors === null || !isSampled(segment, request)) return null
+  if (vectors === null || count === 0 || !isSampled(segment, request)) return null
   if (filter !== null) segment.countUse(filter)
   const { table, present } = vectors
-  const allowedOf = (rows: Uint32Array): Uint32Array =>
-    segment.select(present === null ? rows : rows.filter((row) => hasValue(present, row)), request)
-  const share = allowedOf(sampleOf(segment.count)).length / SAMPLE_ROWS
+  const allowedOf = (rows: Uint32Array): Uint32Array => {
+    read.trace.rowsExamined += rows.length
+    return read.select(number, present === null ? rows : rows.filter((row) => hasValue(present, row)), false)
+  }
+  const share = allowedOf(sampleOf(count)).length / SAMPLE_ROWS
   if (share === 0) return null
   const size = Math.ceil(proposalSize(request, share))
-  const fullCost = scanCost(segment, share * segment.count, field) + FILTER_ROW_COST * segment.count
+  const fullCost = scanCost(segment, share * count, field) + FILTER_ROW_COST * count
   if (proposer.costOf(size, field.dimension) > fullCost) return null
   return (vector) => {
-    request.checkCancelled?.()
     const proposal = proposer.propose(number, field, metric, vector, size)
-    if (proposal === null || proposal.covered < segment.count * (1 - UNINDEXED_SHARE_MAX)) return null
+    if (proposal === null || proposal.covered < count * (1 - UNINDEXED_SHARE_MAX)) return null
     const { rows: proposed, covered, skipped = new Uint32Array() } = proposal
     const candidates = allowedOf(proposed).subarray(0, rescoredCount(request))
     if (candidates.length < limit) return null
-    if (covered === segment.count && skipped.length === 0)
+    if (covered === count && skipped.length === 0)
       return table.nearestAmong(candidates, metric, vector, limit, null, compareRows)
-    const rows = new Uint32Array(candidates.length + skipped.length + segment.count - covered)
+    const rows = new Uint32Array(candidates.length + skipped.length + count - covered)
     rows.set(candidates)
     rows.set(skipped, candidates.length)
-    for (let row = covered; row < segment.count; row++) rows[rows.length - segment.count + row] = row
+    for (let row = covered; row < count; row++) rows[rows.length - count + row] = row
     return table.nearestAmong(allowedOf(rows), metric, vector, limit, null, compareRows)
   }
 }

@@ -5,6 +5,7 @@ import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Filter } from '../filter/plan.ts'
 import { DataType } from '../schema.ts'
+import { finish } from '../task.ts'
 import type { Proposer } from './search-segment.ts'
 import { ShardView } from './shard-view.ts'
 
@@ -52,9 +53,11 @@ function search(
     },
   }
   const query = { field: PLACE, metric: 'L2', queries: new Uint8Array(4), queryCount: 1 } as const
-  const { scores } = createView().search(
-    { ...query, filter, partitions: null, limit: 3, expansion: 16, bounds: null, fields: [] },
-    proposer,
+  const { scores } = finish(
+    createView().search(
+      { ...query, filter, partitions: null, limit: 3, expansion: 16, bounds: null, fields: [] },
+      proposer,
+    ),
   )
   return { hits: Array.from(scores, Math.sqrt), sizes }
 }
@@ -103,9 +106,12 @@ test('a sampled search, which filters only the index candidates, returns the sam
   } as const
   const testsAllRows = (filter: Filter | null, partitions: ReadonlySet<number> | null = null): boolean => {
     const before = visible.mock.callCount()
-    const hits = view.search({ ...query, filter, partitions }, proposer)
+    const hits = finish(view.search({ ...query, filter, partitions }, proposer))
     const isAll = visible.mock.callCount() > before
-    assert.deepEqual(hits, view.search({ ...query, filter: filter && { ...filter }, partitions }, null))
+    assert.deepEqual(
+      hits,
+      finish(view.search({ ...query, filter: filter && { ...filter }, partitions }, null)),
+    )
     return isAll
   }
   assert.equal(testsAllRows(filterOf('id % 3 == 0')), false)
@@ -118,10 +124,10 @@ test('a sampled search, which filters only the index candidates, returns the sam
 test('a repeated filter sees later inserts and deletions', () => {
   const view = createView()
   const choice = { filter: filterOf('id % 2 == 0'), partitions: null }
-  assert.equal(view.count(choice), ROWS / 2)
+  assert.equal(finish(view.count(choice)), ROWS / 2)
   insert(view, ROWS, ROWS + 2_001)
-  assert.equal(view.count(choice), ROWS / 2 + 1_001)
+  assert.equal(finish(view.count(choice)), ROWS / 2 + 1_001)
   const rows = { count: 3, columns: new Map([[KEY.id, makeColumn(KEY, [0n, 1n, 7_000n])]]) }
   view.apply({ sequence: 2 * ROWS, time: 1n, batch: { kind: 'deletion', rows } })
-  assert.equal(view.count(choice), ROWS / 2 + 999)
+  assert.equal(finish(view.count(choice)), ROWS / 2 + 999)
 })

@@ -12,6 +12,7 @@ import { isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { VectorTable } from '../distance/vector-table.ts'
 import { type Field, vectorBytes } from '../schema.ts'
+import type { Task } from '../task.ts'
 import type { Bm25Parameters, TermStatistics } from '../text/bm25.ts'
 import type { Choice } from './choice.ts'
 import type { Segment } from './segment.ts'
@@ -31,7 +32,7 @@ export type SearchRequest = Choice & {
   readonly bounds: Bounds | null
   /** The output fields. */
   readonly fields: readonly Field[]
-  /** `allowedIn` for each segment, if it has already been evaluated. */
+  /** `SearchedSegment.allowed` for each segment, if it has already been evaluated. */
   readonly allowed?: readonly (Uint8Array | null)[] | undefined
 }
 
@@ -105,38 +106,59 @@ const ROW_COST = 20
 const READ_COST = 10_000
 const CHECKSUM_COST = 500
 const BYTE_COST = 0.5
+/** The vector bytes that a scan scores per step. */
+const STEP_BYTES = 16 * 1024 * 1024
+/** Each step ranks its rows separately, which is cheap only if they far outnumber the hits. */
+const STEP_ROWS_PER_HIT_MIN = 64
 
 const NOTHING: Hits = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
 export type SearchedSegment = {
   readonly segment: Segment
   readonly number: number
+  /** The number of rows in the read's snapshot. */
+  readonly count: number
+  /** The rows that may be returned, ascending, if a scalar index has listed them. `allowed` is then unused. */
+  readonly listed: Uint32Array | null
+  /** Records rows that the search reads. `isScan`: they are all rows of the segment. */
+  readonly examine: (rowCount: number, isScan: boolean) => void
   /** Rows that may be returned; null: all. */
   readonly allowed: Uint8Array | null
   /** Breaks ties between equal scores: the lower primary key comes first. */
   readonly compareRows: RowOrder
 }
 
-export function searchSegment(
+export function* searchSegment(
   searched: SearchedSegment,
   vector: Uint8Array,
   request: SearchRequest,
   proposer: Proposer | null,
-): Hits {
-  request.checkCancelled?.()
-  const { segment, allowed, compareRows } = searched
+): Task<Hits> {
+  const { segment, listed, allowed, compareRows } = searched
   const { field, metric, limit, bounds, checkCancelled } = request
   const table = segment.vectorsOf(field.id)?.table
   if (table === undefined) return NOTHING
   // A range search can match any number of rows, so it always scans.
-  const indexed =
-    bounds !== null || proposer === null ? null : searchIndex(table, searched, vector, request, proposer)
-  if (indexed === null)
-    return table.nearest(metric, vector, limit, allowed, bounds, compareRows, 0, checkCancelled)
-  const { near, covered } = indexed
-  if (covered === segment.count) return near
-  const late = table.nearest(metric, vector, limit, allowed, null, compareRows, covered, checkCancelled)
-  return mergeTwo(near, late, metric, limit, compareRows)
+  const isExact = listed !== null || bounds !== null || proposer === null
+  const indexed = isExact ? null : searchIndex(table, searched, vector, request, proposer)
+  const first = indexed?.covered ?? 0
+  const end = listed?.length ?? searched.count
+  searched.examine(end - first, indexed === null)
+  const stepRows = Math.max(
+    Math.ceil(STEP_BYTES / (vectorBytes(field) + ROW_COST)),
+    STEP_ROWS_PER_HIT_MIN * limit,
+  )
+  let hits = indexed?.near ?? NOTHING
+  for (let from = first; from < end; from += stepRows) {
+    if (from > first) yield
+    const to = Math.min(end, from + stepRows)
+    const more =
+      listed === null
+        ? table.nearest(metric, vector, limit, allowed, bounds, compareRows, from, checkCancelled, to)
+        : table.nearestAmong(listed.subarray(from, to), metric, vector, limit, null, compareRows, bounds)
+    hits = hits === NOTHING ? more : mergeTwo(hits, more, metric, limit, compareRows)
+  }
+  return hits
 }
 
 /**
@@ -145,19 +167,21 @@ export function searchSegment(
  */
 function searchIndex(
   table: VectorTable,
-  { segment, number, allowed, compareRows }: SearchedSegment,
+  searched: SearchedSegment,
   vector: Uint8Array,
   request: SearchRequest,
   proposer: Proposer,
 ): { readonly near: Hits; readonly covered: number } | null {
   const { field, metric, limit } = request
-  let { size, budget } = planLookup(segment, allowed, request)
+  const { number, allowed, compareRows } = searched
+  let { size, budget } = planLookup(searched, request)
   for (;;) {
     const count = Math.ceil(size)
     budget -= proposer.costOf(count, field.dimension)
     const proposal = budget < 0 ? null : proposer.propose(number, field, metric, vector, count)
     if (proposal === null) return null
     const { rows, covered, skipped } = proposal
+    searched.examine(rows.length + (skipped?.length ?? 0), false)
     const best = firstAllowed(rows, allowed, rescoredCount(request))
     const near = table.nearestAmong(best, metric, vector, limit, null, compareRows)
     if (near.rows.length >= Math.min(limit, covered)) {
@@ -200,14 +224,13 @@ function firstAllowed(rows: Uint32Array, allowed: Uint8Array | null, countMax: n
  * a search costs at most two scans.
  */
 function planLookup(
-  segment: Segment,
-  allowed: Uint8Array | null,
+  { segment, count, allowed }: SearchedSegment,
   request: SearchRequest,
 ): { readonly size: number; readonly budget: number } {
-  const allowedCount = allowed === null ? segment.count : countBits(allowed, segment.count)
+  const allowedCount = allowed === null ? count : countBits(allowed, count)
   if (allowedCount === 0) return { size: 0, budget: -1 }
   return {
-    size: proposalSize(request, allowedCount / segment.count),
+    size: proposalSize(request, allowedCount / count),
     budget: scanCost(segment, allowedCount, request.field),
   }
 }
@@ -236,18 +259,18 @@ export function scanCost(segment: Segment, rows: number, field: Field): number {
 
 /** The index lookups with which `searchSegment` will begin, one for each query. None if it will scan. */
 export function firstLookups(
-  { segment, number, allowed }: Omit<SearchedSegment, 'compareRows'>,
+  searched: SearchedSegment,
   request: SearchRequest,
   proposer: Proposer,
 ): Lookup[] {
   const { field, metric, queries, queryCount } = request
-  const { size, budget } = planLookup(segment, allowed, request)
+  const { size, budget } = planLookup(searched, request)
   const count = Math.ceil(size)
   if (budget < proposer.costOf(count, field.dimension)) return []
   const width = queries.length / queryCount
   return Array.from({ length: queryCount }, (_, query) => {
     const vector = queries.subarray(query * width, (query + 1) * width)
-    return { segment: number, field, metric, vector, count }
+    return { segment: searched.number, field, metric, vector, count }
   })
 }
 

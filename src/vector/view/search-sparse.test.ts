@@ -8,6 +8,7 @@ import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { RecordBatch } from '../record-batch.ts'
 import { DataType, type Schema } from '../schema.ts'
+import { finish } from '../task.ts'
 import { ShardView } from './shard-view.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -59,19 +60,21 @@ function checkSearch(
   limit: number,
   from: number,
 ): void {
-  const { rows, scores } = view.search({
-    filter: from === 0 ? null : compileFilter(`id >= ${from}`, SCHEMA),
-    partitions: null,
-    field: TERMS,
-    metric: 'BM25',
-    queries: Buffer.from(query),
-    queryCount: 1,
-    sparse: { offsets: [0, query.length], bm25: { k1: 1.2, b: 0.75, input: TEXT, statistics: null } },
-    limit,
-    expansion: 0,
-    bounds: null,
-    fields: [],
-  })
+  const { rows, scores } = finish(
+    view.search({
+      filter: from === 0 ? null : compileFilter(`id >= ${from}`, SCHEMA),
+      partitions: null,
+      field: TERMS,
+      metric: 'BM25',
+      queries: Buffer.from(query),
+      queryCount: 1,
+      sparse: { offsets: [0, query.length], bm25: { k1: 1.2, b: 0.75, input: TEXT, statistics: null } },
+      limit,
+      expansion: 0,
+      bounds: null,
+      fields: [],
+    }),
+  )
   const keys = rows.columns.get(KEY.id)
   assert(keys?.kind === 'longs')
   const expected = new Map([...bm25Scores(texts, query)].filter(([key]) => key >= from))
@@ -90,7 +93,7 @@ test('BM25 and text filters agree with a direct computation through upserts, del
         else texts.set(key, text)
       for (const from of [0, 40]) checkSearch(view, texts, query, limit, from)
       const count = (filter: string): number =>
-        view.count({ filter: compileFilter(filter, SCHEMA), partitions: null })
+        finish(view.count({ filter: compileFilter(filter, SCHEMA), partitions: null }))
       assert.equal(count(`text_match(text, "${query}")`), bm25Scores(texts, query).size)
       assert.equal(
         count(`phrase_match(text, "${query}")`),
@@ -108,7 +111,9 @@ test('a text field is indexed even if its schema change arrives after its rows',
   view.apply({ sequence: 2, time: 2n, batch: batchOf(rows.slice(0, 3), true) })
   view.changeSchema(SCHEMA)
   assert.equal(
-    view.count({ filter: compileFilter('phrase_match(text, "common w1")', SCHEMA), partitions: null }),
+    finish(
+      view.count({ filter: compileFilter('phrase_match(text, "common w1")', SCHEMA), partitions: null }),
+    ),
     1_666,
   )
   for (const deleted of [4, 5]) {

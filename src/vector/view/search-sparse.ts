@@ -11,33 +11,41 @@ import {
   type TextColumn,
   textAt,
 } from '../text/inverted-index.ts'
+import { type Postings, postingsAmong, postingsBelow } from '../text/posting-lists.ts'
 import { type QueryTerm, rankPostings, type TermQuery } from '../text/rank-postings.ts'
 import type { SearchedSegment, SearchRequest, SparseSearch } from './search-segment.ts'
 import type { Segment } from './segment.ts'
 
 type SparseQueries = Pick<SearchRequest, 'queries'> & { readonly sparse: SparseSearch }
 
-/** Returns a function that finds the hits of one query in each segment. */
+/**
+ * Returns a function that finds the hits of one query in one segment. Call this in the read's first step, because its snapshot
+ * does not include the term statistics.
+ */
 export function sparseSearcher(
-  searched: readonly SearchedSegment[],
+  segments: readonly Segment[],
   request: SearchRequest,
   sparse: SparseSearch,
-): (query: number) => readonly Hits[] {
-  const { limit, bounds, checkCancelled } = request
-  const segments = searched.map(({ segment }) => segment)
+): (searched: SearchedSegment, query: number, limit: number) => Hits {
+  const { bounds, checkCancelled } = request
   const indexes = indexesOf(segments, sparse.bm25?.input ?? request.field)
   const queryAt = termQueries(columnOf({ queries: request.queries, sparse }), sparse.bm25, indexes)
-  return (number) => {
-    const query = queryAt(number)
-    return searched.map(({ allowed, compareRows }, at) =>
-      rankPostings(indexes[at] as InvertedIndex, query, {
-        limit,
-        bounds,
-        allowed,
-        compareRows,
-        checkCancelled,
-      }),
-    )
+  const queries = Array.from({ length: request.queryCount }, (_, query) => queryAt(query))
+  return ({ number, count, listed, allowed, compareRows, examine }, query, limit) => {
+    const index = indexes[number] as InvertedIndex
+    const postingsOf = (term: string): Postings => {
+      const all = index.postingsOf(term)
+      examine(all.rows.length, false)
+      return listed === null ? postingsBelow(all, count) : postingsAmong(all, listed)
+    }
+    return rankPostings(index, queries[query] as TermQuery, {
+      limit,
+      bounds,
+      allowed,
+      postingsOf,
+      compareRows,
+      checkCancelled,
+    })
   }
 }
 

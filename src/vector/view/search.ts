@@ -4,21 +4,28 @@
  * scanned.
  */
 
-import assert from 'node:assert/strict'
-import { intersect } from '../bitmap.ts'
+import { hasBit, intersect } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import { type Hits, isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { Field } from '../schema.ts'
-import { chosenBits } from './choice.ts'
+import type { Task } from '../task.ts'
+import { bitsOfRows, type IndexLookup, lookupIn } from './index-lookup.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { bytesPerRow, checkResultSize } from './result-size.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
-import { planSampledSearch } from './search-sampled.ts'
+import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
-import { type Proposer, type SearchedSegment, searchSegment } from './search-segment.ts'
+import {
+  type Proposer,
+  proposalSize,
+  type SearchedSegment,
+  scanCost,
+  searchSegment,
+} from './search-segment.ts'
 import { sparseSearcher } from './search-sparse.ts'
-import type { Segment } from './segment.ts'
+import type { SegmentSnapshot } from './segment.ts'
+import type { ShardRead } from './shard-read.ts'
 
 /**
  * The hits of all queries, concatenated. Each query's hits are best first, with ties broken by the lower key.
@@ -32,74 +39,137 @@ export type SearchResult = {
 /** Row positions and their scores, best first. */
 type Found = { readonly places: Uint32Array; readonly scores: Float32Array }
 
-export function searchSegments(
-  segments: readonly Segment[],
-  keyField: Field,
+export function* searchSegments(
+  read: ShardRead,
   request: SearchRequest,
   proposer: Proposer | null,
-): SearchResult {
-  const { queries, queryCount } = request
-  const keys = segments.map((segment) => keysIn(segment, keyField))
-  const searched = segments.map((segment, number): SearchedSegment => {
-    const own = keys[number] as Column
-    const compareRows: RowOrder = (left, right) => compareKeys(own, left, right)
-    return new LazySegment(segment, number, compareRows, request)
-  })
-  const sampled = searched.map(({ segment, number, compareRows }) =>
-    proposer === null || request.allowed !== undefined
-      ? null
-      : planSampledSearch(segment, number, compareRows, request, proposer),
-  )
-  const width = queries.length / queryCount
-  const searchSparse = request.sparse === undefined ? null : sparseSearcher(searched, request, request.sparse)
-  const found: Found[] = []
-  const rowBytes = bytesPerRow(segments, [keyField, ...request.fields])
-  let total = 0
-  for (let query = 0; query < queryCount; query++) {
-    const vector = queries.subarray(query * width, (query + 1) * width)
-    const hits =
-      searchSparse?.(query) ??
-      searched.map((one) => sampled[one.number]?.(vector) ?? searchSegment(one, vector, request, proposer))
-    const best = merge(hits, keys, request)
-    total += best.places.length
-    checkResultSize(total, rowBytes)
-    found.push(best)
-  }
-  return resultOf(segments, keyField, found, request)
+): Task<SearchResult> {
+  const { counts, scores, rows } = yield* new ShardSearch(read, request, proposer).run(request)
+  return { counts, scores, rows }
 }
 
-/** Evaluates the filter on first use, because a sampled search does not need the bitmap. */
-class LazySegment implements SearchedSegment {
-  readonly segment: Segment
-  readonly number: number
-  readonly compareRows: RowOrder
+/** Finds each segment's allowed rows at most once, for all queries and for repeated runs with other limits. */
+export class ShardSearch {
+  readonly #read: ShardRead
   readonly #request: SearchRequest
-  #allowed: Uint8Array | null | undefined
+  readonly #proposer: Proposer | null
+  readonly #keys: readonly Column[]
+  readonly #searchSparse: ReturnType<typeof sparseSearcher> | null
+  readonly #searched: (SearchedSegment | undefined)[] = []
+  #lookup: IndexLookup | null | undefined
 
-  constructor(segment: Segment, number: number, compareRows: RowOrder, request: SearchRequest) {
-    this.segment = segment
-    this.number = number
-    this.compareRows = compareRows
+  /** Call in the read's first step. */
+  constructor(read: ShardRead, request: SearchRequest, proposer: Proposer | null) {
+    const { sparse } = request
+    this.#read = read
     this.#request = request
-    this.#allowed = request.allowed?.[number]
+    this.#proposer =
+      proposer === null || sparse !== undefined ? null : withinSnapshots(proposer, read.snapshots)
+    this.#keys = read.segments.map((segment) => segment.columnOf(read.keyField.id))
+    this.#searchSparse = sparse === undefined ? null : sparseSearcher(read.segments, request, sparse)
+    if (read.path === null || request.allowed !== undefined) this.#lookup = null
   }
 
-  get allowed(): Uint8Array | null {
-    if (this.#allowed === undefined) this.#allowed = allowedIn(this.segment, this.#request)
-    return this.#allowed
+  /** `request` may differ from the constructor's in its limit and output fields. */
+  *run(request: SearchRequest): Task<SearchResult & Found> {
+    const { segments, keyField } = this.#read
+    const { queries, queryCount } = request
+    if (this.#lookup === undefined) this.#lookup = yield* this.#read.selectiveLookup()
+    const sampled = segments.map((_, number) => this.#planSampled(number, request))
+    const width = queries.length / queryCount
+    const found: Found[] = []
+    const rowBytes = bytesPerRow(segments, [keyField, ...request.fields])
+    let total = 0
+    for (let query = 0; query < queryCount; query++) {
+      const vector = queries.subarray(query * width, (query + 1) * width)
+      const hits: Hits[] = []
+      for (let number = 0; number < segments.length; number++) {
+        if (query + number > 0) yield
+        hits.push(
+          sampled[number]?.(vector) ??
+            this.#searchSparse?.(yield* this.segment(number), query, request.limit) ??
+            (yield* searchSegment(yield* this.segment(number), vector, request, this.#proposer)),
+        )
+      }
+      const best = merge(hits, this.#keys, request)
+      total += best.places.length
+      checkResultSize(total, rowBytes)
+      found.push(best)
+    }
+    return resultOf(this.#read, found, request.fields)
+  }
+
+  /** Evaluates the filter on first use, because a sampled search does not need its result. */
+  *segment(number: number): Task<SearchedSegment> {
+    const known = this.#searched[number]
+    if (known !== undefined) return known
+    const read = this.#read
+    if (this.#lookup === undefined) this.#lookup = yield* read.selectiveLookup()
+    const snapshot = read.snapshots[number] as SegmentSnapshot
+    const { segment, count } = snapshot
+    const present = segment.vectorsOf(this.#request.field.id)?.present ?? null
+    let listed: Uint32Array | null = null
+    let allowed = this.#request.allowed?.[number] ?? null
+    if (this.#lookup !== null && this.#isListed(number)) {
+      listed = yield* read.listRows(this.#lookup, number)
+      if (present !== null) listed = listed.filter((row) => hasBit(present, row))
+    } else if (this.#request.allowed === undefined) {
+      const chosen = yield* this.#chosenBits(snapshot, number)
+      allowed = present === null || chosen === null ? (chosen ?? present) : intersect(chosen, present, count)
+    }
+    const examine = (rowCount: number, isScan: boolean): void => {
+      // The rows of a restricted search were counted when they were chosen.
+      if (!read.isUnrestricted(snapshot)) return
+      read.trace.rowsExamined += rowCount
+      read.trace.hasScanned ||= isScan
+    }
+    const searched = { segment, number, count, listed, allowed, compareRows: this.#orderOf(number), examine }
+    this.#searched[number] = searched
+    return searched
+  }
+
+  *#chosenBits({ segment, count }: SegmentSnapshot, number: number): Task<Uint8Array | null> {
+    const { filter } = this.#request
+    const lookup = this.#lookup ?? null
+    // A scan caches its result, which costs a repeated filter less than listing many rows each time.
+    if (lookup === null || filter === null || segment.isRepeated(filter))
+      return yield* this.#read.scan(number)
+    segment.countUse(filter)
+    return bitsOfRows(yield* this.#read.listRows(lookup, number), count)
+  }
+
+  /** Whether scoring the rows of the scalar lookup costs less than finding enough of them through the vector index. */
+  #isListed(number: number): boolean {
+    const [lookup, request] = [this.#lookup ?? null, this.#request]
+    if (lookup === null) return false
+    const { segment, count } = this.#read.snapshots[number] as SegmentSnapshot
+    const rows = Math.min(count, lookupIn(lookup, number).count)
+    if (rows === 0 || this.#proposer === null || request.bounds !== null) return true
+    const size = Math.ceil(proposalSize(request, rows / count))
+    return scanCost(segment, rows, request.field) < this.#proposer.costOf(size, request.field.dimension)
+  }
+
+  #planSampled(number: number, request: SearchRequest): SampledSearch | null {
+    if (this.#proposer === null || request.allowed !== undefined || this.#isListed(number)) return null
+    return planSampledSearch(this.#read, number, this.#orderOf(number), request, this.#proposer)
+  }
+
+  #orderOf(number: number): RowOrder {
+    const keys = this.#keys[number] as Column
+    return (left, right) => compareKeys(keys, left, right)
   }
 }
 
-function keysIn(segment: Segment, { id }: Field): Column {
-  return segment.rowsWith([id]).columns.get(id) ?? assert.fail('the segment lacks the primary key')
-}
-
-/** A bitmap of the rows that a search may return; null if it may return all. */
-export function allowedIn(segment: Segment, request: SearchRequest): Uint8Array | null {
-  const chosen = chosenBits(segment, request)
-  const present = segment.vectorsOf(request.field.id)?.present ?? null
-  if (present === null || chosen === null) return chosen ?? present
-  return intersect(chosen, present, segment.count)
+/** Ignores a vector index that was renumbered by a compaction, or extended past the snapshot, while the read was suspended. */
+function withinSnapshots(proposer: Proposer, snapshots: readonly SegmentSnapshot[]): Proposer {
+  return {
+    costOf: proposer.costOf,
+    propose: (number, field, metric, vector, size) => {
+      const { segment, count } = snapshots[number] as SegmentSnapshot
+      const proposal = segment.isFreed ? null : proposer.propose(number, field, metric, vector, size)
+      return proposal !== null && proposal.covered <= count ? proposal : null
+    },
+  }
 }
 
 function merge(hits: readonly Hits[], keys: readonly Column[], { metric, limit }: SearchRequest): Found {
@@ -122,11 +192,10 @@ function merge(hits: readonly Hits[], keys: readonly Column[], { metric, limit }
 }
 
 function resultOf(
-  segments: readonly Segment[],
-  keyField: Field,
+  { segments, keyField }: ShardRead,
   found: readonly Found[],
-  { fields }: SearchRequest,
-): SearchResult {
+  fields: readonly Field[],
+): SearchResult & Found {
   const total = found.reduce((sum, { places }) => sum + places.length, 0)
   const places = new Uint32Array(total)
   const scores = new Float32Array(total)
@@ -140,6 +209,7 @@ function resultOf(
   return {
     counts,
     scores,
+    places,
     rows: gatherPlaces(segments, [keyField, ...fields.filter(({ id }) => id !== keyField.id)], places),
   }
 }

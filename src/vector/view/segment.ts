@@ -11,13 +11,15 @@ import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
-import { evaluateFilter, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
+import { evaluateFilter, evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
 import type { Filter } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../record-batch.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
+import type { Task } from '../task.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
+import type { Choice } from './choice.ts'
 
 /** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20
@@ -39,6 +41,16 @@ const UNCACHED_USES_MAX = 8
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
 
 type EarlyColumn = { readonly first: number; readonly column: Column }
+
+/** A segment's rows at one moment. Their values never change, so it needs only their number and liveness. */
+export type SegmentSnapshot = {
+  readonly segment: Segment
+  readonly count: number
+  readonly aliveCount: number
+  /** The bits from `count` on are undefined. */
+  readonly alive: Uint8Array
+  readonly oldestSeconds: number
+}
 
 export class Segment {
   readonly #arena: VectorArena
@@ -63,6 +75,9 @@ export class Segment {
   #filterResults = new WeakMap<Filter, FilterResult>()
   #filterResultCount = 0
   #uncachedUses = new WeakMap<Filter, number>()
+  /** The open snapshots, oldest first. */
+  readonly #snapshots: SegmentSnapshot[] = []
+  #isFreed = false
 
   constructor(arena: VectorArena, schema: Schema, storage: VectorStorage | null = null) {
     this.#arena = arena
@@ -148,9 +163,38 @@ export class Segment {
     this.#updateIndexes({ fields })
   }
 
+  /** Keeps the current rows readable until `closeSnapshot`, even if they are deleted or the segment is freed. */
+  openSnapshot(): SegmentSnapshot {
+    const snapshot = this.#current
+    this.#snapshots.push(snapshot)
+    return snapshot
+  }
+
+  closeSnapshot(snapshot: SegmentSnapshot): void {
+    const at = this.#snapshots.indexOf(snapshot)
+    assert(at >= 0, 'the snapshot is not open')
+    this.#snapshots.splice(at, 1)
+    if (this.#isFreed) this.free()
+  }
+
+  get oldestSnapshot(): SegmentSnapshot {
+    return this.#snapshots[0] ?? this.#current
+  }
+
+  get #current(): SegmentSnapshot {
+    const { count, aliveCount, oldestSeconds } = this
+    return { segment: this, count, aliveCount, alive: this.#alive, oldestSeconds }
+  }
+
+  /** The segment was compacted or its view closed. Only open snapshots may still read it. */
+  get isFreed(): boolean {
+    return this.#isFreed
+  }
+
   /** Marks a live row as dead. */
   kill(row: number): void {
     assert(hasValue(this.#alive, row), 'the row is already dead')
+    if (this.#snapshots.at(-1)?.alive === this.#alive) this.#alive = this.#alive.slice()
     clearBit(this.#alive, row)
     this.#aliveCount -= 1
     for (const index of this.#indexes.values()) index.delete(row)
@@ -213,16 +257,21 @@ export class Segment {
    * A bitmap of the live rows that are in `partitions` (null: any) and were written at or after
    * `sinceSeconds`. Null if that is every row.
    */
-  visible(partitions: ReadonlySet<number> | null, sinceSeconds = 0): Uint8Array | null {
-    const alive = this.#aliveCount === this.#count ? null : this.#alive
-    const isNoneExpired = this.oldestSeconds >= sinceSeconds
+  visible(
+    partitions: ReadonlySet<number> | null,
+    sinceSeconds = 0,
+    snapshot: SegmentSnapshot = this.#current,
+  ): Uint8Array | null {
+    const { count } = snapshot
+    const alive = snapshot.aliveCount === count ? null : snapshot.alive
+    const isNoneExpired = snapshot.oldestSeconds >= sinceSeconds
     if (partitions === null && isNoneExpired) return alive
-    const inside = new Uint8Array(Math.ceil(this.#count / 8))
+    const inside = new Uint8Array(Math.ceil(count / 8))
     let found = 0
     // Rows of one partition come in runs, so one lookup serves many.
     let partition = -1
     let isInside = true
-    for (let row = 0; row < this.#count; row++) {
+    for (let row = 0; row < count; row++) {
       if (this.#partitions[row] !== partition) {
         partition = this.#partitions[row] as number
         isInside = partitions?.has(partition) ?? true
@@ -232,37 +281,44 @@ export class Segment {
       inside[row >>> 3] = (inside[row >>> 3] as number) | (1 << (row & 7))
       found += 1
     }
-    if (found === this.#count) return alive
-    return alive === null ? inside : intersect(inside, alive, this.#count)
+    if (found === count) return alive
+    return alive === null ? inside : intersect(inside, alive, count)
   }
 
   /**
-   * The rows that pass `filter`; the bits of dead rows are undefined. Rows never change, so the result is cached and a repeated
-   * filter is evaluated only on new rows. The caller must not modify the bitmap.
+   * The rows that pass `filter`, among at least the first `count`; the bits of dead rows are undefined.
+   * Rows never change, so the result is cached and a repeated filter is evaluated only on new rows.
+   * The caller must not modify the bitmap.
    */
-  passing(filter: Filter, checkCancelled?: () => void): Uint8Array {
+  *passing(filter: Filter, count: number): Task<Uint8Array> {
     const earlier = this.#filterResults.get(filter)
-    if (earlier?.count === this.#count) return earlier.bitmap
-    const bitmap = evaluateFilter(filter, this.rowsWith(fieldsOf(filter)), checkCancelled, earlier)
+    if (earlier !== undefined && earlier.count >= count) return earlier.bitmap
+    const rows = this.rowsWith(fieldsOf(filter))
+    const bitmap = yield* evaluateInSteps(filter, rows, earlier)
     if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
       this.#filterResults = new WeakMap()
       this.#uncachedUses = new WeakMap()
       this.#filterResultCount = 1
     }
-    this.#filterResults.set(filter, { bitmap, count: this.#count })
+    this.#filterResults.set(filter, { bitmap, count: rows.count })
     return bitmap
   }
 
-  /**
-   * True if `filter` should be evaluated through `select`: `select` supports it, its result is not cached, and it has not
-   * been used often enough to be cached.
-   */
+  resultOf(filter: Filter): FilterResult | undefined {
+    return this.#filterResults.get(filter)
+  }
+
+  /** Whether the filter's result is cached, or the filter has been used often enough to cache it. */
+  isRepeated(filter: Filter): boolean {
+    return this.#filterResults.has(filter) || (this.#uncachedUses.get(filter) ?? 0) >= UNCACHED_USES_MAX
+  }
+
+  /** Whether a search should test `filter` through `select`. Inverted indexes and null bitmaps are cheap to read whole. */
   prefersSelecting(filter: Filter): boolean {
-    if (this.#filterResults.has(filter)) return false
-    // `select` cannot evaluate filters on indexed fields, because an inverted index identifies rows only by their numbers in the
-    // segment.
-    if (fieldsOf(filter).some((id) => this.#indexes.has(id) || !this.#scalars.has(id))) return false
-    return (this.#uncachedUses.get(filter) ?? 0) < UNCACHED_USES_MAX
+    return (
+      !this.isRepeated(filter) &&
+      fieldsOf(filter).every((id) => this.#scalars.has(id) && !this.#indexes.has(id))
+    )
   }
 
   /** Records that a search is using `filter` through `select`. */
@@ -271,25 +327,20 @@ export class Segment {
   }
 
   /** Those of `rows` that are visible and pass the filter, in the same order. Reads no other row. */
-  select(
-    rows: Uint32Array,
-    choice: {
-      readonly filter: Filter | null
-      readonly partitions: ReadonlySet<number> | null
-      readonly sinceSeconds?: number
-    },
-  ): Uint32Array {
+  select(rows: Uint32Array, choice: Choice, { alive }: SegmentSnapshot): Uint32Array {
     const { filter, partitions, sinceSeconds = 0 } = choice
     const columns = new Map<number, Column>()
     for (const [id, column] of this.rowsWith(filter?.fields ?? []).columns)
       columns.set(id, gatherColumn(column, rows))
-    const passing = filter === null ? null : evaluateFilter(filter, { count: rows.length, columns })
+    const passing =
+      filter === null
+        ? null
+        : evaluateFilter(filter, { count: rows.length, columns, indexes: this.#indexes, numbers: rows })
     const selected = new Uint32Array(rows.length)
     let count = 0
     for (let at = 0; at < rows.length; at++) {
       const row = rows[at] as number
-      if (!hasValue(passing, at) || !hasValue(this.#alive, row) || this.secondsOf(row) < sinceSeconds)
-        continue
+      if (!hasValue(passing, at) || !hasValue(alive, row) || this.secondsOf(row) < sinceSeconds) continue
       if (partitions === null || partitions.has(this.partitionOf(row))) selected[count++] = row
     }
     return selected.subarray(0, count)
@@ -298,9 +349,12 @@ export class Segment {
   /** The columns that a filter evaluates. */
   rowsWith(fields: readonly number[]): IndexedRows {
     const columns = new Map<number, Column>()
-    for (const field of fields)
-      columns.set(field, this.#scalars.get(field)?.column ?? this.#presenceOf(field))
+    for (const field of fields) columns.set(field, this.columnOf(field))
     return { count: this.#count, columns, indexes: this.#indexes }
+  }
+
+  columnOf(field: number): Column {
+    return this.#scalars.get(field)?.column ?? this.#presenceOf(field)
   }
 
   /** A filter can only test a dense vector for null, so this column has no values. */
@@ -339,7 +393,10 @@ export class Segment {
     for (const { table } of this.#vectors.values()) table.spill()
   }
 
+  /** Takes effect when the last snapshot closes. */
   free(): void {
+    this.#isFreed = true
+    if (this.#snapshots.length > 0) return
     for (const { table } of this.#vectors.values()) table.free()
     this.#vectors.clear()
     this.#scalars.clear()

@@ -8,6 +8,7 @@ import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { RecordBatch } from '../record-batch.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
+import { finish } from '../task.ts'
 import { ShardView } from './shard-view.ts'
 
 const NUMBER = makeField(101, 'number', DataType.int32)
@@ -113,17 +114,17 @@ function checkAll(view: ShardView, schema: Schema, table: ReadonlyMap<bigint | s
   const filter = compileFilter('number >= 2', schema)
   const partitions = new Set([1, 2])
   const chosen = rows.filter(({ number, partition }) => number >= 2 && partitions.has(partition))
-  assert.equal(view.count({ filter, partitions }), chosen.length)
+  assert.equal(finish(view.count({ filter, partitions })), chosen.length)
   const placeless = compileFilter('place is null', schema)
   assert.equal(
-    view.count({ filter: placeless, partitions: null }),
+    finish(view.count({ filter: placeless, partitions: null })),
     rows.filter(({ place }) => place === null).length,
   )
   for (const [choice, expected] of [
     [EVERYWHERE, rows],
     [{ filter, partitions }, chosen],
   ] as const) {
-    const found = tableOf(view.query({ ...choice, fields: schema.fields, limit: 4 }))
+    const found = tableOf(finish(view.query({ ...choice, fields: schema.fields, limit: 4 })))
     assert.deepEqual(
       found[100],
       expected.slice(0, 4).map(({ id }) => id),
@@ -146,17 +147,19 @@ function checkSearch(
   rows: readonly Kept[],
 ): void {
   const queries = [bytesOf([1, 1]), bytesOf([4, 0])]
-  const result = view.search({
-    ...choice,
-    field: PLACE,
-    metric: 'L2',
-    queries: new Uint8Array(Buffer.concat(queries)),
-    queryCount: 2,
-    limit: 5,
-    expansion: 1,
-    bounds: null,
-    fields: [NUMBER],
-  })
+  const result = finish(
+    view.search({
+      ...choice,
+      field: PLACE,
+      metric: 'L2',
+      queries: new Uint8Array(Buffer.concat(queries)),
+      queryCount: 2,
+      limit: 5,
+      expansion: 1,
+      bounds: null,
+      fields: [NUMBER],
+    }),
+  )
   const found = tableOf(result.rows)
   let at = 0
   for (const [query, [x, y]] of [[1, 1] as const, [4, 0] as const].entries()) {
@@ -194,7 +197,7 @@ test('a filter on a field added after all rows sees them as null', () => {
   const schema = { fields: [key, makeField(101, 'young', DataType.int32, { isNullable: true })] }
   view.changeSchema(schema)
   const filter = compileFilter('young is null', schema)
-  assert.equal(view.count({ filter, partitions: null }), 2)
+  assert.equal(finish(view.count({ filter, partitions: null })), 2)
   view.free()
 })
 
@@ -218,7 +221,7 @@ test('rows that arrive before a schema change keep their values, and older rows 
   insert(4, [2n], late('newer'))
   view.changeSchema({ fields })
   insert(5, [5n], new Map())
-  const found = tableOf(view.query({ ...EVERYWHERE, fields, limit: 9 }))
+  const found = tableOf(finish(view.query({ ...EVERYWHERE, fields, limit: 9 })))
   const there = bytesOf([1, 2]).latin1Slice()
   assert.deepEqual(found[100], [1n, 2n, 3n, 4n, 5n])
   assert.deepEqual(found[101], ['none', 'newer', 'none', 'new', 'none'])
@@ -255,7 +258,7 @@ test('an oversized result is rejected before it is built', () => {
     expansion: 1,
     bounds: null,
   } as const
-  assert.throws(() => view.search({ ...search, fields }), tooLarge)
-  assert.equal(view.search({ ...search, fields: [key] }).rows.count, 2_050)
+  assert.throws(() => finish(view.search({ ...search, fields })), tooLarge)
+  assert.equal(finish(view.search({ ...search, fields: [key] })).rows.count, 2_050)
   view.free()
 })

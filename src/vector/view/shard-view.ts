@@ -2,36 +2,37 @@
  * The queryable in-memory state of a shard, built by applying its record batches in order
  * (docs/internals/formats/collections.md). It is derived state, rebuilt from the records at every start.
  *
- * Pure and synchronous. A query sees every batch applied before it, and no part of the next one.
+ * Pure and synchronous. A read sees every batch applied before its first step, and no part of a later one.
  */
 import assert from 'node:assert/strict'
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
 import { isCorruption } from '../../base/errors/errors.ts'
-import { setBits } from '../bitmap.ts'
+import { rowsOfBits, setBits } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
 import { type PlainBatch, plainBatches, type StoredBatch } from '../record-batch.ts'
 import { encodeRows } from '../rows-codec.ts'
+import {
+  LARGE_BUILD_ROWS,
+  type MemoryCheck,
+  ScalarIndex,
+  type ScalarIndexDefinition,
+} from '../scalar-index/scalar-index.ts'
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
-import { type Choice, choose, countChosen } from './choice.ts'
+import type { Task } from '../task.ts'
+import type { Choice } from './choice.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
-import { lowestKeys } from './key-order.ts'
+import { type QueryRequest, queryRows } from './query.ts'
 import { bytesPerRow, checkResultSize } from './result-size.ts'
-import { firstRows, type OrderKey, rowComparator, withKeyOrder } from './row-order.ts'
 import { RowOrigins } from './row-origins.ts'
 import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-places.ts'
 import { type SearchResult, searchSegments } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
 import { Segment } from './segment.ts'
-
-export type QueryRequest = Choice & {
-  /** The output fields. */
-  readonly fields: readonly Field[]
-  readonly limit: number
-}
+import { ShardRead } from './shard-read.ts'
 
 /** `kept` holds the row number that each row of `segment` had before compaction. */
 type CompactionListener = (number: number, segment: Segment, kept: Uint32Array) => void
@@ -58,6 +59,9 @@ export class ShardView {
   /** The sequences at which new segments must start during a reload, ascending. See `startSegmentsAt`. */
   #plannedStarts: readonly number[] = []
   readonly #storage: VectorStorage | null
+  readonly #hasMemoryFor: MemoryCheck
+  /** The first one orders the primary key. */
+  #scalarIndexes: readonly ScalarIndex[]
 
   /** With a null `storage`, all vectors stay in memory. */
   constructor(
@@ -65,6 +69,7 @@ export class ShardView {
     arena: VectorArena,
     deadRowsMin: number = DEAD_ROWS_MIN,
     storage: VectorStorage | null = null,
+    hasMemoryFor: MemoryCheck = () => true,
   ) {
     this.#storage = storage
     this.#schema = schema
@@ -72,6 +77,16 @@ export class ShardView {
     this.#arena = arena
     this.keyField = primaryKeyOf(schema)
     this.#keys = createKeyIndex(kindOfKeys(this.keyField))
+    this.#hasMemoryFor = hasMemoryFor
+    this.#scalarIndexes = [new ScalarIndex(this.keyField, [], hasMemoryFor)]
+  }
+
+  get schema(): Schema {
+    return this.#schema
+  }
+
+  get scalarIndexes(): readonly ScalarIndex[] {
+    return this.#scalarIndexes
   }
 
   /** The timestamp of the last applied batch. */
@@ -119,7 +134,9 @@ export class ShardView {
   }
 
   get memoryBytes(): number {
-    const own = this.#keys.memoryBytes + this.#origins.memoryBytes
+    let own = this.#keys.memoryBytes + this.#origins.memoryBytes
+    for (const index of this.#scalarIndexes)
+      for (const segment of this.#segments) own += index.memoryBytesOf(segment)
     return this.#segments.reduce((sum, { memoryBytes }) => sum + memoryBytes, own)
   }
 
@@ -168,6 +185,24 @@ export class ShardView {
     for (const segment of this.#segments) segment.addFields(schema)
   }
 
+  /** Replaces the declared scalar indexes. Those that remain keep their contents. */
+  declareIndexes(definitions: readonly ScalarIndexDefinition[]): void {
+    const declared = definitions.map(({ field, path }) => {
+      const indexed =
+        this.#schema.fields.find(({ id }) => id === field) ?? assert.fail('the indexed field is unknown')
+      const index = new ScalarIndex(indexed, path, this.#hasMemoryFor)
+      return this.#scalarIndexes.find((known) => known.serves(index.target)) ?? index
+    })
+    this.#scalarIndexes = [...this.#scalarIndexes.slice(0, 1), ...declared]
+  }
+
+  /** The declared indexes that lack so many rows that the next read would wait noticeably. */
+  get laggingIndexes(): readonly ScalarIndex[] {
+    return this.#scalarIndexes
+      .slice(1)
+      .filter((index) => this.#segments.some((segment) => index.pendingRowsOf(segment) >= LARGE_BUILD_ROWS))
+  }
+
   apply({ sequence, time, batch }: StoredBatch): void {
     assert(time >= this.#time, 'record batches must be applied in order')
     this.#time = time
@@ -183,25 +218,28 @@ export class ShardView {
     this.compactSegments()
   }
 
-  /** The rows with the lowest keys, ascending. */
-  query(request: QueryRequest): Rows {
-    const places = this.#placesOf(request)
-    checkResultSize(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
-    const { columns } = gatherPlaces(this.#segments, [this.keyField], places)
-    const lowest = lowestKeys(columns.get(this.keyField.id) as Column, request.limit)
-    const wanted = Uint32Array.from(lowest, (at) => places[at] as number)
-    return gatherPlaces(this.#segments, request.fields, wanted)
+  /** Runs `body` on a snapshot that the first step takes. */
+  *read<Result>(choice: Choice, body: (read: ShardRead) => Task<Result>): Task<Result> {
+    const read = new ShardRead(this, choice)
+    try {
+      return yield* body(read)
+    } finally {
+      read.close()
+    }
   }
 
-  /** The first rows in the order of `keys`, and then of their primary keys. */
-  queryInOrder(request: QueryRequest, keys: readonly OrderKey[]): Rows {
-    const places = this.#placesOf(request)
-    checkResultSize(Math.min(request.limit, places.length), bytesPerRow(this.#segments, request.fields))
-    const order = withKeyOrder(keys, this.keyField.id)
-    const fields = this.#schema.fields.filter(({ id }) => order.some(({ field }) => field === id))
-    const compare = rowComparator(gatherPlaces(this.#segments, fields, places), order)
-    const first = firstRows(places.length, request.limit, compare).map((at) => places[at] as number)
-    return gatherPlaces(this.#segments, request.fields, first)
+  query(request: QueryRequest): Task<Rows> {
+    return this.read(request, (read) => queryRows(read, request))
+  }
+
+  /** The positions of the rows with these keys, in their order. Omits absent keys. */
+  placesOf(keys: Column): Uint32Array {
+    const places: number[] = []
+    for (let row = 0; row < keys.length; row++) {
+      const place = this.#keys.get(keys, row)
+      if (place !== NO_ROW) places.push(place)
+    }
+    return new Uint32Array(places)
   }
 
   /** The partition of each key's row. Every key must have a row. */
@@ -215,9 +253,7 @@ export class ShardView {
 
   /** Returns rows in the order of `keys`, omitting keys that are absent or expired. */
   rowsWithKeys(keys: Column, fields: readonly Field[], sinceSeconds = 0): Rows {
-    const places = Uint32Array.from({ length: keys.length }, (_, row) => this.#keys.get(keys, row)).filter(
-      (place) => place !== NO_ROW && this.#secondsOf(place) >= sinceSeconds,
-    )
+    const places = this.placesOf(keys).filter((place) => this.#secondsOf(place) >= sinceSeconds)
     checkResultSize(places.length, bytesPerRow(this.#segments, fields))
     return gatherPlaces(this.#segments, fields, places)
   }
@@ -261,15 +297,15 @@ export class ShardView {
     return sha256Hex(bytesToBuffer(ofRecords + sha256Hex(keys))).slice(0, ofRecords.length)
   }
 
-  count(request: Choice): number {
-    return this.#segments.reduce((sum, segment) => sum + countChosen(segment, request), 0)
+  count(request: Choice): Task<number> {
+    return this.read(request, (read) => read.count())
   }
 
   /**
    * `proposer` gives access to the vector indexes. Every hit includes the primary key, even if not requested.
    */
-  search(request: SearchRequest, proposer: Proposer | null = null): SearchResult {
-    return searchSegments(this.#segments, this.keyField, request, proposer)
+  search(request: SearchRequest, proposer: Proposer | null = null): Task<SearchResult> {
+    return this.read(request, (read) => searchSegments(read, request, proposer))
   }
 
   free(): void {
@@ -278,15 +314,6 @@ export class ShardView {
 
   #secondsOf(place: number): number {
     return this.#segments[segmentOf(place)]?.secondsOf(rowOf(place)) ?? assert.fail('the key has no row')
-  }
-
-  #placesOf(request: Choice): Uint32Array {
-    const chosen = this.#segments.map((segment) => choose(segment, request))
-    const places = new Uint32Array(chosen.reduce((sum, { length }) => sum + length, 0))
-    let next = 0
-    for (const [number, rows] of chosen.entries())
-      for (let at = 0; at < rows.length; at++) places[next++] = placeOf(number, rows[at] as number)
-    return places
   }
 
   #applyPlain(batch: PlainBatch): void {
@@ -317,6 +344,7 @@ export class ShardView {
     assert(last !== undefined, 'the shard has no segment to append to')
     const first = placeOf(this.#segments.length - 1, last.count)
     last.append(this.#schema, rows, partition, secondsOf(this.#time))
+    for (const index of this.#scalarIndexes) index.appended(last)
     for (let row = 0; row < rows.count; row++) {
       const before = this.#keys.get(keys, row)
       if (before !== NO_ROW) this.#kill(before)
@@ -335,7 +363,11 @@ export class ShardView {
   }
 
   #dropPartition(partition: number): void {
-    this.#deletePlaces(this.#placesOf({ filter: null, partitions: new Set([partition]) }))
+    for (const [number, segment] of this.#segments.entries()) {
+      const bits = segment.visible(new Set([partition]))
+      const rows = bits === null ? segment.livingRows : rowsOfBits(bits, segment.count)
+      this.#deletePlaces(rows.map((row) => placeOf(number, row)))
+    }
   }
 
   #expire(beforeSeconds: number): void {

@@ -154,6 +154,8 @@ export class CollectionService {
         const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
         return collection !== null && collection.loaded !== null
       },
+      collectionNameOf: (shard) =>
+        collectionWithId(this.catalog.known, parseShardId(shard).collection)?.name ?? '',
       holdersOf: (shard: ByteString) => {
         const group = this.router.groupOf(shard)
         return group === null ? [] : sources.othersWith(group)

@@ -3,6 +3,7 @@
  * least the batches applied before the search began.
  */
 import { rowsBytes } from '../../../vector/rows-codec.ts'
+import { mergePlans } from '../../../vector/view/read-plan.ts'
 import { refusalOf } from '../../../vector/view/result-size.ts'
 import { joinHits } from './merge-replies.ts'
 import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
@@ -21,7 +22,7 @@ export async function searchInSlices(
   ask: (slice: Search) => Promise<ViewReply>,
 ): Promise<ViewReply> {
   const { queryCount } = request
-  const parts: Hits[] = []
+  const parts: (Hits & ViewReply)[] = []
   let [rowCount, bytes] = [0, 0]
   for (let from = 0; from < queryCount; from += SLICE_QUERIES) {
     const to = Math.min(queryCount, from + SLICE_QUERIES)
@@ -34,7 +35,8 @@ export async function searchInSlices(
     const message = refusalOf(rowCount, bytes)
     if (message !== null) return { kind: 'refused', message }
   }
-  return { kind: 'hits', ...joinHits(parts) }
+  const plans = parts.flatMap(({ plan }) => plan ?? [])
+  return { kind: 'hits', ...joinHits(parts), ...(plans.length > 0 && { plan: mergePlans(plans) }) }
 }
 
 /** Copies the queries, because sending a view to a thread would copy its whole buffer. */

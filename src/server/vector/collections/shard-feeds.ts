@@ -12,6 +12,7 @@ import type { AnyGroup } from '../../../replica/group-factory.ts'
 import type { Collection, Collections } from '../../../vector/catalog/collections.ts'
 import { isOnDisk, metricOf, searchKindOf } from '../../../vector/catalog/index-types.ts'
 import { expiryFieldOf, lifeSecondsOf } from '../../../vector/catalog/row-life.ts'
+import { scalarIndexesOf } from '../../../vector/catalog/scalar-indexes.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { type FeedWorld, ShardFeed } from './shard-feed.ts'
 import type { Graph, ShardDefinition } from './view-messages.ts'
@@ -153,6 +154,7 @@ export class ShardFeeds {
     const definition = {
       schema,
       graphs,
+      scalarIndexes: scalarIndexesOf(collection),
       ...(diskFields.length > 0 && { diskFields }),
       lifeSeconds: lifeSecondsOf(properties),
       ...(expiryField && { expiryField }),

@@ -12,6 +12,7 @@ import { makeReplicaId } from '../../../base/ids.ts'
 import { sleep } from '../../../env/clock.ts'
 import type { RequestHandler, Transport } from '../../../replica/transport/transport.ts'
 import { formatHead, shardId } from '../../../vector/shard/shard-records.ts'
+import type { ReadPlan } from '../../../vector/view/read-plan.ts'
 import type { CollectionViews } from './collection-views.ts'
 import type { ShardFeed } from './shard-feed.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
@@ -40,6 +41,19 @@ test('without a local view, another node serves the read once it has caught up',
   const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
   assert.deepEqual(reply, { kind: 'count', count: 2 })
   assert.equal(scheduler.nowMs, 300)
+})
+
+test('the serving node logs a slow scan once, and sends its plan only on request', async () => {
+  const plan = { access: 'scan', indexes: [], rowsExamined: 200_000, unindexed: ['doc'] } as const
+  const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, plan }])
+  const ask = (request: ViewRequest) =>
+    driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, request, true))
+  for (let read = 0; read < 2; read++) assert.deepEqual(await ask(COUNT), { kind: 'count', count: 1 })
+  assert.deepEqual(await ask({ ...COUNT, explain: true }), { kind: 'count', count: 1, plan })
+  assert.deepEqual(
+    nodes[1]?.log.lines.map(({ fields }) => fields),
+    [{ collection: 'notes', fields: 'doc', rowsExamined: 200_000 }],
+  )
 })
 
 test('a read moves to another node if the local view is closed while it waits', async () => {
@@ -120,6 +134,7 @@ test('a remote read stops when its client cancels it or its gateway disconnects'
 type Here = {
   readonly reaches: number
   readonly laterMs: number
+  readonly plan?: ReadPlan
   readonly fails?: string
   readonly searchMs?: number
   readonly isLoading?: boolean
@@ -155,17 +170,19 @@ function createNode(
       )
     },
   }
+  const log = createSimLog(scheduler)
   const reader = new ShardReader({
     clock,
-    logger: createSimLog(scheduler).logger('node'),
+    logger: log.logger('node'),
     transport,
     supportsCancellation: () => true,
+    collectionNameOf: () => 'notes',
     views: {
       ask: async (_shard: unknown, _request: unknown, _since: unknown, signal: AbortSignal) => {
         signals.push(signal)
         if (here?.searchMs !== undefined) await sleep(clock, here.searchMs)
         if (here?.fails !== undefined) throw new Error(here.fails)
-        return { kind: 'count', count: number }
+        return { kind: 'count', count: number, ...(here?.plan && { plan: here.plan }) }
       },
     } as unknown as CollectionViews,
     feeds: { feedOf: () => feed } as unknown as ShardFeeds,
@@ -179,6 +196,7 @@ function createNode(
   })
   return {
     reader,
+    log,
     clock,
     signals,
     disconnect: () => {

@@ -16,6 +16,7 @@ import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-re
 import type { ShardFeed } from './shard-feed.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
 import type { ShardRouter } from './shard-router.ts'
+import { SlowScanLog } from './slow-scan-log.ts'
 import type { StoredCounts, StoredQuestion } from './stored-counts.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -32,6 +33,7 @@ export type ShardReaderSources = RemoteReadSources & {
   readonly storedCounts: Pick<StoredCounts, 'ask'>
   /** Whether the shard's collection exists and is marked as loaded. */
   readonly isLoaded: (shard: ByteString) => boolean
+  readonly collectionNameOf: (shard: ByteString) => string
   /** The reachable nodes that have a replica of the shard's group. */
   readonly holdersOf: (shard: ByteString) => readonly ReplicaId[]
 }
@@ -39,10 +41,12 @@ export type ShardReaderSources = RemoteReadSources & {
 export class ShardReader {
   readonly #sources: ShardReaderSources
   readonly #remote: RemoteReads
+  readonly #slowScans: SlowScanLog
   #isStopped = false
 
   constructor(sources: ShardReaderSources) {
     this.#sources = sources
+    this.#slowScans = new SlowScanLog(sources.clock, sources.logger)
     // A lagging node declines a remote read at once, because the gateway can ask other replicas.
     this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
   }
@@ -144,6 +148,12 @@ export class ShardReader {
     const asked =
       expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
     const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)
+    if (reply.plan !== undefined && request.explain === undefined) {
+      // Remove the plan, which a gateway before release 0.5 could not decode.
+      const { plan, ...result } = reply
+      this.#slowScans.record(this.#sources.collectionNameOf(shard), plan)
+      return result
+    }
     if (reply.kind !== 'failed') return reply
     if (feed.isLoaded) feed.begin()
     return null

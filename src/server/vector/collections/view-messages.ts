@@ -7,16 +7,18 @@ import type { IndexMetric } from '../../../env/nearest-index.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
 import type { Bounds, Metric } from '../../../vector/distance/metric.ts'
 import type { FilterTemplates } from '../../../vector/filter/parse-filter.ts'
+import type { ScalarIndexDefinition } from '../../../vector/scalar-index/scalar-index.ts'
 import type { Field, Schema } from '../../../vector/schema.ts'
 import type { TermStatistics } from '../../../vector/text/bm25.ts'
 import type { ReadPlan } from '../../../vector/view/read-plan.ts'
 import type { OrderKey } from '../../../vector/view/row-order.ts'
 import type { SparseSearch } from '../../../vector/view/search-segment.ts'
 
-/** A shard's schema and the fields that have an approximate index. */
+/** A shard's schema and indexes. */
 export type ShardDefinition = {
   readonly schema: Schema
   readonly graphs: readonly Graph[]
+  readonly scalarIndexes?: readonly ScalarIndexDefinition[]
   /** The dense vector fields whose original vectors are kept in files. Absent if there are none. */
   readonly diskFields?: readonly number[]
   /** The row TTL. Null if rows never expire. */
@@ -98,6 +100,7 @@ type RowsQuestion =
 
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 
+/** A view also adds `plan` after a slow scan, which `ShardReader` logs and removes. */
 export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
 
 type ReadResult =

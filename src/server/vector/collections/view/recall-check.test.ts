@@ -7,6 +7,7 @@ import { makeColumn, makeField } from '../../../../../test/support/vector/arbitr
 import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
 import { DataType } from '../../../../vector/schema.ts'
 import { shardId } from '../../../../vector/shard/shard-records.ts'
+import { finish } from '../../../../vector/task.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
 import { type IndexFolder, SegmentIndexes } from './segment-indexes.ts'
 
@@ -79,7 +80,7 @@ function start(folder: IndexFolder): {
   } as const
   return {
     indexes,
-    distanceToNearest: () => view.search(request, indexes.proposerOf(SHARD, EXPANSION)).scores[0],
+    distanceToNearest: () => finish(view.search(request, indexes.proposerOf(SHARD, EXPANSION))).scores[0],
   }
 }
 

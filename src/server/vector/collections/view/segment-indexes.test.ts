@@ -10,6 +10,7 @@ import type { VectorStorage } from '../../../../vector/distance/vector-storage.t
 import type { PlainBatch } from '../../../../vector/record-batch.ts'
 import { DataType, type Schema } from '../../../../vector/schema.ts'
 import { shardId } from '../../../../vector/shard/shard-records.ts'
+import { finish } from '../../../../vector/task.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
 import type { Graph } from '../view-messages.ts'
 import { formatIndexFile, hexOfShard } from './index-file-name.ts'
@@ -68,9 +69,11 @@ test('after a restart, a row whose vector differs from the indexed vector is sca
   assert.deepEqual(proposedKeys(indexes, view, 6).slice(4, 6), [4n, 6n])
   const queries = new Uint8Array(VECTOR.length).fill(0xff)
   const request = { filter: null, partitions: null, bounds: null, fields: [], field: PLACE, queries }
-  const { scores } = view.search(
-    { ...request, metric: 'HAMMING', queryCount: 1, limit: 1, expansion: 1 },
-    indexes.proposerOf(SHARD, 1),
+  const { scores } = finish(
+    view.search(
+      { ...request, metric: 'HAMMING', queryCount: 1, limit: 1, expansion: 1 },
+      indexes.proposerOf(SHARD, 1),
+    ),
   )
   assert.deepEqual([...scores], [0])
 })

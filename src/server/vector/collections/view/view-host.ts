@@ -15,14 +15,23 @@ import type { ScanPool } from '../../../../vector/distance/parallel-scan.ts'
 import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
 import { FilterError } from '../../../../vector/filter/filter-error.ts'
 import { decodeStoredBatch } from '../../../../vector/record-batch.ts'
+import type { MemoryCheck } from '../../../../vector/scalar-index/scalar-index.ts'
 import { type Field, primaryKeyOf, type Schema } from '../../../../vector/schema.ts'
+import { cancellable, finish, finishWithin, type Task } from '../../../../vector/task.ts'
 import type { Choice } from '../../../../vector/view/choice.ts'
 import { searchGroups } from '../../../../vector/view/group-hits.ts'
+import { ReadTrace } from '../../../../vector/view/read-plan.ts'
 import { AnswerTooLarge } from '../../../../vector/view/result-size.ts'
-import { allowedIn } from '../../../../vector/view/search.ts'
+import { type SearchResult, ShardSearch } from '../../../../vector/view/search.ts'
 import { isSampled } from '../../../../vector/view/search-sampled.ts'
-import { firstLookups, type Proposer, type SearchRequest } from '../../../../vector/view/search-segment.ts'
+import {
+  firstLookups,
+  type Proposer,
+  type SearchedSegment,
+  type SearchRequest,
+} from '../../../../vector/view/search-segment.ts'
 import { shardStatistics } from '../../../../vector/view/search-sparse.ts'
+import type { ShardRead } from '../../../../vector/view/shard-read.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
 import {
   type Expiry,
@@ -35,8 +44,14 @@ import {
 import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import { KnownFilters } from './known-filters.ts'
 import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
+import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
 import type { VectorFiles } from './vector-files.ts'
+
+/** A read that filters or sorts this many rows without an index is reported as slow. */
+const SLOW_SCAN_ROWS = 100_000
+/** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */
+const PREPARE_STEPS_MAX = 16
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 type Hosted = {
@@ -79,32 +94,39 @@ export class ViewHost {
   readonly #shards = new Map<ByteString, Hosted>()
   readonly #indexes: SegmentIndexes | null
   readonly #files: VectorFiles | null
+  readonly #hasMemoryFor: MemoryCheck | undefined
+  readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
 
   /** With null `indexes`, all searches are exact. With null `files`, all vectors stay in memory. */
   constructor(
     indexes: SegmentIndexes | null = null,
     scanPool: ScanPool | null = null,
     files: VectorFiles | null = null,
+    hasMemoryFor?: MemoryCheck,
   ) {
+    this.#hasMemoryFor = hasMemoryFor
     this.#files = files
     this.#arena = new VectorArena(scanPool)
     this.#indexes = indexes
   }
 
   /** Opens an empty view, replacing any existing view of the shard. */
-  open(shard: ByteString, { schema, graphs, diskFields }: ShardDefinition): void {
+  open(shard: ByteString, { schema, graphs, diskFields, scalarIndexes = [] }: ShardDefinition): void {
     this.close(shard)
     const storage = diskFields === undefined ? null : this.#files?.storageOf(shard, diskFields)
-    const view = new ShardView(schema, this.#arena, undefined, storage)
+    const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor)
+    view.declareIndexes(scalarIndexes)
     this.#shards.set(shard, { shard, view, schema, filters: new KnownFilters() })
     this.#indexes?.open(shard, view, graphs)
   }
 
-  change(shard: ByteString, { schema, graphs }: ShardDefinition): void {
+  change(shard: ByteString, { schema, graphs, scalarIndexes = [] }: ShardDefinition): void {
     const hosted = this.#hosted(shard)
     this.#indexes?.change(shard, graphs)
     hosted.schema = schema
     hosted.view.changeSchema(schema)
+    hosted.view.declareIndexes(scalarIndexes)
+    this.scalarBuilds.changed(shard, hosted.view)
     hosted.filters.clear()
   }
 
@@ -115,17 +137,19 @@ export class ViewHost {
       view.apply(decodeStoredBatch(batch))
       this.#indexes?.applied(shard)
     }
+    this.scalarBuilds.changed(shard, view)
   }
 
   close(shard: ByteString): void {
     this.#indexes?.close(shard)
+    this.scalarBuilds.close(shard)
     this.#shards.get(shard)?.view.free()
     this.#shards.delete(shard)
   }
 
   /**
    * Evaluates the filters of several searches, and runs their first index lookups on up to `threads` threads. Pass each result
-   * to `ask` before any view changes.
+   * to `read`, and start that before any view changes.
    */
   prepare(reads: readonly Read[], threads: number): (Prepared | undefined)[] {
     const plans = reads.map((read) => this.#plan(read))
@@ -141,7 +165,9 @@ export class ViewHost {
   /** Returns null if the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
   #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
     if (request.kind !== 'search' || request.sparse !== undefined) return null
-    if (request.groupBy !== null || request.bounds !== null) return null
+    if (request.groupBy !== null || request.bounds !== null || request.explain) return null
+    // A filter with template values has no cached result, so it is usually sampled or served by a scalar index.
+    if (request.choice.values.size > 0) return null
     const proposer = this.#indexes?.proposerOf(shard, request.expansion) ?? null
     if (proposer === null) return null
     try {
@@ -149,13 +175,16 @@ export class ViewHost {
       const wanted = searchRequestOf(asked, request)
       const { segments } = asked.view
       if (segments.some((segment) => isSampled(segment, wanted))) return null
-      const allowed = segments.map((segment) => allowedIn(segment, wanted))
-      const lookups = segments.flatMap((segment, number) =>
-        firstLookups({ segment, number, allowed: allowed[number] ?? null }, wanted, proposer),
+      const searched = finishWithin(
+        asked.view.read(wanted, (read) => searchedSegments(read, wanted, proposer)),
+        PREPARE_STEPS_MAX,
       )
+      if (searched === null || searched.some(({ listed }) => listed !== null)) return null
+      const allowed = searched.map((one) => one.allowed)
+      const lookups = searched.flatMap((one) => firstLookups(one, wanted, proposer))
       return { proposerKey: `${request.expansion}/${shard}`, proposer, lookups, allowed }
     } catch {
-      // Ignore the error here. `ask` hits it again and fails only this read.
+      // Ignore the error here. `read` hits it again and fails only this read.
       return null
     }
   }
@@ -168,10 +197,10 @@ export class ViewHost {
   ): Asked {
     checkCancelled()
     const { view, schema, filters } = this.#hosted(shard)
-    return { shard, view, schema, filters, sinceSeconds, expiry, checkCancelled }
+    return { shard, view, schema, filters, sinceSeconds, expiry, checkCancelled, trace: new ReadTrace() }
   }
 
-  /** Omits rows written before `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them. */
+  /** Runs `read` to its end. */
   ask(
     shard: ByteString,
     request: ViewRequest,
@@ -179,13 +208,20 @@ export class ViewHost {
     checkCancelled: () => void = () => {},
     prepared?: Prepared,
   ): ViewReply {
+    return finish(this.read({ shard, request, sinceSeconds, checkCancelled }, prepared))
+  }
+
+  /**
+   * Reads the view as it is at the first step; any other call may come between the steps. Omits rows written before
+   * `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them.
+   */
+  *read({ shard, request, sinceSeconds, checkCancelled }: Read, prepared?: Prepared): Task<ViewReply> {
     const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled)
     try {
-      if (prepared !== undefined && request.kind === 'search')
-        return hitsOf(
-          hosted.view.search(searchRequestOf(hosted, request, prepared.allowed), prepared.proposer),
-        )
-      return answer(hosted, request, this.#indexes)
+      const reply = yield* cancellable(answer(hosted, request, this.#indexes, prepared), checkCancelled)
+      const { trace } = hosted
+      const isSlow = trace.unindexedRows >= SLOW_SCAN_ROWS && trace.unindexed.length > 0
+      return request.explain || isSlow ? { ...reply, plan: trace.plan } : reply
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a vector file is corrupt' }
@@ -227,21 +263,35 @@ export class ViewHost {
 type Asked = Hosted & {
   readonly sinceSeconds: number
   readonly expiry: Expiry | undefined
+  readonly trace: ReadTrace
   readonly checkCancelled: () => void
 }
 
-function answer(hosted: Asked, request: ViewRequest, indexes: SegmentIndexes | null): ViewReply {
+function* searchedSegments(
+  read: ShardRead,
+  request: SearchRequest,
+  proposer: Proposer,
+): Task<SearchedSegment[]> {
+  const shardSearch = new ShardSearch(read, request, proposer)
+  const searched: SearchedSegment[] = []
+  for (const number of read.segments.keys()) searched.push(yield* shardSearch.segment(number))
+  return searched
+}
+
+function* answer(
+  hosted: Asked,
+  request: ViewRequest,
+  indexes: SegmentIndexes | null,
+  prepared: Prepared | undefined,
+): Task<ViewReply> {
   const { view } = hosted
   switch (request.kind) {
     case 'count':
-      return { kind: 'count', count: view.count(choiceOf(hosted, request.choice)) }
+      return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
     case 'query': {
       const { choice, fields, limit, orderBy } = request
-      const query = { ...choiceOf(hosted, choice), fields: fieldsOf(hosted, fields), limit }
-      return {
-        kind: 'rows',
-        rows: orderBy === undefined ? view.query(query) : view.queryInOrder(query, orderBy),
-      }
+      const query = { fields: fieldsOf(hosted, fields), limit, orderBy, ...choiceOf(hosted, choice) }
+      return { kind: 'rows', rows: yield* view.query(query) }
     }
     case 'keys':
       return { kind: 'rows', rows: rowsWithKeys(hosted, request.keys, request.fields) }
@@ -249,8 +299,11 @@ function answer(hosted: Asked, request: ViewRequest, indexes: SegmentIndexes | n
       return { kind: 'living', bits: view.livingRows(request.keys, request.last) }
     case 'termStatistics':
       return { kind: 'termStatistics', statistics: shardStatistics(view.segments, request) }
-    case 'search':
-      return search(hosted, request, indexes?.proposerOf(hosted.shard, request.expansion) ?? null)
+    case 'search': {
+      const proposer = prepared?.proposer ?? indexes?.proposerOf(hosted.shard, request.expansion) ?? null
+      const { counts, scores, rows } = yield* search(hosted, request, proposer, prepared?.allowed)
+      return { kind: 'hits', counts: [...counts], scores, rows }
+    }
     default:
       return unreachable(request)
   }
@@ -260,6 +313,8 @@ function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows
   const { view, expiry, sinceSeconds } = hosted
   const fields = fieldsOf(hosted, expiry === undefined ? ids : [...ids, expiry.field])
   const found = view.rowsWithKeys(keys, fields, sinceSeconds)
+  hosted.trace.indexes.push(view.keyField.name)
+  hosted.trace.rowsExamined += found.count
   const live = expiry === undefined ? found : unexpiredRows(found, expiry)
   const columns = new Map([...live.columns].filter(([id]) => id === view.keyField.id || ids.includes(id)))
   if (ids.includes(PARTITION_FIELD))
@@ -287,17 +342,18 @@ function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest
   }
 }
 
-function search(hosted: Asked, request: Search, proposer: Proposer | null): ViewReply {
+function search(
+  hosted: Asked,
+  request: Search,
+  proposer: Proposer | null,
+  allowed: SearchRequest['allowed'],
+): Task<SearchResult> {
   const { groupBy } = request
-  const wanted = searchRequestOf(hosted, request)
-  if (groupBy === null) return hitsOf(hosted.view.search(wanted, proposer))
+  const wanted = searchRequestOf(hosted, request, allowed)
+  if (groupBy === null) return hosted.view.search(wanted, proposer)
   const [group] = fieldsOf(hosted, [groupBy.field], false)
   assert(group !== undefined)
-  return hitsOf(searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer))
-}
-
-function hitsOf({ counts, scores, rows }: ReturnType<ShardView['search']>): ViewReply {
-  return { kind: 'hits', counts: [...counts], scores, rows }
+  return searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer)
 }
 
 function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): Choice {
@@ -307,6 +363,7 @@ function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice):
     partitions: partitions === null ? null : new Set(partitions),
     sinceSeconds: hosted.sinceSeconds,
     checkCancelled: hosted.checkCancelled,
+    trace: hosted.trace,
   }
 }
 

@@ -1,0 +1,22 @@
+/** The scalar indexes that the views of a collection keep, besides that of the primary key. */
+import { isIndexable, type ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
+import { DataType } from '../schema.ts'
+import type { Collection } from './collections.ts'
+import { pathWithin } from './json-index-path.ts'
+import { expiryFieldOf } from './row-life.ts'
+
+/** Declared indexes of any type, the partition key, and the expiry field, which the leader polls. */
+export function scalarIndexesOf(
+  collection: Pick<Collection, 'schema' | 'indexes' | 'properties'>,
+): ScalarIndexDefinition[] {
+  const expiryField = expiryFieldOf(collection)
+  return collection.schema.fields.flatMap((field) => {
+    if (field.isPrimaryKey) return []
+    if (field.isPartitionKey || field === expiryField) return [{ field: field.id, path: [] }]
+    return collection.indexes
+      .filter((index) => index.field === field.id)
+      .map(({ parameters }) => (field.type === DataType.json ? pathWithin(field.name, parameters) : []))
+      .filter((path) => isIndexable(field, path))
+      .map((path) => ({ field: field.id, path }))
+  })
+}

@@ -1,0 +1,48 @@
+/** Encodes values as index keys: byte strings that sort like the values. A string is its own key. */
+import { kindOf } from '../column.ts'
+import type { Form } from '../filter/plan.ts'
+import { DataType, type Field } from '../schema.ts'
+
+export type KeyType = Form | 'json'
+
+export const NUMBER_BYTES = 8
+
+/**
+ * The first byte of a JSON value's key. Types sort as in `rowComparator`; a value of any other type has the empty key. The tag
+ * of a list's item is `item` plus the tag of its type.
+ */
+export const JsonTag = { boolean: 1, number: 2, text: 3, item: 4 } as const
+
+/** For an array, the type of its items' keys. */
+export function keyTypeOf({ type, elementType }: Field): KeyType {
+  if (type === DataType.json) return 'json'
+  const kind = kindOf(elementType ?? type)
+  return kind === 'texts' || kind === 'longs' ? kind : 'doubles'
+}
+
+const SIGN = 1 << 31
+const words = new Int32Array(2)
+const double = new Float64Array(words.buffer)
+const long = new BigInt64Array(words.buffer)
+
+export function writeLong(value: bigint, bytes: Uint8Array, at: number): void {
+  long[0] = value
+  writeWord((words[1] as number) ^ SIGN, bytes, at)
+  writeWord(words[0] as number, bytes, at + 4)
+}
+
+export function writeDouble(value: number, bytes: Uint8Array, at: number): void {
+  // Adding 0 normalises -0.
+  double[0] = value + 0
+  // Invert a negative number, because its bits grow with its magnitude.
+  const mask = (words[1] as number) >> 31
+  writeWord((words[1] as number) ^ (mask | SIGN), bytes, at)
+  writeWord((words[0] as number) ^ mask, bytes, at + 4)
+}
+
+function writeWord(word: number, bytes: Uint8Array, at: number): void {
+  bytes[at] = word >>> 24
+  bytes[at + 1] = word >>> 16
+  bytes[at + 2] = word >>> 8
+  bytes[at + 3] = word
+}

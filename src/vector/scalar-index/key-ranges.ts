@@ -1,0 +1,204 @@
+/** Translates a condition on one field or JSON path into the ranges of index keys that contain its matches. */
+import { INT64_MAX, INT64_MIN } from '../filter/arithmetic.ts'
+import { literalStartOf, prefixOf } from '../filter/like-pattern.ts'
+import type { Condition } from '../filter/plan.ts'
+import { type JsonPath, readToken } from '../filter/read-json.ts'
+import { type TextSet, wideValuesOf } from '../filter/value-sets.ts'
+import type { IndexKeys } from './index-keys.ts'
+import { JsonTag, type KeyType, NUMBER_BYTES, writeDouble, writeLong } from './key-encoding.ts'
+
+/**
+ * The keys from `low` up to, but excluding, `high`. A bound has one character per byte, so bounds compare as strings. Null
+ * sorts as the empty bound, and any other key as `VALUE` followed by its bytes.
+ */
+export type KeyRange = { readonly low: string; readonly high: string }
+
+export type KeyRanges = {
+  /** Ascending and disjoint. */
+  readonly ranges: readonly KeyRange[]
+  /** Every row in the ranges matches. */
+  readonly isExact: boolean
+}
+
+export type IndexTarget = { readonly field: number; readonly path: JsonPath }
+
+type Of<Kind> = Extract<Condition, { readonly kind: Kind }>
+
+const VALUE = '\x01'
+/** Sorts after every byte. */
+const TOP = '\u0100'
+
+/** The field or path whose index can serve the condition. Null if none can, or if it lists more than `membersMax` values. */
+export function targetOf(condition: Condition, membersMax: number): IndexTarget | null {
+  if (condition.kind === 'not')
+    return condition.operand.kind === 'isNull' ? targetOf(condition.operand, 0) : null
+  if (condition.kind === 'isNull') return { field: condition.field, path: [] }
+  if (condition.kind === 'contains')
+    return condition.members.set.size > membersMax ? null : { field: condition.field, path: [] }
+  if (condition.kind === 'jsonContains') return condition.members.size > membersMax ? null : condition
+  if (!('source' in condition) || !isBounded(condition, membersMax)) return null
+  const { source } = condition
+  if (source.kind === 'column') return { field: source.field, path: [] }
+  return source.kind === 'json' && source.type !== 'length' ? source : null
+}
+
+function isBounded(condition: Extract<Condition, { readonly source: unknown }>, membersMax: number): boolean {
+  if (condition.kind === 'textOrder') return condition.operator !== '!='
+  if (condition.kind === 'like') return literalStartOf(condition.pattern).length > 0
+  return 'set' in condition ? condition.set.size <= membersMax : condition.isInside
+}
+
+/** The condition must have a target, whose keys are of `type`. Null if the index cannot narrow it. */
+export function rangesOf(condition: Condition, type: KeyType): KeyRanges | null {
+  const isJson = type === 'json'
+  const source = 'source' in condition ? condition.source : null
+  const prefix = source?.kind === 'json' && source.type !== 'length' ? tagged(JsonTag[source.type]) : VALUE
+  switch (condition.kind) {
+    case 'isNull':
+      return { ranges: [nullRange(type)], isExact: true }
+    case 'not':
+      return { ranges: [valueRange(type)], isExact: true }
+    case 'textOrder':
+      return { ranges: [textRange(condition, prefix)], isExact: true }
+    case 'textMember':
+      return { ranges: points(textKeys(condition.set, prefix)), isExact: true }
+    case 'like': {
+      const low = prefix + charactersOf(literalStartOf(condition.pattern))
+      return { ranges: [{ low, high: low + TOP }], isExact: prefixOf(condition.pattern) !== null }
+    }
+    case 'doubleRange':
+      return { ranges: numberRange(condition.low, condition.high, prefix), isExact: !isJson }
+    case 'longRange':
+      return {
+        ranges: (isJson ? jsonLongRange : numberRange)(condition.low, condition.high, prefix),
+        isExact: !isJson,
+      }
+    case 'wideMember':
+      return { ranges: memberRanges(condition, prefix, isJson), isExact: !isJson }
+    case 'contains':
+    case 'jsonContains': {
+      const keys = itemKeys(condition)
+      if (keys.length === 0) return null
+      return { ranges: points(condition.isAll ? keys.slice(0, 1) : keys), isExact: false }
+    }
+    default:
+      return null
+  }
+}
+
+/** The keys of the rows that sort as null. */
+export function nullRange(type: KeyType): KeyRange {
+  return { low: '', high: valueRange(type).low }
+}
+
+/** The keys of all other rows, without the items of JSON lists. */
+export function valueRange(type: KeyType): KeyRange {
+  return type === 'json'
+    ? { low: tagged(JsonTag.boolean), high: tagged(JsonTag.item) }
+    : { low: VALUE, high: TOP }
+}
+
+export function intersectRanges(left: readonly KeyRange[], right: readonly KeyRange[]): KeyRange[] {
+  const both: KeyRange[] = []
+  for (let leftAt = 0, rightAt = 0; leftAt < left.length && rightAt < right.length; ) {
+    const [one, other] = [left[leftAt] as KeyRange, right[rightAt] as KeyRange]
+    const low = one.low > other.low ? one.low : other.low
+    const high = one.high < other.high ? one.high : other.high
+    if (low < high) both.push({ low, high })
+    if (one.high === high) leftAt += 1
+    else rightAt += 1
+  }
+  return both
+}
+
+/** Whether the entry's key sorts before `bound`. */
+export function isBelow(keys: IndexKeys, entry: number, bound: string): boolean {
+  if (bound === TOP) return true
+  const start = keys.startOf(entry) - VALUE.length
+  const length = keys.endOf(entry) - start
+  const shared = Math.min(length, bound.length)
+  for (let at = VALUE.length; at < shared; at++) {
+    const difference = (keys.bytes[start + at] as number) - bound.charCodeAt(at)
+    if (difference !== 0) return difference < 0
+  }
+  return length < bound.length
+}
+
+function textRange({ operator, text }: Of<'textOrder'>, prefix: string): KeyRange {
+  const key = prefix + charactersOf(text)
+  return {
+    low: operator === '>' ? after(key) : operator.startsWith('<') ? prefix : key,
+    high: operator === '<' ? key : operator.startsWith('>') ? prefix + TOP : after(key),
+  }
+}
+
+function numberRange(low: number | bigint, high: number | bigint, prefix: string): KeyRange[] {
+  return low <= high ? [{ low: prefix + numberKey(low), high: after(prefix + numberKey(high)) }] : []
+}
+
+/** JSON numbers have the keys of doubles, while the filter rounds them down and clamps them to 64 bits. */
+function jsonLongRange(low: bigint, high: bigint, prefix: string): KeyRange[] {
+  return numberRange(
+    low === INT64_MIN ? -Infinity : Number(low),
+    high === INT64_MAX ? Infinity : Number(high + 1n),
+    prefix,
+  )
+}
+
+function memberRanges({ form, set }: Of<'wideMember'>, prefix: string, isJson: boolean): KeyRange[] {
+  const values = wideValuesOf(set, form).sort()
+  const ranges: KeyRange[] = []
+  for (const value of values) {
+    const [range] =
+      isJson && typeof value === 'bigint'
+        ? jsonLongRange(value, value, prefix)
+        : numberRange(value, value, prefix)
+    if (range === undefined) continue
+    const last = ranges.at(-1)
+    if (last !== undefined && range.low < last.high) ranges[ranges.length - 1] = { ...last, high: range.high }
+    else ranges.push(range)
+  }
+  return ranges
+}
+
+function itemKeys({ kind, members }: Of<'contains' | 'jsonContains'>): string[] {
+  if (kind === 'contains') {
+    if (members.form === 'texts') return textKeys(members.set, VALUE)
+    return [...wideValuesOf(members.set, members.form)].map((value) => VALUE + numberKey(value))
+  }
+  const others = Array.from(members.others.keys(), (value) => {
+    const tag = typeof value === 'boolean' ? JsonTag.boolean : JsonTag.number
+    return tagged(JsonTag.item + tag) + numberKey(Number(value))
+  })
+  return textKeys(members.texts, tagged(JsonTag.item + JsonTag.text)).concat(others)
+}
+
+function textKeys({ size, bytes, offsets }: TextSet, prefix: string): string[] {
+  const all = charactersOf(bytes)
+  return Array.from({ length: size }, (_, at) => prefix + all.slice(offsets[at], offsets[at + 1]))
+}
+
+function points(keys: readonly string[]): KeyRange[] {
+  return [...new Set(keys)].toSorted().map((low) => ({ low, high: after(low) }))
+}
+
+const scratch = new Uint8Array(NUMBER_BYTES)
+
+function numberKey(value: number | bigint): string {
+  if (typeof value === 'bigint') writeLong(value, scratch, 0)
+  else writeDouble(value, scratch, 0)
+  return charactersOf(scratch)
+}
+
+function charactersOf(bytes: Uint8Array): string {
+  return readToken(bytes, 0, bytes.length)
+}
+
+function tagged(tag: number): string {
+  return VALUE + String.fromCharCode(tag)
+}
+
+/** The lowest bound above `key`. */
+function after(key: string): string {
+  return `${key}\0`
+}

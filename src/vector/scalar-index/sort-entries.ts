@@ -1,0 +1,151 @@
+/** Sorts and merges index entries by key. Both are stable, so the entries of one key stay in row order. */
+import type { Task } from '../task.ts'
+import type { IndexKeys } from './index-keys.ts'
+
+/** Entries that are sorted or merged per step. */
+const STEP_ENTRIES = 8_192
+const INSERTION_SORT_MAX = 12
+/** The radix sort has one bucket for nulls, one for keys that have ended, and one for each byte. */
+const FIRST_BYTE_BUCKET = 2
+const BUCKETS = FIRST_BYTE_BUCKET + 256
+
+/** Entries whose keys agree in the first `depth` bytes. */
+type Part = { readonly from: number; readonly to: number; readonly depth: number }
+
+/** Sorts in place, with a most-significant-byte radix sort. */
+export function* sortEntries(keys: IndexKeys, entries: Uint32Array): Task<void> {
+  if (entries.length <= INSERTION_SORT_MAX) return insertionSort(keys, entries, 0, entries.length)
+  const sort = new RadixSort(keys, entries)
+  while (sort.step()) yield
+}
+
+class RadixSort {
+  readonly #keys: IndexKeys
+  readonly #entries: Uint32Array
+  readonly #moved: Uint32Array
+  readonly #buckets: Uint16Array
+  /** All zero between passes. */
+  readonly #counts = new Uint32Array(BUCKETS)
+  readonly #unsorted: Part[]
+
+  constructor(keys: IndexKeys, entries: Uint32Array) {
+    this.#keys = keys
+    this.#entries = entries
+    this.#moved = new Uint32Array(entries.length)
+    this.#buckets = new Uint16Array(entries.length)
+    this.#unsorted = [{ from: 0, to: entries.length, depth: 0 }]
+  }
+
+  /** Returns false once the entries are sorted. */
+  step(): boolean {
+    for (let work = 0; work < STEP_ENTRIES; ) {
+      const part = this.#unsorted.pop()
+      if (part === undefined) return false
+      if (part.to - part.from <= INSERTION_SORT_MAX)
+        insertionSort(this.#keys, this.#entries, part.from, part.to)
+      else this.#distribute(part, this.#commonLength(part))
+      work += part.to - part.from
+    }
+    return true
+  }
+
+  #commonLength({ from, to, depth }: Part): number {
+    const keys = this.#keys
+    const { bytes } = keys
+    const first = keys.startOf(this.#entries[from] as number)
+    let length = keys.endOf(this.#entries[from] as number) - first
+    // Start at the far end, where keys that arrive in order differ most.
+    for (let at = to - 1; at > from && length > depth; at--) {
+      const entry = this.#entries[at] as number
+      const start = keys.startOf(entry)
+      const shared = Math.min(length, keys.endOf(entry) - start)
+      length = depth
+      while (length < shared && bytes[start + length] === bytes[first + length]) length++
+    }
+    return Math.max(length, depth)
+  }
+
+  /** Orders a part by the byte at `depth`, and queues the buckets that are not sorted yet. */
+  #distribute({ from, to }: Part, depth: number): void {
+    const [keys, entries, buckets, counts] = [this.#keys, this.#entries, this.#buckets, this.#counts]
+    let [lowest, highest] = [BUCKETS, 0]
+    for (let at = from; at < to; at++) {
+      const entry = entries[at] as number
+      const position = keys.startOf(entry) + depth
+      const left = keys.endOf(entry) - position
+      const bucket = left > 0 ? FIRST_BYTE_BUCKET + (keys.bytes[position] as number) : left + 1
+      buckets[at] = bucket
+      counts[bucket] = (counts[bucket] as number) + 1
+      lowest = Math.min(lowest, bucket)
+      highest = Math.max(highest, bucket)
+    }
+    for (let bucket = lowest, next = from; bucket <= highest; bucket++) {
+      const count = counts[bucket] as number
+      if (count > 1 && bucket >= FIRST_BYTE_BUCKET)
+        this.#unsorted.push({ from: next, to: next + count, depth: depth + 1 })
+      counts[bucket] = next
+      next += count
+    }
+    for (let at = from; at < to; at++) {
+      const bucket = buckets[at] as number
+      const next = counts[bucket] as number
+      this.#moved[next] = entries[at] as number
+      counts[bucket] = next + 1
+    }
+    entries.set(this.#moved.subarray(from, to), from)
+    counts.fill(0, lowest, highest + 1)
+  }
+}
+
+function insertionSort(keys: IndexKeys, entries: Uint32Array, from: number, to: number): void {
+  for (let next = from + 1; next < to; next++) {
+    const entry = entries[next] as number
+    let at = next
+    for (; at > from && keys.compare(entry, keys, entries[at - 1] as number) < 0; at--)
+      entries[at] = entries[at - 1] as number
+    entries[at] = entry
+  }
+}
+
+/** Merges two sorted runs without modifying them. The comparisons grow with `newer`, and only logarithmically with `older`. */
+export function* mergeEntries(keys: IndexKeys, older: Uint32Array, newer: Uint32Array): Task<Uint32Array> {
+  if (older.length === 0) return newer
+  const merged = new Uint32Array(older.length + newer.length)
+  let from = 0
+  for (let at = 0; at < newer.length; at++) {
+    const entry = newer[at] as number
+    const to = gallop(older, from, (other) => keys.compare(other, keys, entry) <= 0)
+    if (to > from) merged.set(older.subarray(from, to), from + at)
+    merged[to + at] = entry
+    from = to
+    if ((at + 1) % STEP_ENTRIES === 0) yield
+  }
+  merged.set(older.subarray(from), from + newer.length)
+  return merged
+}
+
+/** The first position in [from, to) whose entry fails `isBefore`, or else `to`. */
+export function bisect(
+  run: Uint32Array,
+  from: number,
+  to: number,
+  isBefore: (entry: number) => boolean,
+): number {
+  let [low, high] = [from, to]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (isBefore(run[middle] as number)) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+/** As `bisect` up to the end of the run, but faster if the position is near `from`. */
+export function gallop(run: Uint32Array, from: number, isBefore: (entry: number) => boolean): number {
+  let [low, high] = [from, from]
+  for (let stride = 1; high < run.length && isBefore(run[high] as number); stride *= 4) {
+    low = high + 1
+    high += stride
+  }
+  return bisect(run, low, Math.min(high, run.length), isBefore)
+}

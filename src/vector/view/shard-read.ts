@@ -1,0 +1,157 @@
+/**
+ * One read of a shard: a snapshot of its segments, and the two ways to find the chosen rows in them, by index and by scan.
+ * Writes and compactions that run between the read's steps do not change its result.
+ */
+import { countBits, intersect } from '../bitmap.ts'
+import type { Column } from '../column.ts'
+import { BLOCK_ROWS } from '../filter/blocks.ts'
+import type { IndexTarget } from '../scalar-index/key-ranges.ts'
+import { isIndexable, nameOfTarget, type ScalarIndex } from '../scalar-index/scalar-index.ts'
+import type { Field, Schema } from '../schema.ts'
+import type { Task } from '../task.ts'
+import { type AccessPath, accessPathOf } from './access-paths.ts'
+import type { Choice } from './choice.ts'
+import { type IndexLookup, liveRowsOf, lookUp, lookupIn } from './index-lookup.ts'
+import { ReadTrace } from './read-plan.ts'
+import type { Segment, SegmentSnapshot } from './segment.ts'
+
+export type ReadSources = {
+  readonly schema: Schema
+  readonly keyField: Field
+  readonly segments: readonly Segment[]
+  readonly scalarIndexes: readonly ScalarIndex[]
+  readonly placesOf: (keys: Column) => Uint32Array
+}
+
+/** Up to this many rows, every plan is cheap. */
+export const FEW_ROWS = 1_024
+/** Above this share of the rows, a sequential scan costs less than visiting index entries. */
+const SELECTIVE_SHARE_MAX = 1 / 4
+/** Looking up one value costs about as much as scanning this many rows. */
+const LOOKUP_COST_ROWS = 64
+
+export class ShardRead {
+  readonly schema: Schema
+  readonly keyField: Field
+  readonly segments: readonly Segment[]
+  readonly snapshots: readonly SegmentSnapshot[]
+  /** Includes dead rows. */
+  readonly rowCount: number
+  readonly choice: Choice
+  readonly trace: ReadTrace
+  readonly path: AccessPath | null
+  readonly #indexes: readonly ScalarIndex[]
+
+  /** The caller must call `close`. */
+  constructor(sources: ReadSources, choice: Choice) {
+    const { schema, keyField, segments } = sources
+    this.schema = schema
+    this.keyField = keyField
+    this.segments = [...segments]
+    this.rowCount = segments.reduce((sum, { count }) => sum + count, 0)
+    this.choice = choice
+    this.trace = choice.trace ?? new ReadTrace()
+    this.#indexes = sources.scalarIndexes
+    // Resolve listed primary keys now, because the snapshot does not include their hash table.
+    this.path =
+      choice.filter &&
+      accessPathOf(choice.filter.condition, {
+        schema,
+        keyField,
+        membersMax: Math.max(FEW_ROWS, this.rowCount / LOOKUP_COST_ROWS),
+        indexOn: (target) => this.indexOn(target),
+        placesOf: (keys) => sources.placesOf(keys),
+      })
+    this.snapshots = segments.map((segment) => segment.openSnapshot())
+  }
+
+  close(): void {
+    for (const snapshot of this.snapshots) snapshot.segment.closeSnapshot(snapshot)
+  }
+
+  /** Records a missing index in the trace. */
+  indexOn(target: IndexTarget): ScalarIndex | null {
+    const index = this.#indexes.find((one) => one.serves(target))
+    if (index !== undefined) return index
+    const field = this.schema.fields.find(({ id }) => id === target.field)
+    if (field !== undefined && isIndexable(field, target.path))
+      this.trace.unindexed.push(nameOfTarget(field, target))
+    return null
+  }
+
+  /** The smallest lookup that contains all matches. Null if there is none that costs less than a scan. */
+  *selectiveLookup(): Task<IndexLookup | null> {
+    const lookup = this.path && (yield* lookUp(this.path, this.snapshots, this.keyField.name))
+    return lookup !== null && lookup.count <= Math.max(FEW_ROWS, this.rowCount * SELECTIVE_SHARE_MAX)
+      ? lookup
+      : null
+  }
+
+  /** The chosen rows of a segment, ascending. Reads only the rows of the lookup. */
+  *listRows(lookup: IndexLookup, number: number): Task<Uint32Array> {
+    const own = lookupIn(lookup, number)
+    for (const name of own.indexNames) this.trace.indexes.push(name)
+    this.trace.rowsExamined += own.count
+    const rows = liveRowsOf(own, this.snapshots[number] as SegmentSnapshot)
+    const isMatched = this.path?.isExact === true
+    if (rows.length <= BLOCK_ROWS) return this.select(number, rows, isMatched)
+    let count = 0
+    for (let from = 0; from < rows.length; from += BLOCK_ROWS) {
+      const selected = this.select(number, rows.subarray(from, from + BLOCK_ROWS), isMatched)
+      rows.set(selected, count)
+      count += selected.length
+      yield
+    }
+    return rows.subarray(0, count)
+  }
+
+  /** The chosen ones among a segment's `rows`. `isMatched`: they are known to be live and to pass the filter. */
+  select(number: number, rows: Uint32Array, isMatched: boolean): Uint32Array {
+    const snapshot = this.snapshots[number] as SegmentSnapshot
+    const { filter, partitions, sinceSeconds = 0 } = this.choice
+    if (rows.length === 0 || (isMatched && partitions === null && snapshot.oldestSeconds >= sinceSeconds))
+      return rows
+    return snapshot.segment.select(
+      rows,
+      { filter: isMatched ? null : filter, partitions, sinceSeconds },
+      snapshot,
+    )
+  }
+
+  /** A bitmap of a segment's chosen rows, which the caller must not modify. Null if all rows are chosen. */
+  *scan(number: number): Task<Uint8Array | null> {
+    const snapshot = this.snapshots[number] as SegmentSnapshot
+    const { segment, count } = snapshot
+    const { filter, partitions, sinceSeconds = 0 } = this.choice
+    const visible = segment.visible(partitions, sinceSeconds, snapshot)
+    if (!this.isUnrestricted(snapshot)) this.recordScan(count)
+    if (filter === null) return visible
+    if (segment.resultOf(filter) === undefined) this.trace.unindexedRows += count
+    const passing = yield* segment.passing(filter, count)
+    return visible === null ? passing : intersect(passing, visible, count)
+  }
+
+  /** Whether every live row of the segment is chosen. */
+  isUnrestricted({ oldestSeconds }: SegmentSnapshot): boolean {
+    const { filter, partitions, sinceSeconds = 0 } = this.choice
+    return filter === null && partitions === null && oldestSeconds >= sinceSeconds
+  }
+
+  recordScan(rowCount: number): void {
+    this.trace.hasScanned = true
+    this.trace.rowsExamined += rowCount
+  }
+
+  *count(): Task<number> {
+    const lookup = yield* this.selectiveLookup()
+    let total = 0
+    for (const [number, snapshot] of this.snapshots.entries()) {
+      if (lookup !== null) total += (yield* this.listRows(lookup, number)).length
+      else {
+        const bits = this.isUnrestricted(snapshot) ? null : yield* this.scan(number)
+        total += bits === null ? snapshot.aliveCount : countBits(bits, snapshot.count)
+      }
+    }
+    return total
+  }
+}
