@@ -121,10 +121,16 @@ export function beginDedupSession(
   return watermark === null ? verdict : { kind: 'execute', session: { tag, slot, record, isNew, watermark } }
 }
 
+/** Memoizes the watermark's ID and key, because consecutive commands usually share a session. */
+let lastWatermark = { session: EMPTY_BYTES, id: EMPTY_BYTES, key: EMPTY_BYTES }
+
 function readWatermark(transaction: KvTransaction, tag: DedupTag): Watermark | undefined {
-  // The ID differs from the session's own, under which this pseudo-slot stores the replies of keyless commands.
-  const id = `\xfe${tag.id.slice(1)}`
-  const key = sessionKey(SLOT_COUNT, id)
+  if (lastWatermark.session !== tag.id) {
+    // The ID differs from the session's own, under which this pseudo-slot stores the replies of keyless commands.
+    const id = `\xfe${tag.id.slice(1)}`
+    lastWatermark = { session: tag.id, id, key: sessionKey(SLOT_COUNT, id) }
+  }
+  const { id, key } = lastWatermark
   const stored = transaction.get(key)
   return stored === undefined
     ? undefined

@@ -55,13 +55,19 @@ export function parseOnce(
   return { kind: 'tagged', tag, entry, args }
 }
 
+/** Memoizes the decoded session ID, because consecutive commands usually share it. */
+let lastSession: { readonly hex: ByteString; readonly id: ByteString } | undefined
+
 /** `words`: session, started-ms, sequence and lowest. */
 export function parseTag([session = '', ...numbers]: readonly ByteString[]): DedupTag | ErrorReply {
-  if (!/^[\da-f]{32}$/i.test(session)) return BAD_SESSION
+  if (lastSession?.hex !== session) {
+    if (!/^[\da-f]{32}$/i.test(session)) return BAD_SESSION
+    lastSession = { hex: session, id: Buffer.from(session, 'hex').toString('latin1') }
+  }
   if (!numbers.every((word) => /^[1-9]\d{0,14}$/.test(word))) return BAD_NUMBERS
   const [startedMs, sequence, lowestUnacknowledged] = numbers.map(Number) as [number, number, number]
   if (lowestUnacknowledged > sequence) return BAD_NUMBERS
-  return { id: Buffer.from(session, 'hex').toString('latin1'), startedMs, sequence, lowestUnacknowledged }
+  return { id: lastSession.id, startedMs, sequence, lowestUnacknowledged }
 }
 
 /**
