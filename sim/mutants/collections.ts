@@ -69,8 +69,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/collections/shard-feeds.ts',
-        '      if (wanted.get(shard)?.group === feed.group) continue\n',
-        '      if (wanted.has(shard)) continue\n',
+        '!isWanted || this.#feeds.get(shard)?.group !== group',
+        '!isWanted',
       ),
     ],
   },

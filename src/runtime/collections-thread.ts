@@ -20,7 +20,7 @@ import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/vector/collections/collection-views.ts'
 import { isLongSearch, searchInSlices } from '../server/vector/collections/search-in-slices.ts'
 import { shardOfIndexFile } from '../server/vector/collections/view/index-file-name.ts'
-import type { ShardStatus } from '../server/vector/collections/view/view-host.ts'
+import type { ShardSelection, ShardStatus } from '../server/vector/collections/view/view-host.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
 import { SearchSlots } from './search-slots.ts'
@@ -62,7 +62,7 @@ type Question =
       readonly request: ViewRequest
       readonly sinceSeconds: number
     }
-  | { readonly call: 'status' | 'settled'; readonly number: number }
+  | { readonly call: 'status' | 'settled'; readonly number: number; readonly selection: ShardSelection }
 /**
  * A reply from the worker. A bare number identifies the shared-memory slot that holds the hits. If `error` is set, there is
  * no value.
@@ -165,8 +165,8 @@ export class ThreadViews implements CollectionViews {
     if (this.#worker !== null) await this.#call('settled').catch(() => {})
   }
 
-  status(): Promise<readonly ShardStatus[]> {
-    return this.#worker === null ? Promise.resolve([]) : this.#call('status')
+  status(selection: ShardSelection = 'all'): Promise<readonly ShardStatus[]> {
+    return this.#worker === null ? Promise.resolve([]) : this.#call('status', selection)
   }
 
   /** Runs on the main thread, because the worker may not have started. */
@@ -191,9 +191,9 @@ export class ThreadViews implements CollectionViews {
     await new Promise((resolve) => worker.once('exit', resolve))
   }
 
-  #call<Value>(call: 'status' | 'settled'): Promise<Value> {
+  #call<Value>(call: 'status' | 'settled', selection: ShardSelection = []): Promise<Value> {
     const number = ++this.#last
-    return this.#ask(number, { call, number })
+    return this.#ask(number, { call, number, selection })
   }
 
   #ask<Value>(number: number, message: Question | number): Promise<Value> {

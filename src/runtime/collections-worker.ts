@@ -24,6 +24,7 @@ import { isVectorFile } from '../server/vector/collections/view/index-file-name.
 import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
 import { VectorFiles } from '../server/vector/collections/view/vector-files.ts'
 import { type Prepared, type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
+import { STAGING_BYTES } from '../vector/distance/vector-table.ts'
 import type { Task } from '../vector/task.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
 import type {
@@ -87,7 +88,12 @@ const indexes = new SegmentIndexes(
   logger,
 )
 const scanThreads = new ScanThreads(THREADS - 1, logger)
-const vectorFiles = new VectorFiles((name) => createVectorFile(join(directory, name), diskAvailable), logger)
+// A file for a table smaller than its staging block would save no memory, and cost a file descriptor.
+const vectorFiles = new VectorFiles(
+  (name) => createVectorFile(join(directory, name), diskAvailable),
+  logger,
+  STAGING_BYTES,
+)
 const host = new ViewHost(indexes, scanThreads, vectorFiles, hasMemoryFor)
 const scheduler = new TaskScheduler(sendAnswers)
 const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
@@ -219,7 +225,7 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
     case 'settled':
       return null
     case 'status':
-      return host.status()
+      return host.status(message.selection)
     case 'stop':
       return stop()
   }

@@ -312,7 +312,7 @@ export class NodeParts implements RunningNode {
       shortage: this.#space.shortage,
       availableBytes: this.#space.availableBytes,
       scrub: this.#scrubber.status,
-      collections: this.#collections.catalog.known.collections,
+      collections: this.#collections.catalog.counts,
       milvusAddress: this.#node.options.milvusAddress ?? null,
       clients: this.#clientStatus(),
       alerts: this.#monitor.alerts(),

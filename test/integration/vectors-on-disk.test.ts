@@ -10,7 +10,7 @@ test('a collection on disk returns the same hits as one in memory, even after it
   const files = (): string[] => globSync(join(dataDir, 'indexes', '*.vectors'))
   const db = await open({ dataDir })
   try {
-    const rows = Array.from({ length: 500 }, (_, id) => ({
+    const rows = Array.from({ length: 15_000 }, (_, id) => ({
       id,
       vector: [Math.sin(id), Math.cos(3 * id), id % 7],
     }))
@@ -24,7 +24,10 @@ test('a collection on disk returns the same hits as one in memory, even after it
     )
 
     const onDisk = await db.collections.create('disk', { dimension: 3, onDisk: true })
-    await onDisk.insert(rows)
+    await onDisk.insert(rows.slice(0, 500))
+    await onDisk.search([1, 2, 3])
+    assert.deepEqual(files(), [], 'a small collection needs no file')
+    await onDisk.insert(rows.slice(500))
     const search = () => onDisk.search([1, 2, 3], { limit: 20 })
     assert.deepEqual(await search(), expected)
     const file = files()[0] ?? assert.fail('there is no vector file')

@@ -7,13 +7,13 @@ import type { Address } from '../../env/network.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { groupEngineName } from '../../replica/open-group.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import { countKeys } from '../redis/count-keys.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
+import type { CollectionCounts } from '../vector/collections/catalog-copy.ts'
 import type { CommitProgress } from './commit-progress.ts'
 import type {
   ClientStatus,
@@ -42,7 +42,7 @@ export type StatusSources = StorageSources & {
   readonly state: NodeState
   readonly unreadyReplicas: readonly UnreadyReplica[]
   readonly catalog: Catalog | null
-  readonly collections: readonly Collection[]
+  readonly collections: CollectionCounts
   readonly milvusAddress: Address | null
   readonly transport: Transport
   /** By engine name; absent before the first measurement. */
@@ -80,10 +80,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     })),
     replicaMoves: catalog === null ? [] : sources.replicaMoves.sample(groups.values(), catalog),
     changes: catalog === null ? [] : pendingChanges(catalog),
-    collections: {
-      total: collections.length,
-      loaded: collections.filter(({ loaded }) => loaded !== null).length,
-    },
+    collections,
     storage: storageStatus(sources),
     clients: sources.clients,
     alerts: sources.alerts,

@@ -5,15 +5,24 @@ import { createLocalViews } from '../vector/collections/collection-views.ts'
 import type { DiskPressure } from '../vector/collections/compaction/shard-compaction.ts'
 import type { NodeContext } from './node-context.ts'
 
+/** Measuring free memory reads several files, which takes longer than loading a small shard. */
+const MEMORY_SAMPLE_MS = 10
+
 export function wireCollections(node: NodeContext, disk: DiskPressure): CollectionService {
   const { clock, random, logger, views } = node.world
+  let memory = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY }
   return new CollectionService({
     clock,
     random,
     logger,
     disk,
     views: views ?? createLocalViews(),
-    availableMemoryBytes: () => node.availableMemoryBytes(),
+    availableMemoryBytes: () => {
+      const nowMs = clock.monotonicMs()
+      if (nowMs >= memory.untilMs)
+        memory = { bytes: node.availableMemoryBytes(), untilMs: nowMs + MEMORY_SAMPLE_MS }
+      return memory.bytes
+    },
     transport: node.transport,
     routers: () => node.routers,
     clusterCatalog: () => node.cluster.catalog,

@@ -3,7 +3,7 @@
  * shard's slot is a hash of its collection's ID, so the allocator skips IDs until one hashes to that slot: 16,384 IDs on
  * average.
  */
-import { utf8ToBytes } from '../../base/bytes.ts'
+import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { slotOf } from '../../base/key-slot.ts'
 import { shardId } from '../shard/shard-records.ts'
 import { type Refusal, refuse } from './change.ts'
@@ -16,6 +16,9 @@ export const HASH_TAG_VERSION = 4
  * in 32 bits.
  */
 const PLACED_ID_MAX = 2 ** 31
+const BLOCK_IDS = 256
+const LOW_BYTES = Array.from({ length: BLOCK_IDS }, (_, byte) => byte)
+const LOW_BYTES_BY_SLOT = Map.groupBy(LOW_BYTES, (byte): number => slotOf(firstShardOf(byte)))
 
 export function isHashTag(text: string): boolean {
   return /^[^{}]+$/.test(text)
@@ -30,10 +33,21 @@ export function placementOf(properties: Properties, shardCount: number): { reado
 /** The lowest unused ID whose first shard is in `slot`, or in any slot if that is undefined. */
 export function allocateCollectionId({ nextId }: Collections, slot: number | undefined): number | Refusal {
   if (slot === undefined) return nextId
-  for (let id = nextId; id < PLACED_ID_MAX; id++)
-    if (slotOf(shardId({ collection: id, number: 0 })) === slot) return id
+  for (let block = nextId - (nextId % BLOCK_IDS); block < PLACED_ID_MAX; block += BLOCK_IDS) {
+    const shard = firstShardOf(block)
+    // A CRC is linear, so the slot of `block + byte` is the XOR of the two slots, unless a brace starts a hash tag within the ID.
+    const candidates = shard.includes('{') ? LOW_BYTES : LOW_BYTES_BY_SLOT.get(slot ^ slotOf(shard))
+    const low = candidates?.find(
+      (byte) => block + byte >= nextId && slotOf(firstShardOf(block + byte)) === slot,
+    )
+    if (low !== undefined) return block + low
+  }
   return refuse(
     'limitExceeded',
     `the cluster has used up the IDs for collections with a ${HASH_TAG_PROPERTY}; create the collection without one`,
   )
+}
+
+function firstShardOf(collection: number): ByteString {
+  return shardId({ collection, number: 0 })
 }

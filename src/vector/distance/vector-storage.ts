@@ -12,6 +12,8 @@ export interface VectorFile {
 export interface VectorStorage {
   /** The ids of the fields whose vectors go to files. */
   readonly fields: readonly number[]
+  /** A table up to this size stays in memory. Absent: 0. */
+  readonly residentBytesMax?: number
   /** False for a while after a failed write. */
   readonly isWritable: boolean
   /** True once `onCorruption` has been called. */

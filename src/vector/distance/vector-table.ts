@@ -46,7 +46,7 @@ const KINDS: ReadonlyMap<DataType, readonly [kind: number, growth: number]> = ne
 ])
 
 /** Spilled rows are read into a block of this size, which holds the longest row and fits into the CPU's cache. */
-const STAGING_BYTES = 256 * 1024
+export const STAGING_BYTES: number = 256 * 1024
 
 export class VectorTable {
   readonly #arena: VectorArena
@@ -60,6 +60,7 @@ export class VectorTable {
   readonly #inverseBytes: number
   /** The leading rows, which are in a file. Null if the table stays in memory. */
   readonly #spilled: SpilledRows | null
+  readonly #residentBytesMax: number
   #spilledBytes = 0
   /** Allocated when the first block is spilled. */
   #staging: RowBlock | null = null
@@ -80,6 +81,7 @@ export class VectorTable {
     this.#wideBytes = this.#stride * growth
     assert(this.#wideBytes <= QUERY_BYTES_MAX, `too many dimensions: ${dimension}`)
     this.#inverseBytes = type === DataType.binaryVector ? 0 : 4
+    this.#residentBytesMax = storage?.residentBytesMax ?? 0
     this.#spilled = storage === null ? null : new SpilledRows(storage, this.#width, this.#stride)
   }
 
@@ -122,7 +124,7 @@ export class VectorTable {
 
   /** Moves full blocks to the file. A block whose write fails stays in memory until a later call. */
   spill(): void {
-    if (this.#spilled === null) return
+    if (this.#spilled === null || this.sizeBytes <= this.#residentBytesMax) return
     for (
       let [block] = this.#blocks;
       block !== undefined && block.count === block.capacity;

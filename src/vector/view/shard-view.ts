@@ -169,6 +169,10 @@ export class ShardView {
     }
   }
 
+  get hasSegmentsToCompact(): boolean {
+    return this.#mostlyDead.size > 0
+  }
+
   /** Returns null if `read` meets a corrupt vector file, which `isCorrupt` then reports. */
   unlessCorrupt<Result>(read: () => Result): Result | null {
     try {

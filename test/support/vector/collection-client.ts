@@ -8,8 +8,6 @@ import { DataType } from '../../../src/vector/schema.ts'
 
 type Answer = Readonly<Record<string, unknown>>
 
-const NAME = 'rows'
-const OF_COLLECTION = { db_name: '', collection_name: NAME }
 const FIELD = {
   description: '',
   element_type: 0,
@@ -25,8 +23,10 @@ const FIELD = {
 
 export class CollectionClient {
   readonly #settle: Scenario['settle']
+  readonly #named: { readonly db_name: string; readonly collection_name: string }
 
-  constructor({ settle }: Pick<Scenario, 'settle'>) {
+  constructor({ settle }: Pick<Scenario, 'settle'>, name = 'rows') {
+    this.#named = { db_name: '', collection_name: name }
     this.#settle = settle
   }
 
@@ -54,7 +54,7 @@ export class CollectionClient {
       },
     ]
     const schema = {
-      name: NAME,
+      name: this.#named.collection_name,
       description: '',
       fields,
       enable_dynamic_field: false,
@@ -63,7 +63,7 @@ export class CollectionClient {
       struct_array_fields: [],
     }
     await this.call(node, 'CreateCollection', {
-      ...OF_COLLECTION,
+      ...this.#named,
       schema,
       shards_num: 1,
       consistency_level: 0,
@@ -73,12 +73,12 @@ export class CollectionClient {
     const parameters = { index_type: 'FLAT', metric_type: 'L2' }
     const extra_params = Object.entries(parameters).map(([key, value]) => ({ key, value }))
     await this.call(node, 'CreateIndex', {
-      ...OF_COLLECTION,
+      ...this.#named,
       field_name: 'place',
       index_name: '',
       extra_params,
     })
-    await this.call(node, 'LoadCollection', { ...OF_COLLECTION })
+    await this.call(node, 'LoadCollection', { ...this.#named })
   }
 
   /** Upserts one row per ID, each with the given `number`. */
@@ -94,7 +94,7 @@ export class CollectionClient {
     })
     const places = Float32Array.from({ length: 2 * ids.length }, (_, at) => at + number)
     await this.call(node, 'Upsert', {
-      ...OF_COLLECTION,
+      ...this.#named,
       partition_name: '',
       partial_update: false,
       field_ops: [],
@@ -117,13 +117,13 @@ export class CollectionClient {
   }
 
   async delete(node: RunningNode, expr: string): Promise<void> {
-    await this.call(node, 'Delete', { ...OF_COLLECTION, partition_name: '', expr, expr_template_values: {} })
+    await this.call(node, 'Delete', { ...this.#named, partition_name: '', expr, expr_template_values: {} })
   }
 
   /** Maps each row's id to the value of its `number` field. */
   async read(node: RunningNode): Promise<ReadonlyMap<number, number>> {
     const answer = await this.call(node, 'Query', {
-      ...OF_COLLECTION,
+      ...this.#named,
       expr: 'id >= 0',
       output_fields: ['id', 'number'],
       partition_names: [],

@@ -15,13 +15,17 @@ import {
   NO_COLLECTIONS,
 } from '../../../vector/catalog/collections.ts'
 
+export type CollectionCounts = { readonly total: number; readonly loaded: number }
+
 type Tables = {
+  readonly counts: CollectionCounts
   readonly byId: PersistentMap<CatalogEntry>
   readonly byName: PersistentMap<CatalogEntry>
   readonly dropped: PersistentMap<DroppedCollection>
 }
 
 const NO_TABLES: Tables = {
+  counts: { total: 0, loaded: 0 },
   byId: new PersistentMap(),
   byName: new PersistentMap(),
   dropped: new PersistentMap(),
@@ -48,6 +52,10 @@ export class CatalogCopy implements Collections {
       withId: (id) => tables.byId.get(String(id)),
       named: (database, name) => tables.byName.get(qualified(database, name)),
     }
+  }
+
+  get counts(): CollectionCounts {
+    return this.#tables.counts
   }
 
   get collections(): Collections['collections'] {
@@ -77,15 +85,17 @@ export class CatalogCopy implements Collections {
     const changed: readonly CatalogEntry[] = [...entries, ...removed].filter(
       (entry) => !isDeepStrictEqual(entry, this.index.withId(entry.id)),
     )
+    const replaced = changed.map(({ id }) => this.index.withId(id))
+    const [before, after] = [countsOf(replaced), countsOf(changed)]
+    const { total, loaded } = this.counts
     const copy = new CatalogCopy(header, {
+      counts: { total: total - before.total + after.total, loaded: loaded - before.loaded + after.loaded },
       byId: byId.with(
         changed.map((entry) => [String(entry.id), (entry.collection ?? entry.dropped) && entry]),
       ),
       // Remove all old names first, because a name may have moved between two of the entries.
       byName: byName.with([
-        ...changed.flatMap(({ id }) =>
-          namesOf(this.index.withId(id)).map((name) => [name, undefined] as const),
-        ),
+        ...replaced.flatMap(namesOf).map((name) => [name, undefined] as const),
         ...changed.flatMap((entry) => namesOf(entry).map((name) => [name, entry] as const)),
       ]),
       dropped: dropped.with(changed.map((entry) => [String(entry.id), entry.dropped])),
@@ -97,6 +107,11 @@ export class CatalogCopy implements Collections {
     this.#lists ??= catalogOf(this, this.#tables.byId.values().sort(ascendingId))
     return this.#lists
   }
+}
+
+function countsOf(entries: readonly (CatalogEntry | undefined)[]): CollectionCounts {
+  const collections = entries.flatMap((entry) => entry?.collection ?? [])
+  return { total: collections.length, loaded: collections.filter(({ loaded }) => loaded !== null).length }
 }
 
 function namesOf(entry: CatalogEntry | undefined): readonly string[] {

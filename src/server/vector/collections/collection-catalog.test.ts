@@ -142,6 +142,11 @@ test('a catalog that is migrated at any point, and a lagging copy of it, equal t
           assert.deepEqual(contentsOf(await copy.read()), contentsOf(expected.catalog))
       }
       assert.deepEqual(contentsOf(actual.catalog), contentsOf(expected.catalog))
+      const { collections } = await copy.read()
+      assert.deepEqual(copy.counts, {
+        total: collections.length,
+        loaded: collections.filter(({ loaded }) => loaded).length,
+      })
       restores += actual.catalog.collections.filter(({ restoredNext }) => restoredNext).length
     },
   )

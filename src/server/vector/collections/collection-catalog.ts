@@ -15,7 +15,7 @@ import type { CollectionsChange, RefusalKind } from '../../../vector/catalog/cha
 import type { Collections } from '../../../vector/catalog/collections.ts'
 import { type ControlCommand, type ControlReply, type ControlRouter } from '../../control/control-machine.ts'
 import { failureError } from '../../routing/failure-error.ts'
-import { CatalogCopy } from './catalog-copy.ts'
+import { CatalogCopy, type CollectionCounts } from './catalog-copy.ts'
 
 const COMMAND_BYTES = 4_096
 /** The maximum size of one change as JSON. */
@@ -62,6 +62,10 @@ export class CollectionCatalog {
   /** The newest catalog that this node has seen. It may be stale. */
   get known(): Collections {
     return this.#known
+  }
+
+  get counts(): CollectionCounts {
+    return this.#known.counts
   }
 
   /** Call when the control group has applied entries. */

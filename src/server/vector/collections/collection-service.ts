@@ -74,7 +74,7 @@ export class CollectionService {
     this.random = random
     this.catalog = new CollectionCatalog({
       router: () => routers()?.cluster ?? null,
-      onChange: () => this.feeds.keep(),
+      onChange: (ids) => this.feeds.update(ids),
       replica: () => groupHere(CONTROL_GROUP),
     })
     this.router = new ShardRouter({
@@ -99,6 +99,7 @@ export class CollectionService {
       collections: () => this.catalog.known,
       groupOf: (shard) => this.router.groupOf(shard),
       groupHere,
+      clusterCatalog: sources.clusterCatalog,
       availableMemoryBytes: sources.availableMemoryBytes,
     })
     this.#storedCounts = this.#createStoredCounts(sources)

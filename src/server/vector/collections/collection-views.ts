@@ -1,7 +1,7 @@
 /** The node's interface to the in-memory views that hold and search loaded shards. Calls take effect in order. */
 import type { ByteString } from '../../../base/bytes.ts'
 import type { SegmentIndexes } from './view/segment-indexes.ts'
-import { type ShardStatus, ViewHost } from './view/view-host.ts'
+import { type ShardSelection, type ShardStatus, ViewHost } from './view/view-host.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
 
 export interface CollectionViews {
@@ -18,7 +18,7 @@ export interface CollectionViews {
   ask(shard: ByteString, request: ViewRequest, sinceSeconds: number, signal?: AbortSignal): Promise<ViewReply>
   /** Resolves once every batch applied before the call has been processed, even if the views were lost since. */
   settled(): Promise<void>
-  status(): Promise<readonly ShardStatus[]>
+  status(selection?: ShardSelection): Promise<readonly ShardStatus[]>
   /** Removes the index files of the matching shards. */
   removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void>
   /** Calls `listener` whenever all views are lost and must be reloaded. */
@@ -38,7 +38,7 @@ export function createLocalViews(
     ask: async (shard, request, sinceSeconds, signal) =>
       host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
     settled: async () => {},
-    status: async () => host.status(),
+    status: async (selection) => host.status(selection),
     removeIndexes: async (isAbandoned) => indexes?.removeAbandoned(isAbandoned),
     onLost: () => {},
   }

@@ -18,6 +18,7 @@ import { DataType } from '../../../vector/schema.ts'
 import { formatMerge, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { MERGES_KEY, parseMerges, shardId } from '../../../vector/shard/shard-records.ts'
 import { type CollectionViews, createLocalViews } from './collection-views.ts'
+import { LoadQueue } from './load-queue.ts'
 import { ShardFeed } from './shard-feed.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
@@ -216,7 +217,7 @@ class World {
     const availableMemoryBytes = (): number =>
       (this.memoryBytes.length > 1 ? this.memoryBytes.shift() : this.memoryBytes[0]) as number
     return new ShardFeed(
-      { clock, logger, views, availableMemoryBytes },
+      { clock, logger, views, availableMemoryBytes, loads: new LoadQueue(clock) },
       SHARD,
       { store } as unknown as AnyGroup,
       DEFINITION,

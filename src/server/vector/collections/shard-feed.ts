@@ -34,6 +34,7 @@ import { PINS_KEY, pinnedBelow } from '../../../vector/shard/snapshot-steps.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { SmallRecordCounter } from './compaction/small-record-counter.ts'
 import { LoadBudget } from './load-budget.ts'
+import type { LoadQueue } from './load-queue.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
 const PAGE_BATCHES = 64
@@ -43,6 +44,8 @@ const PAGE_BATCHES_MIN = 2
 const RETRY_MS = 1_000
 /** The poll interval while waiting for a moving slot or for a new replica's first entry. */
 const ARRIVAL_MS = 100
+/** Thousands of shards may wait while a replica receives its snapshot, so the interval grows up to `RETRY_MS`. */
+const ARRIVAL_BACKOFF = 1.25
 /** An upper bound on all sequences. */
 const LAST_SEQUENCE = Number.MAX_SAFE_INTEGER
 
@@ -50,6 +53,7 @@ export type FeedWorld = {
   readonly clock: Clock
   readonly logger: Logger
   readonly views: CollectionViews
+  readonly loads: LoadQueue
   /** Memory that the process can still allocate. */
   readonly availableMemoryBytes: () => number
 }
@@ -142,7 +146,7 @@ export class ShardFeed {
 
   change(definition: ShardDefinition): void {
     if (definition === this.#definition) return
-    // Each catalog version has new objects, so compare by value.
+    // Most changes of a collection leave its definition equal.
     const isSame = isDeepStrictEqual(definition, this.#definition)
     const isMoved = !isDeepStrictEqual(definition.diskFields, this.#definition.diskFields)
     this.#definition = definition
@@ -162,6 +166,7 @@ export class ShardFeed {
   /** Resolves to true once every batch below `next` is in memory, or to false on timeout. */
   reached(next: number, timeoutMs: number): Promise<boolean> {
     if (this.hasReached(next)) return Promise.resolve(true)
+    this.#world.loads.start(this)
     if (this.#isStopped || this.#shortage !== null) return Promise.resolve(false)
     return new Promise((resolve) => {
       const timer = this.#world.clock.setTimer(timeoutMs, () => {
@@ -180,6 +185,7 @@ export class ShardFeed {
     this.#isLoaded = false
     this.#run += 1
     this.#unwatch()
+    this.#world.loads.cancel(this)
     this.#timer?.cancel()
     this.#leave()
   }
@@ -200,19 +206,34 @@ export class ShardFeed {
     this.#world.views.open(this.shard, this.#definition)
     this.#isOpen = true
     const run = this.#run
-    this.#load(run).catch((error: unknown) => {
-      if (run !== this.#run) return
-      this.#world.logger.warning('loading a collection failed; retrying', {
-        error,
-      })
-      this.#timer = this.#world.clock.setTimer(RETRY_MS, () => this.begin())
+    this.#world.loads.add(this, () =>
+      this.#load(run).catch((error: unknown) => {
+        if (run !== this.#run) return
+        this.#world.logger.warning('loading a collection failed; retrying', {
+          error,
+        })
+        this.#timer = this.#world.clock.setTimer(RETRY_MS, () => this.begin())
+      }),
+    )
+  }
+
+  /** Restarts the load once the replica has a state in which it serves the shard. */
+  #awaitArrival(delayMs = ARRIVAL_MS): void {
+    this.#timer = this.#world.clock.setTimer(delayMs, () => {
+      const { applied, scope } = this.group.store
+      if (applied.position.index > 0 && isServed(scope, this.shard)) this.begin()
+      else {
+        // The load will read these batches from the engine.
+        this.#late.clear()
+        this.#awaitArrival(Math.min(RETRY_MS, ARRIVAL_BACKOFF * delayMs))
+      }
     })
   }
 
   async #load(run: number): Promise<void> {
     // A new replica has no state to read yet.
     if (this.group.store.applied.position.index === 0) {
-      this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
+      this.#awaitArrival()
       return
     }
     const shortage = this.#memoryBudget.begin(this.#definition.diskFields !== undefined)
@@ -226,7 +247,7 @@ export class ShardFeed {
     try {
       // Retry later if the group does not serve the shard now, because its records may be a mix of old and new state.
       if (!isServed(state.applied.scope, this.shard)) {
-        if (run === this.#run) this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
+        if (run === this.#run) this.#awaitArrival()
         return
       }
       this.#isHere ||= run === this.#run
@@ -239,7 +260,7 @@ export class ShardFeed {
       if (typeof stored?.value === 'string') head = parseHead(stored.value)
       // Retry later if the restore is published but this replica has not applied all of its imports yet.
       if (head.next < this.#restoredNext) {
-        this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
+        this.#awaitArrival()
         return
       }
       // Values that the watcher saw during the load are newer, and take precedence.

@@ -1,47 +1,59 @@
 /**
- * Keeps a feed for each shard of a loaded collection whose group has a replica on this node. Reconciles
- * periodically, because collections, groups and slots change.
+ * Keeps a feed for each shard of a loaded collection whose group has a replica on this node. A catalog change reconciles
+ * only its own collections. All shards are reconciled when slots, replicas or leaders change.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import type { GroupId } from '../../../base/ids.ts'
+import type { Catalog } from '../../../cluster/catalog.ts'
 import type { Timer } from '../../../env/clock.ts'
 import { INDEX_METRICS } from '../../../env/nearest-index.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
-import type { Collection, Collections } from '../../../vector/catalog/collections.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+  SHARDS_MAX,
+} from '../../../vector/catalog/collections.ts'
 import { isOnDisk, metricOf, searchKindOf } from '../../../vector/catalog/index-types.ts'
 import { expiryFieldOf, lifeSecondsOf } from '../../../vector/catalog/row-life.ts'
 import { scalarIndexesOf } from '../../../vector/catalog/scalar-indexes.ts'
-import { shardId } from '../../../vector/shard/shard-records.ts'
+import { parseShardId, shardId } from '../../../vector/shard/shard-records.ts'
+import { LoadQueue } from './load-queue.ts'
 import { type FeedWorld, ShardFeed } from './shard-feed.ts'
 import type { Graph, ShardDefinition } from './view-messages.ts'
 
 const POLL_MS = 100
 const CORRUPTION_POLL_MS = 500
 
-export type FeedSources = FeedWorld & {
+export type FeedSources = Omit<FeedWorld, 'loads'> & {
+  readonly clusterCatalog: () => Catalog | null
   readonly collections: () => Collections
   readonly groupOf: (shard: ByteString) => GroupId | null
   readonly groupHere: (group: GroupId) => AnyGroup | null
 }
 
-type Wanted = {
-  readonly group: AnyGroup
-  readonly definition: ShardDefinition
-  readonly restoredNext: number
-}
+/** A shard with a replica on this node, loaded or not. */
+type LocalShard = { readonly group: AnyGroup; readonly unwatch: () => void }
 
 export class ShardFeeds {
-  readonly #sources: FeedSources
+  readonly #sources: FeedSources & FeedWorld
+  readonly #local = new Map<ByteString, LocalShard>()
   readonly #feeds = new Map<ByteString, ShardFeed>()
   readonly #definitions = new WeakMap<Collection, ShardDefinition>()
+  /** The loaded shards that have vector files. */
+  readonly #onDisk = new Set<ByteString>()
+  readonly #listeners: ((shard: ByteString) => void)[] = []
+  /** The cluster catalog, the local replicas and their roles when all shards were last reconciled. */
+  #placement: readonly unknown[] = []
   #timers: readonly Timer[] = []
   #isStopped = false
   #held: ByteString | null = null
 
   constructor(sources: FeedSources) {
-    this.#sources = sources
+    this.#sources = { ...sources, loads: new LoadQueue(sources.clock) }
     sources.views.onLost(() => {
       for (const feed of this.#feeds.values()) feed.begin()
     })
@@ -50,7 +62,10 @@ export class ShardFeeds {
   start(): void {
     const { clock, logger } = this.#sources
     this.#timers = [
-      startPeriodicTask(clock, POLL_MS, () => this.keep()),
+      startPeriodicTask(clock, POLL_MS, () => {
+        this.update([])
+        this.#sources.loads.poll()
+      }),
       startPeriodicTask(clock, CORRUPTION_POLL_MS, () =>
         this.#reloadCorrupt().catch((error: unknown) => {
           if (!this.#isStopped) logger.warning('checking the vector files failed; retrying', { error })
@@ -64,45 +79,39 @@ export class ShardFeeds {
     return this.#feeds.get(shard) ?? null
   }
 
-  get all(): readonly ShardFeed[] {
-    return [...this.#feeds.values()]
+  /** Calls `listener` for a local shard, loaded or not, whose records, definition, replica or leader may have changed. */
+  onChange(listener: (shard: ByteString) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  /** Reports every local shard as changed. */
+  notifyAll(): void {
+    for (const shard of this.#local.keys()) this.#notify(shard)
   }
 
   /** Keeps one shard in memory although its collection is released. Pass null to unload it. */
   hold(shard: ByteString | null): void {
+    const affected = [this.#held, shard].filter((one) => one !== null)
     this.#held = shard
-    this.keep()
+    this.update(affected.map((one) => parseShardId(one).collection))
   }
 
-  /** The shards of released collections whose group this node leads. */
-  releasedShardsLed(): readonly { readonly shard: ByteString; readonly group: AnyGroup }[] {
-    const { collections, groupOf, groupHere } = this.#sources
-    return collections()
-      .collections.filter(({ loaded }) => loaded === null)
-      .flatMap(({ id, shardCount }) =>
-        Array.from({ length: shardCount }, (_, number) => shardId({ collection: id, number })),
-      )
-      .flatMap((shard) => {
-        const owner = groupOf(shard)
-        const group = owner === null ? null : groupHere(owner)
-        return group?.isLeader === true ? [{ shard, group }] : []
-      })
+  /** The shard's group, if this node leads it and the shard is not in memory. */
+  leaderOfReleased(shard: ByteString): AnyGroup | null {
+    const group = this.#local.get(shard)?.group
+    return group?.isLeader === true && !this.#feeds.has(shard) ? group : null
   }
 
-  keep(): void {
+  /** `ids`: the collections that were created, changed or dropped. */
+  update(ids: readonly number[]): void {
     // The catalog may still change while the node stops.
     if (this.#isStopped) return
-    const wanted = this.#wanted()
-    for (const [shard, feed] of this.#feeds) {
-      if (wanted.get(shard)?.group === feed.group) continue
-      feed.stop()
-      this.#feeds.delete(shard)
-    }
-    for (const [shard, { group, definition, restoredNext }] of wanted) {
-      const feed = this.#feeds.get(shard)
-      if (feed === undefined)
-        this.#feeds.set(shard, new ShardFeed(this.#sources, shard, group, definition, restoredNext))
-      else feed.change(definition)
+    const catalog = this.#sources.collections()
+    const all = this.#hasPlacementChanged() ? catalog.collections.map(({ id }) => id) : []
+    for (const id of new Set([...ids, ...all])) {
+      const collection = collectionWithId(catalog, id)
+      for (let number = 0; number < (collection?.shardCount ?? SHARDS_MAX); number++)
+        this.#reconcile(shardId({ collection: id, number }), number, collection)
     }
   }
 
@@ -111,31 +120,63 @@ export class ShardFeeds {
     for (const timer of this.#timers) timer.cancel()
     for (const feed of this.#feeds.values()) feed.stop()
     this.#feeds.clear()
+    for (const { unwatch } of this.#local.values()) unwatch()
+    this.#local.clear()
   }
 
   /** Reloads the shards with a corrupt vector file, which rewrites the files from the shard's records. */
   async #reloadCorrupt(): Promise<void> {
-    if (this.all.every(({ definition }) => definition.diskFields === undefined)) return
-    for (const { shard, isCorrupt } of await this.#sources.views.status())
-      if (isCorrupt) this.#feeds.get(shard)?.begin()
+    if (this.#onDisk.size === 0) return
+    for (const { shard } of await this.#sources.views.status('corrupt')) this.#feeds.get(shard)?.begin()
   }
 
-  #wanted(): ReadonlyMap<ByteString, Wanted> {
-    const wanted = new Map<ByteString, Wanted>()
-    for (const collection of this.#sources.collections().collections) {
-      const { id, shardCount, loaded } = collection
-      if (loaded === null && this.#held === null) continue
-      const definition = this.#definitionOf(collection)
-      for (let number = 0; number < shardCount; number++) {
-        const shard = shardId({ collection: id, number })
-        if (loaded === null && shard !== this.#held) continue
-        const owner = this.#sources.groupOf(shard)
-        const group = owner === null ? null : this.#sources.groupHere(owner)
-        if (group !== null)
-          wanted.set(shard, { group, definition, restoredNext: collection.restoredNext?.[number] ?? 0 })
-      }
+  #hasPlacementChanged(): boolean {
+    const catalog = this.#sources.clusterCatalog()
+    const replicas = (catalog?.groups ?? []).map(({ group }) => this.#sources.groupHere(group))
+    const before = this.#placement
+    // The term reveals a leadership that was lost and regained between two polls.
+    this.#placement = [catalog, ...replicas, ...replicas.map((group) => group?.isLeader && group.raft.term)]
+    return this.#placement.some((part, at) => part !== before[at])
+  }
+
+  #reconcile(shard: ByteString, number: number, collection: Collection | null): void {
+    const owner = collection === null ? null : this.#sources.groupOf(shard)
+    const group = owner === null ? null : this.#sources.groupHere(owner)
+    if (group === null && !this.#local.has(shard)) return
+    this.#watch(shard, group)
+    this.#notify(shard)
+    const isWanted =
+      collection !== null && group !== null && (collection.loaded !== null || shard === this.#held)
+    if (!isWanted || this.#feeds.get(shard)?.group !== group) {
+      this.#feeds.get(shard)?.stop()
+      this.#feeds.delete(shard)
     }
-    return wanted
+    this.#onDisk.delete(shard)
+    if (!isWanted) return
+    const definition = this.#definitionOf(collection)
+    if (definition.diskFields !== undefined) this.#onDisk.add(shard)
+    const feed = this.#feeds.get(shard)
+    if (feed !== undefined) feed.change(definition)
+    else
+      this.#feeds.set(
+        shard,
+        new ShardFeed(this.#sources, shard, group, definition, collection.restoredNext?.[number]),
+      )
+  }
+
+  #watch(shard: ByteString, group: AnyGroup | null): void {
+    const known = this.#local.get(shard)
+    if (known?.group === group) return
+    known?.unwatch()
+    this.#local.delete(shard)
+    if (group === null) return
+    const notify = (): void => this.#notify(shard)
+    const unwatch = group.store.watch({ prefix: shardPrefix(shard), onWrites: notify, onInstalled: notify })
+    this.#local.set(shard, { group, unwatch })
+  }
+
+  #notify(shard: ByteString): void {
+    for (const listener of this.#listeners) listener(shard)
   }
 
   /** Returns the same object until the collection changes. */

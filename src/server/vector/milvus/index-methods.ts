@@ -8,7 +8,7 @@ import { indexNamed } from '../../../vector/catalog/change-indexes.ts'
 import type { Collection, Index, Properties } from '../../../vector/catalog/collections.ts'
 import { jsonPathOf } from '../../../vector/catalog/json-index-path.ts'
 import { dynamicFieldOf, type Field, fieldNamed } from '../../../vector/schema.ts'
-import { parseShardId } from '../../../vector/shard/shard-records.ts'
+import { shardsOf } from '../collections/snapshots/snapshot-context.ts'
 import { type Call, describedCollection, nameOf, type OfCollection } from '../service/call.ts'
 import { defineIndex, effectiveParameters, fieldNameOf } from '../service/define-indexes.ts'
 import { countRows } from '../service/row-counts.ts'
@@ -139,11 +139,11 @@ function totalRows(call: Call, collection: Collection): Promise<number> {
  */
 async function pendingRows(
   { views }: Call,
-  { id }: Collection,
+  { id, shardCount }: Collection,
   { field }: Index,
   total = Number.POSITIVE_INFINITY,
 ): Promise<number> {
-  const shards = (await views.status()).filter(({ shard }) => parseShardId(shard).collection === id)
+  const shards = await views.status(shardsOf({ collectionId: id, shardCount }))
   const fields = shards.flatMap(({ pending }) => pending.filter((one) => one.field === field))
   const count = fields.reduce((sum, { rows }) => sum + rows, 0)
   return Math.min(count, total)

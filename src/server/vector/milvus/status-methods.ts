@@ -9,6 +9,7 @@ import { type Collection, collectionWithId, fieldWithId } from '../../../vector/
 import { isVector } from '../../../vector/schema.ts'
 import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { parseShardId, type ShardName, shardId } from '../../../vector/shard/shard-records.ts'
+import { shardsOf } from '../collections/snapshots/snapshot-context.ts'
 import { callerRights, describedCollection, type OfCollection } from '../service/call.ts'
 import { channelOf } from './collection-methods.ts'
 import { RESOURCE_GROUP } from './load-methods.ts'
@@ -124,21 +125,21 @@ export const getQuerySegmentInfo: Method<OfSegments> = async (call, request) => 
     const field = fieldWithId(collection, one.field)
     return field !== null && isVector(field.type)
   })
-  const shards = (await call.views.status()).map((one) => ({ ...one, name: parseShardId(one.shard) }))
-  const infos = shards
-    .filter(({ name }) => name.collection === collection.id)
-    .flatMap(({ name, segments }) =>
-      segments.map(({ aliveCount, memoryBytes }, at) => ({
-        ...segment(name, at),
-        mem_size: String(memoryBytes),
-        num_rows: String(aliveCount),
-        index_name: index?.name ?? '',
-        indexID: String(index?.id ?? 0),
-        nodeID: THIS_NODE,
-        nodeIds: [THIS_NODE],
-        state: SegmentState.sealed,
-      })),
-    )
+  const shards = await call.views.status(
+    shardsOf({ collectionId: collection.id, shardCount: collection.shardCount }),
+  )
+  const infos = shards.flatMap(({ shard, segments }) =>
+    segments.map(({ aliveCount, memoryBytes }, at) => ({
+      ...segment(parseShardId(shard), at),
+      mem_size: String(memoryBytes),
+      num_rows: String(aliveCount),
+      index_name: index?.name ?? '',
+      indexID: String(index?.id ?? 0),
+      nodeID: THIS_NODE,
+      nodeIds: [THIS_NODE],
+      state: SegmentState.sealed,
+    })),
+  )
   return { status: OK, infos }
 }
 

@@ -18,6 +18,14 @@ async function countBatches(node: SimNode): Promise<number> {
   return records.filter(({ key }) => /\0w.{12}p/s.test(key)).length
 }
 
+function feedsWith(feed: object): object {
+  return {
+    leaderOfReleased: () => null,
+    feedOf: () => feed,
+    onChange: (listener: (shard: string) => void) => listener(''),
+  }
+}
+
 test('single-row writes are merged into few records, and all nodes agree, also after a restart', async () => {
   const scenario = await startScenario({ seed: 7, nodes: 3 })
   const { cluster } = scenario
@@ -105,7 +113,7 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
       clock: createSimClock(scheduler),
       logger: log.logger('n1'),
       disk: { isAnyDiskFull: false },
-      feeds: { releasedShardsLed: () => [], all: [feed] },
+      feeds: feedsWith(feed),
       views: {
         status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],
       },
@@ -182,7 +190,7 @@ test('a failed poll logs a warning, unless shutdown interrupted it', async () =>
       clock: createSimClock(scheduler),
       logger: log.logger('n1'),
       disk: { isAnyDiskFull: false },
-      feeds: { releasedShardsLed: () => [], all: [{ isLoaded: true, group: { isLeader: true } }] },
+      feeds: feedsWith({ isLoaded: true, group: { isLeader: true } }),
       views: {
         status: async () => {
           if (isStopped) compaction.stop()

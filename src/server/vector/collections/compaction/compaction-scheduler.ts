@@ -1,7 +1,8 @@
 /**
  * Schedules shard compaction on the leader of each shard's group, one shard at a time. Small records are merged soon. A whole
  * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or as soon as it has any
- * dead row while a disk is full. Also writes the tombstones of expired rows.
+ * dead row while a disk is full. Also writes the tombstones of expired rows. It visits a shard only after a change, or when
+ * its oldest row expires.
  *
  * Failure model: a failed compaction is retried at the next poll.
  */
@@ -21,6 +22,7 @@ import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardStatus } from '../view/view-host.ts'
 import { ReleasedShards } from './released-shards.ts'
 import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
+import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 1_000
 /** The number of small records that triggers a merge. */
@@ -40,6 +42,8 @@ export class CompactionScheduler {
   /** Each shard's `wasteCount` at its last full compaction. */
   readonly #swept = new WeakMap<ShardFeed, number>()
   readonly #released: ReleasedShards
+  readonly #schedule = new ShardSchedule()
+  #wasDiskFull = false
   #task: Timer | null = null
   #pauseTimer: Timer | null = null
   #isStopped = false
@@ -48,6 +52,7 @@ export class CompactionScheduler {
   constructor(sources: CompactionSchedulerSources) {
     this.#sources = sources
     this.#released = new ReleasedShards(sources.feeds, sources.router)
+    sources.feeds.onChange((shard) => this.#schedule.add(shard))
     this.#world = {
       ...sources,
       isStopped: () => this.#isStopped,
@@ -80,13 +85,22 @@ export class CompactionScheduler {
   }
 
   async #poll(): Promise<void> {
-    await this.#released.update(this.#sources.disk.isAnyDiskFull)
-    const led = this.#sources.feeds.all.filter(({ group, isLoaded }) => isLoaded && group.isLeader)
-    if (led.length === 0) return
+    const { clock, disk, feeds } = this.#sources
+    if (disk.isAnyDiskFull && !this.#wasDiskFull) feeds.notifyAll()
+    this.#wasDiskFull = disk.isAnyDiskFull
+    await this.#released.update(disk.isAnyDiskFull)
+    await this.#schedule.run(clock.wallMs(), (shards) => this.#visit(shards))
+  }
+
+  async #visit(shards: readonly ByteString[]): Promise<void> {
+    const { feeds, views } = this.#sources
+    const led = shards.flatMap((shard) => feeds.feedOf(shard) ?? []).filter(({ group }) => group.isLeader)
+    const loaded = led.filter(({ isLoaded }) => isLoaded).map(({ shard }) => shard)
     const status = new Map<ByteString, ShardStatus>()
-    for (const one of await this.#sources.views.status()) status.set(one.shard, one)
+    if (loaded.length > 0) for (const one of await views.status(loaded)) status.set(one.shard, one)
     for (const feed of led) {
       const known = status.get(feed.shard)
+      if (known === undefined) this.#schedule.add(feed.shard)
       if (known === undefined || this.#isStopped) continue
       await this.#expire(feed, known)
       await this.#compactIfDue(feed, known)
@@ -97,6 +111,8 @@ export class CompactionScheduler {
   async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
     const { catalog, clock, router } = this.#sources
     const nowMs = clock.wallMs()
+    if (definition.lifeSeconds !== null)
+      this.#schedule.addAt(shard, (oldestSeconds + definition.lifeSeconds) * 1_000)
     if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
     // Read the current TTL: the local catalog may be arbitrarily stale, and the TTL may have been raised since.
     const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
@@ -118,8 +134,10 @@ export class CompactionScheduler {
     const isRequested = merges.wanted > merges.swept
     if (waste === 0 && !isRequested && this.#released.isHeld(feed.shard))
       return this.#released.finish(feed.shard)
-    const isUrgent = this.#sources.disk.isAnyDiskFull || this.#released.isHeld(feed.shard)
+    const isUrgent = this.#wasDiskFull || this.#released.isHeld(feed.shard)
     const isFullDue = isRequested || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, rowCount))
+    // Visit the shard again, because the compaction may be interrupted.
+    if (isFullDue) this.#schedule.add(feed.shard)
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
       loose.take()

@@ -4,6 +4,7 @@
  *
  * Failure model: a failed delete is retried at the next poll. Reads omit expired rows in the meantime.
  */
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { Clock, Timer } from '../../../../env/clock.ts'
 import type { Logger } from '../../../../env/logger.ts'
 import { startPeriodicTask } from '../../../../env/periodic-task.ts'
@@ -18,8 +19,11 @@ import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
+import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 2_000
+/** A shard in which no row expires within one of these times is not visited for that long, unless it changes. */
+const HORIZONS_MS = [3_600_000, 60_000, 0]
 const BATCH_ROWS = 16_384
 const REACH_MS = 1_000
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
@@ -36,15 +40,20 @@ export type FieldExpirySources = {
 
 export class FieldExpiry {
   readonly #sources: FieldExpirySources
+  readonly #schedule = new ShardSchedule()
   #task: Timer | null = null
   #isStopped = false
 
   constructor(sources: FieldExpirySources) {
     this.#sources = sources
+    sources.feeds.onChange((shard) => this.#schedule.add(shard))
   }
 
   start(): void {
-    this.#task = startPeriodicTask(this.#sources.clock, POLL_MS, () => this.#poll())
+    const { clock } = this.#sources
+    this.#task = startPeriodicTask(clock, POLL_MS, () =>
+      this.#schedule.run(clock.wallMs(), (shards) => this.#visit(shards)),
+    )
   }
 
   stop(): void {
@@ -52,12 +61,13 @@ export class FieldExpiry {
     this.#task?.cancel()
   }
 
-  async #poll(): Promise<void> {
+  async #visit(shards: readonly ByteString[]): Promise<void> {
     const { feeds, logger } = this.#sources
-    for (const feed of feeds.all) {
+    for (const feed of shards.flatMap((shard) => feeds.feedOf(shard) ?? [])) {
       const { expiryField } = feed.definition
       if (expiryField === undefined || !feed.group.isLeader) continue
       await this.#expire(feed, expiryField).catch((error: unknown) => {
+        this.#schedule.add(feed.shard)
         if (!this.#isStopped) logger.warning('deleting expired rows failed; retrying', { error })
       })
     }
@@ -67,7 +77,13 @@ export class FieldExpiry {
     const { clock, catalog, reader, writer } = this.#sources
     const { collection: id, number } = parseShardId(feed.shard)
     const nowMs = clock.wallMs()
-    if ((await this.#expiredKeys(feed, field, nowMs, 1)).count === 0) return
+    for (const horizonMs of HORIZONS_MS) {
+      if (!feed.isLoaded) return this.#schedule.add(feed.shard)
+      const untilMs = nowMs + horizonMs
+      if ((await this.#expiredKeys(feed, field, untilMs, 1)).count === 0)
+        return this.#schedule.addAt(feed.shard, untilMs)
+    }
+    this.#schedule.add(feed.shard)
     // Read the current catalog: the local one may be stale, and the property may have been removed since.
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return

@@ -12,6 +12,7 @@ import { parseHeadReply, ShardStep } from '../../../../vector/shard/execute-shar
 import { MERGES_KEY, parseMerges } from '../../../../vector/shard/shard-records.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardRouter } from '../shard-router.ts'
+import { ShardSchedule } from './shard-schedule.ts'
 
 export class ReleasedShards {
   readonly #feeds: ShardFeeds
@@ -20,11 +21,13 @@ export class ReleasedShards {
   readonly #compactedTo = new Map<ByteString, number>()
   /** The sequence at which each shard did not fit into memory. */
   readonly #tooLarge = new Map<ByteString, number>()
+  readonly #schedule = new ShardSchedule()
   #held: { readonly shard: ByteString; readonly next: number } | null = null
 
   constructor(feeds: ShardFeeds, router: ShardRouter) {
     this.#feeds = feeds
     this.#router = router
+    feeds.onChange((shard) => this.#schedule.add(shard))
   }
 
   isHeld(shard: ByteString): boolean {
@@ -41,13 +44,19 @@ export class ReleasedShards {
         this.#unload()
       }
     }
-    if (this.#held !== null) return
-    for (const { shard, group } of this.#feeds.releasedShardsLed()) {
+    if (this.#held === null) await this.#schedule.run(0, (shards) => this.#holdFirstDue(shards, isDiskFull))
+  }
+
+  async #holdFirstDue(shards: readonly ByteString[], isDiskFull: boolean): Promise<void> {
+    for (const [at, shard] of shards.entries()) {
+      const group = this.#feeds.leaderOfReleased(shard)
+      if (group === null) continue
       const isRequested = await this.#isRequested(shard, group)
       if (!isRequested && !isDiskFull) continue
       const head = parseHeadReply(await this.#router.ask(shard, [ShardStep.head], false))
       if (head === null || head.next === this.#tooLarge.get(shard)) continue
       if (!isRequested && (head.rows === 0 || head.next === this.#compactedTo.get(shard))) continue
+      for (const unvisited of shards.slice(at + 1)) this.#schedule.add(unvisited)
       this.#held = { shard, next: head.next }
       this.#feeds.hold(shard)
       return

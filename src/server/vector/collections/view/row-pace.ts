@@ -19,6 +19,11 @@ export class RowPace {
   #pausePolls = 1
   #rowsPerPoll = 0
 
+  /** Accounts for polls that were skipped because no rows arrived. */
+  skip(polls: number): void {
+    this.#idlePolls += polls
+  }
+
   /** `rows` is the current total. */
   poll(rows: number): void {
     const added = rows - this.#rows

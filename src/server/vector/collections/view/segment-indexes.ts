@@ -96,6 +96,8 @@ type Tracked = {
   /** Index files from before the restart whose rows are not all loaded yet. */
   waiting: readonly IndexFile[]
   readonly pace: RowPace
+  /** The number of the last poll that visited the shard. */
+  lastPoll: number
   /**
    * The strategy for the next build after 8-bit quantisation distorted the vectors: retrain the quantiser, or do not
    * quantise. Keyed by segment and field.
@@ -108,10 +110,15 @@ export class SegmentIndexes {
   readonly #logger: Logger
   readonly #thresholds: IndexThresholds
   readonly #shards = new Map<ByteString, Tracked>()
+  /** The shards that `poll` visits: those that changed recently or have work left. */
+  readonly #active = new Map<ByteString, Tracked>()
+  /** The shards that may have index files, so that opening another needs no directory listing. Null before the first listing. */
+  #withFiles: Set<ByteString | null> | null = null
   #isBuilding = false
   /** Failed builds since the last successful one. */
   #failures = 0
   #pausePolls = 0
+  #polls = 0
 
   constructor(folder: IndexFolder, logger: Logger, thresholds: Partial<IndexThresholds> = {}) {
     this.#folder = folder
@@ -121,7 +128,9 @@ export class SegmentIndexes {
 
   open(shard: ByteString, view: ShardView, graphs: readonly Graph[]): void {
     const prefix = hexOfShard(shard)
-    const waiting = this.#folder.names().flatMap((name) => {
+    this.#withFiles ??= new Set(this.#folder.names().map(shardOfIndexFile))
+    const names = this.#withFiles.has(shard) ? this.#folder.names() : []
+    const waiting = names.flatMap((name) => {
       const file = parseIndexFile(name)
       return file?.shard === prefix ? [file] : []
     })
@@ -131,9 +140,11 @@ export class SegmentIndexes {
       ready: new Map(),
       waiting,
       pace: new RowPace(),
+      lastPoll: this.#polls,
       fallbacks: new Map(),
     }
     this.#shards.set(shard, tracked)
+    this.#activate(shard)
     view.startSegmentsAt(waiting.flatMap((file) => ('start' in file ? [file.start] : [])))
     view.onCompacted((compacted, segment, kept) => {
       for (const { number, index } of tracked.ready.values())
@@ -142,18 +153,25 @@ export class SegmentIndexes {
   }
 
   change(shard: ByteString, graphs: readonly Graph[]): void {
-    const tracked = this.#shards.get(shard)
+    const tracked = this.#activate(shard)
     if (tracked !== undefined) tracked.graphs = graphs
   }
 
   close(shard: ByteString): void {
     for (const { index } of this.#shards.get(shard)?.ready.values() ?? []) index.close()
     this.#shards.delete(shard)
+    this.#active.delete(shard)
+  }
+
+  #activate(shard: ByteString): Tracked | undefined {
+    const tracked = this.#shards.get(shard)
+    if (tracked !== undefined) this.#active.set(shard, tracked)
+    return tracked
   }
 
   /** Call after applying batches: an index file from before the restart may now have all its rows. */
   applied(shard: ByteString): void {
-    const tracked = this.#shards.get(shard)
+    const tracked = this.#activate(shard)
     if (tracked !== undefined) this.#takeWaiting(tracked, false)
   }
 
@@ -236,14 +254,18 @@ export class SegmentIndexes {
   /** Call periodically. Starts an index build if one is due. */
   poll(): void {
     this.#pausePolls = Math.max(0, this.#pausePolls - 1)
+    this.#polls += 1
     this.#checkRecall()
-    for (const [shard, tracked] of this.#shards) {
+    for (const [shard, tracked] of this.#active) {
       const { view } = tracked
       view.compactSegments()
+      tracked.pace.skip(this.#polls - tracked.lastPoll - 1)
+      tracked.lastPoll = this.#polls
       tracked.pace.poll(view.segments.reduce((sum, { count }) => sum + count, 0))
       const rowsPerPoll = tracked.pace.expectedWithin(1)
       if (rowsPerPoll === 0) this.#takeWaiting(tracked, true)
       this.#removeUnused(tracked)
+      if (rowsPerPoll === 0 && !this.#hasWork(tracked)) this.#active.delete(shard)
       const isReloading = rowsPerPoll > 0 && tracked.waiting.length > 0
       if (this.#isBuilding || this.#pausePolls > 0 || isReloading || view.isCorrupt) continue
       for (const [number, segment] of view.segments.entries())
@@ -253,9 +275,20 @@ export class SegmentIndexes {
     }
   }
 
+  #hasWork(tracked: Tracked): boolean {
+    const { view, graphs, ready } = tracked
+    return (
+      view.hasSegmentsToCompact ||
+      [...ready.values()].some(({ index }) => !index.check.isDone) ||
+      view.segments.some((segment, number) =>
+        graphs.some((graph) => this.#isDue(segment, indexOf(tracked, number, graph), graph, 0)),
+      )
+    )
+  }
+
   /** Advances one unfinished recall check by a step. */
   #checkRecall(): void {
-    for (const { view, ready } of this.#shards.values())
+    for (const { view, ready } of this.#active.values())
       for (const { index } of ready.values()) {
         const { check, file } = index
         if (check.isDone || view.isCorrupt) continue
@@ -330,6 +363,7 @@ export class SegmentIndexes {
       !view.isCorrupt &&
       (indexOf(tracked, number, graph) ?? earlier) === earlier
     const unpin = view.pin(number)
+    this.#withFiles?.add(shard)
     this.#isBuilding = true
     this.#folder.builder
       .build(
@@ -359,6 +393,7 @@ export class SegmentIndexes {
       })
       .finally(() => {
         unpin()
+        this.#activate(shard)
         this.#isBuilding = false
       })
   }

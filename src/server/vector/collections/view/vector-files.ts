@@ -12,12 +12,14 @@ import { formatVectorFile } from './index-file-name.ts'
 export class VectorFiles {
   readonly #create: (name: string) => VectorFile
   readonly #logger: Logger
+  readonly #residentBytesMax: number
   #serial = 0
   #isWritable = true
   /** Writes have been failing since the last warning. */
   #hasWarned = false
 
-  constructor(create: (name: string) => VectorFile, logger: Logger) {
+  constructor(create: (name: string) => VectorFile, logger: Logger, residentBytesMax = 0) {
+    this.#residentBytesMax = residentBytesMax
     this.#create = create
     this.#logger = logger
   }
@@ -28,6 +30,7 @@ export class VectorFiles {
     let isCorrupt = false
     return {
       fields,
+      residentBytesMax: this.#residentBytesMax,
       get isWritable() {
         return isWritable()
       },

@@ -69,6 +69,9 @@ export type Read = {
 }
 export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }
 
+/** The shards whose status is wanted. Shards that are not loaded are omitted. */
+export type ShardSelection = readonly ByteString[] | 'corrupt' | 'all'
+
 export type ShardStatus = {
   readonly shard: ByteString
   readonly rowCount: number
@@ -238,8 +241,12 @@ export class ViewHost {
     for (const { view } of this.#shards.values()) for (const segment of view.segments) segment.spill()
   }
 
-  status(): readonly ShardStatus[] {
-    return [...this.#shards].map(([shard, { view }]) => ({
+  status(selection: ShardSelection = 'all'): readonly ShardStatus[] {
+    const selected =
+      typeof selection === 'string'
+        ? [...this.#shards.values()].filter(({ view }) => selection === 'all' || view.isCorrupt)
+        : selection.flatMap((shard) => this.#shards.get(shard) ?? [])
+    return selected.map(({ shard, view }) => ({
       shard,
       rowCount: view.rowCount,
       memoryBytes: view.memoryBytes,
