@@ -23,7 +23,7 @@ import { shardOfIndexFile } from '../server/vector/collections/view/index-file-n
 import type { ShardSelection, ShardStatus } from '../server/vector/collections/view/view-host.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
-import { SearchSlots } from './search-slots.ts'
+import { ReadSlots } from './read-slots.ts'
 
 /** The limit on reads in flight to the worker. Further reads wait, and the limits on connections and calls bound their number. */
 const QUESTIONS_MAX = 4_096
@@ -33,13 +33,13 @@ export type CollectionsThreadData = {
   /** The worker opens `directory` only while these are in place. */
   readonly fencedFiles: readonly FileIdentity[]
   readonly cancellations: SharedArrayBuffer
-  readonly searchSlots: SharedArrayBuffer
+  readonly readSlots: SharedArrayBuffer
   /** One shared element: the disk space that index files may still use, in bytes. */
   readonly diskAvailable: BigInt64Array
 }
 
 /**
- * A message to the worker. A bare number identifies the shared-memory slot that holds a search, and is also that search's
+ * A message to the worker. A bare number identifies the shared-memory slot that holds a read, and is also that read's
  * cancellation flag.
  */
 export type ToCollectionsThread =
@@ -64,7 +64,7 @@ type Question =
     }
   | { readonly call: 'status' | 'settled'; readonly number: number; readonly selection: ShardSelection }
 /**
- * A reply from the worker. A bare number identifies the shared-memory slot that holds the hits. If `error` is set, there is
+ * A reply from the worker. A bare number identifies the shared-memory slot that holds the reply. If `error` is set, there is
  * no value.
  */
 export type FromCollectionsThread =
@@ -83,7 +83,7 @@ export class ThreadViews implements CollectionViews {
   #worker: Worker | null = null
   readonly #open = new Map<number, Open>()
   readonly #flags = new CancellationFlags(QUESTIONS_MAX)
-  readonly #slots = new SearchSlots()
+  readonly #slots = new ReadSlots()
   #last = QUESTIONS_MAX
   /** The messages queued in this event loop turn. */
   #messages: ToCollectionsThread[] = []
@@ -99,7 +99,7 @@ export class ThreadViews implements CollectionViews {
       directory,
       fencedFiles: fence?.files ?? [],
       cancellations: this.#flags.buffer,
-      searchSlots: this.#slots.buffer,
+      readSlots: this.#slots.buffer,
       diskAvailable: new BigInt64Array(new SharedArrayBuffer(8)),
     }
     this.#logger = logger
@@ -144,7 +144,7 @@ export class ThreadViews implements CollectionViews {
     const askOnce = (one: ViewRequest): Promise<ViewReply> =>
       this.#ask(
         flag,
-        this.#slots.writeSearch(flag, shard, one, sinceSeconds)
+        this.#slots.writeRequest(flag, shard, one, sinceSeconds)
           ? flag
           : { call: 'ask', number: flag, shard, request: one, sinceSeconds },
       )
@@ -229,7 +229,7 @@ export class ThreadViews implements CollectionViews {
         const number = typeof answer === 'number' ? answer : answer.number
         const open = this.#open.get(number)
         this.#open.delete(number)
-        if (typeof answer === 'number') open?.resolve(this.#slots.readHits(answer) as never)
+        if (typeof answer === 'number') open?.resolve(this.#slots.readReply(answer) as never)
         else if (answer.error === undefined) open?.resolve(answer.value as never)
         else open?.reject(answer.error)
       }

@@ -32,8 +32,8 @@ import type {
   FromCollectionsThread,
   ToCollectionsThread,
 } from './collections-thread.ts'
+import { ReadSlots } from './read-slots.ts'
 import { ScanThreads } from './scan-threads.ts'
-import { SearchSlots } from './search-slots.ts'
 import { TaskScheduler } from './task-scheduler.ts'
 
 /** The interval between checks for indexes to build. */
@@ -63,11 +63,11 @@ const {
   directory: unpinned,
   fencedFiles,
   cancellations,
-  searchSlots,
+  readSlots,
   diskAvailable,
 } = workerData as CollectionsThreadData
 const flags = new Uint8Array(cancellations)
-const slots = new SearchSlots(searchSlots)
+const slots = new ReadSlots(readSlots)
 verifyFiles(fencedFiles)
 mkdirSync(unpinned, { recursive: true })
 const directory = pinDirectory(unpinned).path
@@ -171,7 +171,7 @@ function isQuestion(message: ToCollectionsThread | undefined): message is Questi
 }
 
 function readOf(question: Question): Read {
-  if (typeof question === 'number') return slots.readSearch(question, cancellationCheck(flags, question))
+  if (typeof question === 'number') return slots.readRequest(question, cancellationCheck(flags, question))
   const { number, shard, request, sinceSeconds } = question
   return { shard, request, sinceSeconds, checkCancelled: cancellationCheck(flags, number) }
 }
@@ -195,7 +195,7 @@ function* ask(question: Question, read: Read, prepared: Prepared | undefined): T
   const number = typeof question === 'number' ? question : question.number
   try {
     const value = yield* host.read(read, prepared)
-    answers.push(typeof question === 'number' && slots.writeHits(number, value) ? number : { number, value })
+    answers.push(typeof question === 'number' && slots.writeReply(number, value) ? number : { number, value })
   } catch (error) {
     answers.push({ number, value: null, error })
   }

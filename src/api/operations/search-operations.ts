@@ -180,10 +180,8 @@ function inputsOf(
   query: unknown,
   options: SearchOptions,
 ): SearchInputs {
-  const bytes =
+  const values =
     field.bm25 === undefined ? encodeVector(field, query, 'the search vector') : encodeText(field, query)
-  // Copy the bytes out of the buffer pool, because a message to the view worker would clone the whole pool.
-  const values = bytes.byteLength === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
   const column: Column = isDenseVector(field.type)
     ? { kind: 'vectors', length: 1, validity: null, width: values.length, values }
     : { kind: 'texts', length: 1, validity: null, offsets: Int32Array.of(0, values.length), values }

@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.ts'
+import type { ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
+import { DataType } from '../vector/schema.ts'
+import { ReadSlots } from './read-slots.ts'
+
+const choice = { expression: 'name == "é\u{1F600}\uD800"', values: new Map(), partitions: null }
+const sizes = { field: 101, queryCount: 1, limit: 3, expansion: 64, fields: [102, 70_000] }
+const PLAIN: ViewRequest = {
+  kind: 'search',
+  choice,
+  metric: 'IP',
+  queries: Uint8Array.of(1, 2, 3),
+  bounds: null,
+  groupBy: null,
+  ...sizes,
+}
+
+test('a small read round-trips through a slot, and any other request is rejected', () => {
+  const slots = new ReadSlots()
+  const checkCancelled = (): void => {}
+  const values = new Map(Object.entries({ low: 0.1, ids: [1, 2n ** 62n], text: '{"int64":"1"}', is: true }))
+  const small: readonly ViewRequest[] = [
+    PLAIN,
+    { ...PLAIN, choice: { ...choice, values, partitions: [] } },
+    { ...PLAIN, groupBy: { field: 102, size: 1, isStrict: false } },
+    { ...PLAIN, sparse: { offsets: [0, 1], bm25: null } },
+    { kind: 'count', choice, expiry: { field: 103, nowMs: 5 } },
+    { kind: 'query', choice, fields: [], limit: Number.MAX_SAFE_INTEGER, explain: true },
+  ]
+  for (const request of small) {
+    const read = { shard: 'shard\0\xff', request, sinceSeconds: -Infinity, checkCancelled }
+    assert(slots.writeRequest(5, read.shard, request, read.sinceSeconds))
+    assert.deepEqual(new ReadSlots(slots.buffer).readRequest(5, checkCancelled), read)
+  }
+  const others: readonly ViewRequest[] = [
+    { ...PLAIN, choice: { ...choice, values: new Map([['low', [Number.NaN]]]) } },
+    { ...PLAIN, choice: { ...choice, expression: '値'.repeat(22_000) } },
+    { ...PLAIN, queryCount: 3 },
+    { ...PLAIN, bounds: { radius: 1, rangeFilter: null } },
+  ]
+  for (const request of others) assert.equal(slots.writeRequest(0, 'shard', request, 0), false)
+  assert.equal(slots.writeRequest(4_000, 'shard', PLAIN, 0), false)
+})
+
+test('hits and rows round-trip through a slot and stay valid after its reuse, and oversized results are rejected', () => {
+  const slots = new ReadSlots()
+  const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+  const replyOf = (count: number): ViewReply => {
+    const ids = Array.from({ length: count }, (_, row) => BigInt(row + count))
+    const rows = { count, columns: new Map([[key.id, makeColumn(key, ids)]]) }
+    if (count === 2) return { kind: 'rows', rows }
+    return { kind: 'hits', counts: [count], scores: Float32Array.from(ids, Number), rows }
+  }
+  const replies = [0, 3, 3_000, 2, 1].map(replyOf)
+  assert.deepEqual(
+    replies.map((reply) => slots.writeReply(1, reply) && slots.readReply(1)),
+    replies,
+  )
+  const plan = { access: 'scan', indexes: [], rowsExamined: 2, unindexed: [] } as const
+  assert.equal(slots.writeReply(1, { ...replyOf(2), plan }), false)
+  assert.equal(slots.writeReply(1, replyOf(6_000)), false)
+  assert.equal(slots.writeReply(1, { kind: 'refused', message: 'no' }), false)
+})
