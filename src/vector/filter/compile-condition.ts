@@ -58,7 +58,7 @@ function compileNested(context: Context, syntax: Syntax): Condition {
       )
     }
     case 'like':
-      return compileLike(compileOperand(context, syntax.operand), syntax.pattern, syntax.at)
+      return compileLike(compileOperand(context, syntax.operand), String(syntax.pattern.value), syntax.at)
     case 'isNull':
       return compileNull(context, syntax.operand)
     case 'exists':

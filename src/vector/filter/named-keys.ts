@@ -5,7 +5,7 @@
 import { DataType, primaryKeyOf, type ScalarValue, type Schema } from '../schema.ts'
 import { fitsInt64 } from './arithmetic.ts'
 import type { FilterTemplates } from './parse-filter.ts'
-import { parseSyntax } from './parse-syntax.ts'
+import { preparedSyntax } from './prepared-syntax.ts'
 import type { Syntax } from './syntax.ts'
 
 /** Returns null for any other filter. */
@@ -15,7 +15,7 @@ export function keysNamedBy(
   templates: FilterTemplates,
 ): readonly ScalarValue[] | null {
   const { name, type } = primaryKeyOf(schema)
-  const syntax = parseSyntax(text, templates)
+  const syntax = preparedSyntax(text, templates)
   const [operand, values] = syntax === null ? [] : membersOf(syntax)
   if (operand?.kind !== 'name' || operand.name !== name || operand.path.length > 0) return null
   const isKey = (value: ScalarValue): boolean =>

@@ -5,8 +5,9 @@
 import type { Schema } from '../schema.ts'
 import { compileCondition } from './compile-condition.ts'
 import type { Context } from './compile-operands.ts'
-import { parseSyntax, SEED_TEMPLATE, type TemplateValue } from './parse-syntax.ts'
+import { SEED_TEMPLATE, type TemplateValue } from './parse-syntax.ts'
 import type { Filter } from './plan.ts'
+import { preparedSyntax } from './prepared-syntax.ts'
 
 /** Values for `{name}`: scalars, and lists of scalars. */
 export type FilterTemplates = ReadonlyMap<string, TemplateValue>
@@ -19,7 +20,7 @@ export function compileFilter(
   schema: Schema,
   templates: FilterTemplates = NO_TEMPLATES,
 ): Filter {
-  const syntax = parseSyntax(text, templates)
+  const syntax = preparedSyntax(text, templates)
   if (syntax === null) return { condition: { kind: 'always', isTrue: true }, fields: [] }
   const seed = templates.has(SEED_TEMPLATE) ? Number(templates.get(SEED_TEMPLATE)) : undefined
   const context: Context = { schema, fields: new Set(), depth: 0, seed }

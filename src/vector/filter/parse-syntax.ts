@@ -65,18 +65,19 @@ const BOOLEANS: ReadonlyMap<string, boolean> = new Map([
   ...['false', 'False', 'FALSE'].map((word) => [word, false] as const),
 ])
 
-/** Returns null for a blank text. */
-export function parseSyntax(text: string, templates: Templates): Syntax | null {
+/** Returns null for a blank text. Records the name of the template behind each node in `uses`. */
+export function parseSyntax(text: string, templates: Templates, uses?: Map<Syntax, string>): Syntax | null {
   if (text.length > FILTER_LENGTH_MAX) {
     const what = `the filter has ${text.length} characters; the limit is ${FILTER_LENGTH_MAX}`
     throw new FilterError(what, FILTER_LENGTH_MAX, 'pass long lists as templates: id in {ids}')
   }
-  return new Parser(text, templates).parse()
+  return new Parser(text, templates, uses).parse()
 }
 
 class Parser {
   readonly #token: TokenReader
   readonly #templates: Templates
+  readonly #uses: Map<Syntax, string> | undefined
   readonly #usedTemplates = new Set<string>()
   #reusedSize = 0
   #depth = 0
@@ -84,9 +85,10 @@ class Parser {
   #matchChars = 0
   #timeLiterals = 0
 
-  constructor(text: string, templates: Templates) {
+  constructor(text: string, templates: Templates, uses?: Map<Syntax, string>) {
     this.#token = new TokenReader(text)
     this.#templates = templates
+    this.#uses = uses
   }
 
   parse(): Syntax | null {
@@ -272,11 +274,11 @@ class Parser {
     return isNegated ? { kind: 'not', at, operand: syntax } : syntax
   }
 
-  #parsePattern(): string {
+  #parsePattern(): Constant {
     const { at } = this.#token
     const found = this.#token.describe()
     const pattern = this.#parsePrimary()
-    if (pattern.kind === 'constant' && typeof pattern.value === 'string') return pattern.value
+    if (pattern.kind === 'constant' && typeof pattern.value === 'string') return pattern
     throw new FilterError(`'like' needs a pattern, found ${found}`, at, 'write name like "abc%"')
   }
 
@@ -416,20 +418,13 @@ class Parser {
     this.#token.advance()
     this.#take('}', 'close the brace')
     this.#countUse(name, value, at)
-    if (typeof value !== 'object') {
-      assertScalar(value, name, at)
-      return makeConstant(at, value, typeof value === 'number' && !Number.isSafeInteger(value))
-    }
-    if (value.length > LIST_ITEMS_MAX) {
-      const what = `{${name}} has more than ${LIST_ITEMS_MAX} items`
-      throw new FilterError(what, at, 'split it over several requests')
-    }
-    for (const item of value) assertScalar(item, name, at)
-    return { kind: 'list', at, values: value }
+    const node = templateNode(name, value, at)
+    this.#uses?.set(node, name)
+    return node
   }
 
   #countUse(name: string, value: TemplateValue, at: number): void {
-    if (this.#usedTemplates.has(name)) this.#reusedSize += sizeOf(value)
+    if (this.#usedTemplates.has(name)) this.#reusedSize += templateSize(value)
     this.#usedTemplates.add(name)
     if (this.#reusedSize <= TEMPLATE_REUSE_MAX) return
     const what = `repeated templates add more than ${TEMPLATE_REUSE_MAX} items and characters`
@@ -437,7 +432,21 @@ class Parser {
   }
 }
 
-function sizeOf(value: TemplateValue): number {
+/** Validates the value of `{name}`, and returns its node. */
+export function templateNode(name: string, value: TemplateValue, at: number): Constant | List {
+  if (typeof value !== 'object') {
+    assertScalar(value, name, at)
+    return makeConstant(at, value, typeof value === 'number' && !Number.isSafeInteger(value))
+  }
+  if (value.length > LIST_ITEMS_MAX) {
+    const what = `{${name}} has more than ${LIST_ITEMS_MAX} items`
+    throw new FilterError(what, at, 'split it over several requests')
+  }
+  for (const item of value) assertScalar(item, name, at)
+  return { kind: 'list', at, values: value }
+}
+
+export function templateSize(value: TemplateValue): number {
   const items: readonly ScalarValue[] = Array.isArray(value) ? value : [value as ScalarValue]
   return items.reduce<number>((size, item) => size + 1 + (typeof item === 'string' ? item.length : 0), 0)
 }

@@ -68,7 +68,7 @@ export type Syntax =
   | { readonly kind: 'shifted'; readonly at: number; readonly operand: Syntax; readonly interval: Interval }
   | { readonly kind: 'not'; readonly at: number; readonly operand: Syntax }
   | { readonly kind: 'in'; readonly at: number; readonly operand: Syntax; readonly list: List }
-  | { readonly kind: 'like'; readonly at: number; readonly operand: Syntax; readonly pattern: string }
+  | { readonly kind: 'like'; readonly at: number; readonly operand: Syntax; readonly pattern: Constant }
   /** `is null`; `is not null` and `exists` are its negation. */
   | { readonly kind: 'isNull'; readonly at: number; readonly operand: Name }
   | { readonly kind: 'exists'; readonly at: number; readonly operand: Name }
