@@ -13,40 +13,48 @@ export type SchemaField = {
   readonly type: DataType
   readonly elementType: DataType | null
   readonly isOptional: boolean
+  /** Describes the values that a write accepts, for error messages. */
+  readonly expected: string
   /** Converts a non-null stored value. Returns undefined if the value has a different type. */
   readonly decode: (value: unknown) => unknown
 }
 
-type Column = Pick<SchemaField, 'type' | 'elementType' | 'decode'>
+type Column = Pick<SchemaField, 'type' | 'elementType' | 'expected' | 'decode'>
 
-const scalar = (type: DataType, decode: Column['decode']): Column => ({ type, elementType: null, decode })
-const checked = (type: DataType, fits: (value: unknown) => boolean): Column =>
-  scalar(type, (value) => (fits(value) ? value : undefined))
-const arrayOf = ({ type, decode }: Column): Column => ({
+const scalar = (type: DataType, expected: string, decode: Column['decode']): Column => ({
+  type,
+  elementType: null,
+  expected,
+  decode,
+})
+const checked = (type: DataType, expected: string, fits: (value: unknown) => boolean): Column =>
+  scalar(type, expected, (value) => (fits(value) ? value : undefined))
+const arrayOf = ({ type, expected, decode }: Column): Column => ({
   ...checked(
     DataType.array,
+    `an array in which each item is ${expected}`,
     (value) => Array.isArray(value) && value.every((item) => decode(item) !== undefined),
   ),
   elementType: type,
 })
 
-const STRING = checked(DataType.varChar, (value) => typeof value === 'string')
-const INTEGER = checked(DataType.int64, Number.isSafeInteger)
-const NUMBER = checked(DataType.double, (value) => typeof value === 'number')
-const BOOLEAN = checked(DataType.bool, (value) => typeof value === 'boolean')
+const STRING = checked(DataType.varChar, 'a string', (value) => typeof value === 'string')
+const INTEGER = checked(DataType.int64, 'a safe integer', Number.isSafeInteger)
+const NUMBER = checked(DataType.double, 'a number', (value) => typeof value === 'number')
+const BOOLEAN = checked(DataType.bool, 'a boolean', (value) => typeof value === 'boolean')
 
 const COLUMNS: Readonly<Record<Exclude<FieldType, `${string}?`>, Column>> = {
   string: STRING,
   integer: INTEGER,
-  bigint: scalar(DataType.int64, (value) =>
+  bigint: scalar(DataType.int64, 'a safe integer or a 64-bit bigint', (value) =>
     typeof value === 'bigint' || Number.isSafeInteger(value) ? BigInt(value as number) : undefined,
   ),
   number: NUMBER,
   boolean: BOOLEAN,
-  date: scalar(DataType.timestamptz, (value) =>
+  date: scalar(DataType.timestamptz, 'a Date or an ISO 8601 string', (value) =>
     typeof value === 'string' && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined,
   ),
-  json: scalar(DataType.json, (value) => value),
+  json: scalar(DataType.json, 'JSON', (value) => value),
   'string[]': arrayOf(STRING),
   'integer[]': arrayOf(INTEGER),
   'number[]': arrayOf(NUMBER),

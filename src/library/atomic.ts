@@ -11,11 +11,12 @@ import { toJsonText } from '../api/json-text.ts'
 import type { Check, RowChange } from '../api/operations/atomic-operations.ts'
 import type { Job, JobOptions } from '../api/queue-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
-import { trimRows } from './collections.ts'
+import { declaredFields } from './collections.ts'
 import { decodeReply, encodeArgument, encodeCommand } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
 import { checkText, encodeJob } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
+import { plainRows, toPlainData } from './row-inputs.ts'
 import type { Transport } from './transport.ts'
 
 type Named = string | { readonly name: string }
@@ -58,12 +59,16 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   upsertRows(collection: Named, rows: readonly object[]): this {
-    this.#changes.push(['Upsert', nameOf(collection), trimRows(rows, copyOf)])
+    this.#changes.push(['Upsert', nameOf(collection), plainRows(rows, declaredFields(collection), copyOf)])
     return this
   }
 
   deleteRows(collection: Named, rows: readonly Id[] | Filter): this {
-    this.#changes.push(['Delete', nameOf(collection), copyOf(rows) as typeof rows])
+    this.#changes.push([
+      'Delete',
+      nameOf(collection),
+      copyOf(toPlainData(rows, 'IDs and filter values')) as typeof rows,
+    ])
     return this
   }
 

@@ -32,7 +32,7 @@ export function createKeys(thread: Transport): Keys {
     has: async (key) => (await send(['exists', key])) === 1,
     revision: async (key) => orThrow(await thread.call('revision', encodeArgument(key))) as number | null,
     increment: (key, by = 1) => run<number | bigint>(['incrby', key, by]),
-    expire: async (key, ttlMs) => (await send(['pexpire', key, ttlMs])) === 1,
+    expire: async (key, ttlMs) => (await send(['pexpire', key, wholeMs(ttlMs)])) === 1,
     async setFields(key, fields) {
       if (!isPlainObject(fields)) throw invalidArgument('setFields() takes an object of fields')
       const pairs = Object.entries(fields).flat()
@@ -103,11 +103,17 @@ export function signalOf({ signal }: { readonly signal?: unknown }): AbortSignal
 function setFlags(options: SetOptions): Argument[] {
   checkOptions('set()', options, ['ttlMs', 'onlyIf'])
   const { ttlMs, onlyIf } = options
-  const expiry = ttlMs === undefined ? [] : ['px', ttlMs]
+  const expiry = ttlMs === undefined ? [] : ['px', wholeMs(ttlMs)]
   if (onlyIf === undefined) return expiry
   if (onlyIf !== 'absent' && onlyIf !== 'present')
     throw invalidArgument("onlyIf must be 'absent' or 'present'")
   return [...expiry, onlyIf === 'absent' ? 'nx' : 'xx']
+}
+
+/** The error has the code with which the node would reject the command. */
+function wholeMs(ttlMs: number): number {
+  if (typeof ttlMs !== 'number' || Number.isInteger(ttlMs)) return ttlMs
+  throw new HoldfastError({ code: 'ERR', message: `ttlMs must be an integer, not ${ttlMs}` })
 }
 
 export function encodeCommand(args: readonly Argument[]): ByteString[] {
