@@ -162,9 +162,14 @@ function realPathOf(path: string): string {
   }
 }
 
-/** Rewrites a `dataDirectoryInUse` error for library users, because the node's own hint addresses a server operator. */
+/** Rewrites an error about the data directory for library users, because the node's own hint addresses a server operator. */
 function explain(error: unknown): unknown {
-  if (!(error instanceof HoldfastError) || error.code !== 'dataDirectoryInUse') return error
+  if (!(error instanceof HoldfastError)) return error
+  const { code, message, hint } = error
+  if (code !== 'dataDirectoryInUse')
+    return hint?.includes('--data-dir') === true
+      ? new HoldfastError({ code, message, hint: hint.replace('--data-dir', 'dataDir') })
+      : error
   const isOwn = error.message.startsWith(`process ${process.pid} `)
   return new HoldfastError({
     code: error.code,
