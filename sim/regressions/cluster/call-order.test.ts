@@ -195,3 +195,34 @@ test('500 reads and commits share WAL syncs, as a burst and from 50 staggered lo
   }
   assert((await count(50, loop)) <= 100)
 })
+
+test('a commit across groups rejects without disturbing the calls around it', async () => {
+  const scenario = await startScenario({ seed: 8, nodes: 3, node: { dataGroups: 2 } })
+  const db = await connect(scenario)
+  const split = () => db.atomic().command('INCR', 'a').command('INCR', 'b').commit()
+  // The second group receives its slots some time after the bootstrap.
+  for (
+    let tries = 0;
+    (await scenario.settle('MGET', orCode(db.keys.command('MGET', 'a', 'b')))) !== 'CROSSSLOT';
+    tries++
+  ) {
+    assert(tries < 100, 'the keys stayed in one group')
+    await scenario.cluster.run(500)
+  }
+  const calls = [
+    db.keys.increment('a'),
+    split(),
+    db.keys.increment('a'),
+    split(),
+    db.keys.get('a'),
+    db.keys.get('b'),
+  ]
+  assert.deepEqual(await scenario.settle('the calls', Promise.all(calls.map(orCode))), [
+    1,
+    'crossGroup',
+    2,
+    'crossGroup',
+    '2',
+    null,
+  ])
+})
