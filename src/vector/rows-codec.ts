@@ -109,7 +109,12 @@ function writeColumn(column: Column, target: Uint8Array, header: DataView, at: n
 
 function writeBuffer(values: View, bytes: number, target: Uint8Array, at: number): number {
   assert(values.byteLength >= bytes)
-  target.set(new Uint8Array(values.buffer, values.byteOffset, bytes), at)
+  const start = target.byteOffset + at
+  // Reading `buffer` moves a small typed array off the V8 heap, which took 6 % of the view worker's time in small reads.
+  if (values.byteLength === bytes && values instanceof Uint8Array) target.set(values, at)
+  else if (values.byteLength === bytes && values instanceof Int32Array && start % ALIGNMENT === 0)
+    new Int32Array(target.buffer, start, values.length).set(values)
+  else target.set(new Uint8Array(values.buffer, values.byteOffset, bytes), at)
   return at + alignedTo8(bytes)
 }
 
