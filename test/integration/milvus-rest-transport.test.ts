@@ -41,12 +41,7 @@ async function earlyRefusals(post: (route: string, init?: RequestInit) => Promis
 
 test('the HTTP side of the Milvus port', async (t) => {
   const calls = new EventEmitter()
-  const access = createMemoryAccess({ password: () => 'secret' })
-  const starting = createMilvusService(
-    createCollectionCalls(() => null, access),
-    access,
-    console,
-  )
+  const starting = startingService()
   let service: MilvusService = starting
   const listener = await listenMilvus(
     { host, port: 0 },
@@ -111,3 +106,12 @@ test('the HTTP side of the Milvus port', async (t) => {
     assert.equal(await read, '503 2 the node is shutting down')
   })
 })
+
+function startingService(): MilvusService {
+  const access = createMemoryAccess({ password: () => 'secret' })
+  return createMilvusService(
+    createCollectionCalls(() => null, access),
+    access,
+    console,
+  )
+}
