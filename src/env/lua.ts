@@ -63,7 +63,7 @@ export type BackgroundHost = LuaHost<LuaValue | Promise<LuaValue>>
 export type BackgroundJob = {
   readonly outcome: Promise<LuaOutcome>
   stop(): void
-  /** The CPU time of the job's thread since the job began. Absent if the runtime cannot measure it. */
+  /** The CPU time that the job itself has used. Absent if the runtime cannot measure it. */
   readonly cpuMs?: () => number
 }
 

@@ -352,9 +352,13 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  /** Proposes a state check, if anything was applied since the last one. */
+  /**
+   * Proposes a state check, if anything was applied since the last one. During a long preparation, the checks also show the
+   * gateways that the group makes progress, so the waiting writes do not time out.
+   */
   checkState(): void {
-    if (!this.isLeader || !this.#stateCheck.isDue(this.store.applied.position.index)) return
+    if (!this.isLeader) return
+    if (!this.#stateCheck.isDue(this.store.applied.position.index) && !this.#proposer.isPreparing) return
     this.#proposer.proposeCheck()
     this.schedule()
   }

@@ -112,6 +112,10 @@ export class Proposer<Command, Reply> {
     return this.#pendingBytes
   }
 
+  get isPreparing(): boolean {
+    return this.#preparing?.work.isCancelled === false
+  }
+
   get inflightEntries(): number {
     return this.#inflight.length - this.#inflightHead + this.#displaced.length
   }

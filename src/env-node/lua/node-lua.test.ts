@@ -176,3 +176,25 @@ test('the host receives at most 100 log lines, each truncated to 16 KiB', () => 
   )
   assert.deepEqual(lengths, new Array(100).fill(16_384))
 })
+
+test('a background job is not charged for what its thread does meanwhile', { skip: !HAS_JSPI }, async (t) => {
+  let usedUs = 0
+  t.mock.method(process, 'threadCpuUsage', (since?: NodeJS.CpuUsage) => ({
+    user: usedUs - (since?.user ?? 0),
+    system: 0,
+  }))
+  const otherWork = setInterval(() => {
+    usedUs += 1_000_000
+  }, 1)
+  t.after(() => clearInterval(otherWork))
+  const call = (): Promise<LuaValue> => {
+    usedUs += 7_000
+    return new Promise((resolve) => setTimeout(resolve, 2, 1))
+  }
+  const job = lua.runInBackground(jobOf("redis.call('a') for i = 1, 1e6 do end return redis.call('b')"), {
+    call,
+    log,
+  })
+  assert.deepEqual(await job.outcome, replying(1))
+  assert.equal(job.cpuMs?.(), 14)
+})

@@ -24,6 +24,7 @@ type Background = SlicedLua | LuaThread
 export class NodeLua implements LuaRuntime {
   readonly #engine = new LuaEngine()
   readonly #usesThread: boolean
+  #runningJobs = 0
   #idle: { readonly background: Background; readonly timer: NodeJS.Timeout } | null = null
 
   constructor({ usesThread }: { readonly usesThread: boolean } = { usesThread: !HAS_JSPI }) {
@@ -35,16 +36,21 @@ export class NodeLua implements LuaRuntime {
   }
 
   runInBackground(job: LuaJob, host: BackgroundHost): BackgroundJob {
-    const background = this.#takeIdle() ?? (this.#usesThread ? new LuaThread() : new SlicedLua())
+    const background =
+      this.#takeIdle() ?? (this.#usesThread ? new LuaThread() : new SlicedLua(() => this.#runningJobs))
     let isOver = false
+    this.#runningJobs += 1
     const outcome = background.run(job, host).finally(() => {
       isOver = true
+      this.#runningJobs -= 1
       if (background.isClosed) return
       this.close()
       this.#idle = { background, timer: setTimeout(() => this.close(), IDLE_MS).unref() }
     })
     const stop = (): void => (isOver ? undefined : background.close())
-    return this.#usesThread ? { outcome, stop } : { outcome, stop, cpuMs: startCpuTimer() }
+    return background instanceof SlicedLua
+      ? { outcome, stop, cpuMs: () => background.cpuMs }
+      : { outcome, stop }
   }
 
   /** Releases the idle interpreter. The owner of a running job stops that job. */
@@ -57,13 +63,5 @@ export class NodeLua implements LuaRuntime {
     this.#idle = null
     clearTimeout(idle?.timer)
     return idle?.background ?? null
-  }
-}
-
-function startCpuTimer(): () => number {
-  const begin = process.threadCpuUsage()
-  return () => {
-    const { user, system } = process.threadCpuUsage(begin)
-    return (user + system) / 1_000
   }
 }

@@ -59,7 +59,7 @@ export class BatchState implements MachineView {
   #sliceEndMs: number
   #misses = 0
   #isOptimistic = true
-  #hasWrongAssumption = false
+  #wrongAssumptions = 0
   /** The total size of the fetched records. */
   bytes = 0
   /**
@@ -151,7 +151,11 @@ export class BatchState implements MachineView {
 
   /** Whether a fetch has refuted an assumption since `beginAttempt`. */
   get hasWrongAssumption(): boolean {
-    return this.#hasWrongAssumption
+    return this.#wrongAssumptions > 0
+  }
+
+  get wrongAssumptions(): number {
+    return this.#wrongAssumptions
   }
 
   get hasManyAssumptions(): boolean {
@@ -161,14 +165,14 @@ export class BatchState implements MachineView {
   /** As `fetch`, and throws `WRONG_ASSUMPTION` if the results so far are invalid. */
   async verify(): Promise<void> {
     await this.fetch()
-    if (this.#hasWrongAssumption) throw WRONG_ASSUMPTION
+    if (this.hasWrongAssumption) throw WRONG_ASSUMPTION
   }
 
   /** Call after `fetch`, when no result rests on a wrong assumption any more. */
   beginAttempt(mode: 'optimistic' | 'strict'): void {
     assert(this.#assumed.size === 0, 'an assumption is unverified')
     this.#isOptimistic = mode === 'optimistic'
-    this.#hasWrongAssumption = false
+    this.#wrongAssumptions = 0
   }
 
   get isCancelled(): boolean {
@@ -205,7 +209,7 @@ export class BatchState implements MachineView {
       if (value === undefined) continue
       this.#values.set(key, value)
       this.#missingKeys.delete(key)
-      if (this.#assumed.delete(key) && value !== null) this.#hasWrongAssumption = true
+      if (this.#assumed.delete(key) && value !== null) this.#wrongAssumptions += 1
       this.bytes += value?.length ?? 0
     }
     for (const [id, range] of this.#missingRanges) {

@@ -186,16 +186,27 @@ test('the leader executes the writes again if their replies come near the size l
   assert(!group.isReused)
 })
 
-test('time spent descheduled counts toward the wall time limit, but not the CPU time limit', async () => {
-  const descheduled = (stallMs: number): Clock => {
-    let nowMs = 0
-    const setTimer: Clock['setTimer'] = (delayMs, run) => {
-      if (delayMs > 0) nowMs = stallMs
-      return FROZEN_CLOCK.setTimer(Math.min(delayMs, 1), run)
-    }
-    return { ...FROZEN_CLOCK, monotonicMs: () => nowMs, setTimer }
+/** A clock that jumps ahead to `stallMs` when the first background attempt begins. */
+const descheduled = (stallMs: number): Clock => {
+  let nowMs = 0
+  const setTimer: Clock['setTimer'] = (delayMs, run) => {
+    if (delayMs > 0) nowMs = stallMs
+    return FROZEN_CLOCK.setTimer(Math.min(delayMs, 1), run)
   }
+  return { ...FROZEN_CLOCK, monotonicMs: () => nowMs, setTimer }
+}
+
+test('time spent descheduled counts toward the wall time limit, but not the CPU time limit', async () => {
   const source = 'for i = 1, 1e7 do end return 1'
-  assert.equal(await evaluate(await openGroup(descheduled(7_000)), source), 1)
-  assert.match(JSON.stringify(await evaluate(await openGroup(descheduled(8_000)), source)), /Script killed/)
+  assert.equal(await evaluate(await openGroup(descheduled(29_000)), source), 1)
+  assert.match(
+    JSON.stringify(await evaluate(await openGroup(descheduled(30_000)), source)),
+    /Script killed after 30 seconds/,
+  )
+})
+
+test('a slow script keeps fetching in bulk while it discovers records', async () => {
+  const group = await openGroup(descheduled(10_000))
+  await group.call('mset', ...Array.from({ length: 10_000 }, (_, at) => [`job:${at + 1}`, 'x']).flat())
+  assert.equal(await evaluate(group, sumOf(10_000, "'del', 'job:' .. i, 'logs:' .. i")), 10_000)
 })

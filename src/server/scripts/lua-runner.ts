@@ -16,10 +16,10 @@ import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { type BatchState, CANCELLED } from './batch-state.ts'
 import type { ScriptCalls } from './script-calls.ts'
 
-/** The CPU time limit of one attempt. It is not wall time, so that a busy host does not shorten it. */
+/** The CPU time limit of one attempt. It is not wall time, so that other clients and a busy host do not shorten it. */
 const SCRIPT_TIMEOUT_MS = 5_000
-/** The wall time limit of all attempts together. Writes that wait behind the script time out after 10 s by default. */
-const WALL_MS_MAX = 8_000
+/** The wall time limit of all attempts together. Gateways extend the timeouts of the waiting writes by at most 50 s. */
+const WALL_MS_MAX = 30_000
 const INLINE_ATTEMPTS_MAX = 16
 /** Time in commands is not metered as fuel, so the clock is read after this many calls. */
 const CALLS_PER_CLOCK_READ = 32
@@ -32,10 +32,17 @@ const INLINE_CALLS_MAX = 10_000
  */
 const DISCOVERY_ATTEMPTS_MAX = 3
 const DISCOVERY_MS_MAX = 3_000
+/**
+ * Discovery continues past `DISCOVERY_MS_MAX` while it pays off, because without it each record costs a fetch: an attempt until it
+ * has run this long without finding a record, and a further attempt if the last one found `DISCOVERED_RECORDS_MIN`.
+ */
+const DISCOVERY_STALL_MS = 500
+const DISCOVERED_RECORDS_MIN = 1_000
 const CANCEL_POLL_MS = 50
 const LOG_LEVELS = ['debug', 'debug', 'info', 'warning'] as const
 
 const TIMED_OUT = error(`ERR Script killed after ${SCRIPT_TIMEOUT_MS / 1000} seconds; nothing was changed`)
+const WALL_TIMED_OUT = error(`ERR Script killed after ${WALL_MS_MAX / 1000} seconds; nothing was changed`)
 const LOAD_TIMED_OUT = error('ERR Error registering functions: ERR FUNCTION LOAD timeout')
 const KILLED = error('ERR Script killed by user with SCRIPT KILL; nothing was changed')
 
@@ -72,7 +79,9 @@ export class LuaRunner {
     const { clock } = this.#world
     const firstMs = clock.monotonicMs()
     for (let attempt = 0; ; attempt++) {
-      const mayAssume = attempt < DISCOVERY_ATTEMPTS_MAX && clock.monotonicMs() - firstMs < DISCOVERY_MS_MAX
+      const paysOff =
+        clock.monotonicMs() - firstMs < DISCOVERY_MS_MAX || state.wrongAssumptions >= DISCOVERED_RECORDS_MIN
+      const mayAssume = attempt < DISCOVERY_ATTEMPTS_MAX && paysOff
       state.beginAttempt(mayAssume ? 'optimistic' : 'strict')
       const result = await this.#runInBackground(job, state, begin(), firstMs)
       if (result === null) continue
@@ -135,13 +144,19 @@ export class LuaRunner {
       running.stop()
     }
     const beginMs = clock.monotonicMs()
+    let discovered = { records: 0, atRunMs: 0 }
     // The watchdog also verifies assumptions, because a wrong one can send the job into a loop that makes no Redis calls.
     const watch = async (): Promise<void> => {
       const nowMs = clock.monotonicMs()
-      const isLate =
-        (running.cpuMs?.() ?? nowMs - beginMs) >= SCRIPT_TIMEOUT_MS ||
-        nowMs - firstMs >= (state.hasWrongAssumption ? DISCOVERY_MS_MAX : WALL_MS_MAX)
-      if (state.isCancelled || isLate) stop(TIMED_OUT)
+      const runMs = running.cpuMs?.() ?? nowMs - beginMs
+      if (state.wrongAssumptions > discovered.records)
+        discovered = { records: state.wrongAssumptions, atRunMs: runMs }
+      const isStalled =
+        state.hasWrongAssumption &&
+        nowMs - firstMs >= DISCOVERY_MS_MAX &&
+        runMs - discovered.atRunMs >= DISCOVERY_STALL_MS
+      if (state.isCancelled || isStalled || runMs >= SCRIPT_TIMEOUT_MS) stop(TIMED_OUT)
+      else if (nowMs - firstMs >= WALL_MS_MAX) stop(WALL_TIMED_OUT)
       else await state.fetchPart()
     }
     const stopPolling = poll(clock, watch, () => running.stop())
@@ -164,8 +179,11 @@ export class LuaRunner {
     const { sha } = job.code
     for (const [level, text] of lines)
       logger[LOG_LEVELS[level] ?? 'info']('script message', { sha, [USER_TEXT_FIELD]: text })
-    if (calls.abort === TIMED_OUT) logger.warning('a script timed out', { sha, timeoutMs: SCRIPT_TIMEOUT_MS })
-    if (calls.abort === TIMED_OUT && job.kind === 'register') return { reply: LOAD_TIMED_OUT, calls: null }
+    if (calls.abort === TIMED_OUT || calls.abort === WALL_TIMED_OUT) {
+      const timeoutMs = calls.abort === TIMED_OUT ? SCRIPT_TIMEOUT_MS : WALL_MS_MAX
+      logger.warning('a script timed out', { sha, timeoutMs })
+      if (job.kind === 'register') return { reply: LOAD_TIMED_OUT, calls: null }
+    }
     if (calls.abort !== null) return { reply: calls.abort, calls: null }
     if (outcome.kind === 'reply') return { reply: outcome.reply, calls }
     const reason = outcome.kind === 'crashed' ? outcome.reason.replaceAll(/\s+/g, ' ') : 'it was stopped'

@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
+import { SimLua } from '../../../sim/cluster/sim-lua.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { SCRIPT_SLOT } from '../../kv/script/script-names.ts'
 import { slotOf } from '../../kv/slot.ts'
@@ -144,6 +145,23 @@ test('a runaway script fails without effects or an election, while reads continu
   assert.equal(textOf(await call('SCRIPT', 'KILL')), 'OK')
   assert.match(textOf(await scenario.settle('the kill', killed)), /^ERR Script killed by user/)
   assert.equal(groupAt(leader).term, term)
+})
+
+test('writes wait for a script that a busy node delays beyond the request timeout', async (t) => {
+  const scenario = await startScenario({ seed: 3, nodes: 3 })
+  const { leader, follower } = rolesOf(scenario)
+  const { promise: outcome, resolve } = Promise.withResolvers<{ kind: 'reply'; reply: number }>()
+  t.mock.method(SimLua.prototype, 'runInBackground', () => ({ outcome, stop: () => {}, cpuMs: () => 1_000 }))
+  const [remote, local] = [await scenario.client(follower), await scenario.client(leader)]
+  const script = remote.call('EVAL', 'while true do end', '0')
+  await scenario.cluster.run(100)
+  const write = local.call('INCR', 'a')
+  await scenario.cluster.run(25_000)
+  resolve({ kind: 'reply', reply: 7 })
+  assert.deepEqual(await scenario.settle('the replies', Promise.all([script, write])), [
+    integer(7),
+    integer(1),
+  ])
 })
 
 test('a script that exceeds the write limit of cluster version 3 changes nothing', async () => {
