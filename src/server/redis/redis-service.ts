@@ -38,6 +38,7 @@ import type { OperationRequest } from '../routing/operation.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
 import type { BlockedClients } from './blocking/blocked-clients.ts'
 import { PopGate } from './blocking/pop-gate.ts'
+import { closingOnCeleryOutage } from './celery-outage.ts'
 import type { FlowSources } from './command-flow.ts'
 import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { flushDatabase } from './flush-database.ts'
@@ -162,6 +163,8 @@ export class RedisService {
     const endMs = clock.monotonicMs() + timeoutMs
     while (this.#clients.size > 0 && clock.monotonicMs() < endMs) {
       for (const { connection, protocol } of this.#clients.values()) {
+        // A buffered HOLDFAST.CALL may have begun to wait since the last poll.
+        protocol.stopBlocking()
         if (protocol.isQuiescent) connection.end()
       }
       await sleep(clock, DRAIN_POLL_MS)
@@ -326,10 +329,16 @@ export class RedisService {
       session,
       server: facts,
       table,
-      execute: (command, respond) => gate.add(command, respond),
       reserve: (use) => gate.reserve(use),
+      execute: (command, respond) =>
+        gate.add(command, closingOnCeleryOutage(session, connection, command, respond)),
       block: (request, respond, isClientGone) =>
-        this.#options.blocked.block(request, gate.add.bind(gate), respond, isClientGone),
+        this.#options.blocked.block(
+          request,
+          gate.add.bind(gate),
+          closingOnCeleryOutage(session, connection, request.command, respond),
+          isClientGone,
+        ),
       awaitData: (request, signal) => this.#options.blocked.awaitData(request, gate.add.bind(gate), signal),
       callHandlers: () => this.callHandlers,
       immediateReads: () => (order.isIdle && gate.isIdle ? this.#immediateReads() : null),

@@ -12,6 +12,7 @@ import { CA } from '../../support/certificates/client-tls.ts'
 import { repeat, startClient, until } from './client-process.ts'
 
 const TIMEOUT = { timeout: 300_000 }
+const OUTAGE = { ...TIMEOUT, skip: process.env.CELERY_OUTAGE !== '1' && 'set CELERY_OUTAGE=1' }
 const name = 'mymaster'
 const JOBS_PER_STEP = 5
 
@@ -151,6 +152,27 @@ test(
     }
   },
 )
+
+test('a Celery worker survives an outage that outlasts the request timeout', OUTAGE, async (t) => {
+  const cluster = await startCluster({ nodes: 3, flags: [`--password=${password}`, '--request-timeout=2s'] })
+  try {
+    await t.test('one worker', async (inner) => {
+      const { client, untilProgress } = await startLoad(inner, cluster, 'Celery with redis-py')
+      await untilProgress()
+      const leader = await cluster.leader()
+      const followers = cluster.nodes.filter((node) => node !== leader)
+      await client.hold()
+      await Promise.all(followers.map((node) => node.kill()))
+      client.release()
+      await until(client.log, () => /Connection to broker lost|Unrecoverable error/.test(client.log()))
+      assert.doesNotMatch(client.log(), /Unrecoverable error/)
+      await Promise.all(followers.map((node) => node.start()))
+      await untilProgress()
+    })
+  } finally {
+    await cluster.destroy()
+  }
+})
 
 async function makeMaster(cluster, node) {
   await until(
