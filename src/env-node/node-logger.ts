@@ -5,6 +5,7 @@
  */
 
 import { type DestinationStream, type LoggerOptions, type Logger as Pino, pino, stdSerializers } from 'pino'
+import { StorageError } from '../base/errors/errors.ts'
 import type { LogFields, Logger } from '../env/logger.ts'
 import { LogSink } from './log-sink.ts'
 import { formatPrettyLine } from './pretty-line.ts'
@@ -57,9 +58,19 @@ function pinoOptions(options: NodeLoggerOptions): LoggerOptions {
     timestamp: () => `,"time":"${new Date().toISOString()}"`,
     messageKey: 'message',
     formatters: { level: (label) => ({ level: label === 'warn' ? 'warning' : label }) },
-    serializers: { error: stdSerializers.errWithCause, cause: stdSerializers.errWithCause },
+    serializers: { error: serializeError, cause: serializeError },
     redact: { paths: REDACTED_FIELDS.flatMap((name) => [name, `*.${name}`]), censor: '[redacted]' },
   }
+}
+
+/** Corruption is a fault of the data and not of the code, so its `stack` has no frames. */
+function serializeError(error: Error): unknown {
+  const serialized = stdSerializers.errWithCause(error)
+  if (!(error instanceof StorageError) || error.type !== 'corruption') return serialized
+  type Link = { stack?: unknown; cause?: Link }
+  for (let link = serialized as Link | undefined; typeof link?.stack === 'string'; link = link.cause)
+    link.stack = link.stack.replace(/\n +at .*/s, '')
+  return serialized
 }
 
 function wrap(logger: Pino): Logger {

@@ -90,6 +90,7 @@ test(
     node = await start()
     await untilServingAfter(node, data, RESTORED)
     assert.match(node.err(), /the backup is corrupt; trying an older one/)
+    assert.doesNotMatch(node.err(), /fatal error|\\n +at /)
     assert.equal(await call(data, 'GET', 'k'), 'in the intact backup')
     await checkUsers(data)
     assert.equal((await readEndpointsJson(data)).nodeId, 'solo')

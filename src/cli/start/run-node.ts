@@ -114,6 +114,11 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
   ])
   if ('failure' in ended && isStale(ended.failure)) {
     logger.error('stale data detected; the node is stopping to rebuild itself', { error: ended.failure })
+  } else if ('failure' in ended && exitCodeOf(ended.failure) === EXIT_REMOVED) {
+    const { message, hint } = toStorageError(ended.failure)
+    logger.warning('the node was removed from its cluster and is stopping', { reason: message, hint })
+  } else if ('failure' in ended && corruptionIn(ended.failure) !== null) {
+    logger.error('corruption detected; the node is stopping to restore a backup', { error: ended.failure })
   } else if ('failure' in ended) {
     logger.error('fatal error; the node is stopping', { error: ended.failure })
     reportError(context, 'fatal error; the node is stopping', explainFailure(ended.failure, resolved))

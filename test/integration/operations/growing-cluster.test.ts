@@ -45,6 +45,7 @@ test('clients see no errors while all nodes, one of them dead, are replaced and 
     const { code } = await node.process.exited
     assert.equal(code, 78)
     assert.match(node.process.err(), /does not belong to the cluster any more/)
+    assert.doesNotMatch(node.process.err(), /fatal error|\\n +at /)
   }
   await holdfast('add-group', '--wait')
   assert.match(await holdfast('rebalance', '--wait'), /slot migration finished/)
