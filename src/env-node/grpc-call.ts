@@ -13,10 +13,10 @@ import type { Logger } from '../env/logger.ts'
 import type { MethodCodec } from './grpc-codec.ts'
 import { RequestReader, type RequestReceiver } from './grpc-request-reader.ts'
 import type { GrpcMetadata, GrpcService } from './grpc-service.ts'
-import { Status, type StatusCode } from './grpc-status.ts'
+import { Status, type StatusCode, StatusError } from './grpc-status.ts'
 import { RequestCharge } from './limits/connection-slot.ts'
 import type { LimitedSession, QueuedCall } from './limits/grpc-limits.ts'
-import { OVERHEAD_BYTES } from './limits/limit-settings.ts'
+import { OVERHEAD_BYTES, PUBLIC_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX } from './limits/limit-settings.ts'
 
 export type GrpcMethod = { readonly service: GrpcService; readonly name: string; readonly codec: MethodCodec }
 
@@ -89,9 +89,13 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     return this.#isAnswered || this.#stream.closed || this.#stream.destroyed
   }
 
+  get requestBytesMax(): number {
+    return this.#method.service.isPublic === true ? PUBLIC_REQUEST_BYTES_MAX : REQUEST_BYTES_MAX
+  }
+
   open(): void {
     const { limits, address } = this.#connection
-    limits.onCallOpen()
+    limits.onCallOpen(this)
     this.#stream.on('close', () => this.#onClose())
     this.#charge.set(OVERHEAD_BYTES.request, null)
     const timeout = this.#metadata('grpc-timeout')
@@ -118,7 +122,9 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     const { limits } = this.#connection
     if (refusal !== null) return this.#reply(refusal)
     if (this.isOver || limits.slot.isClosed) return
-    if (limits.authenticate()) limits.enqueue(this)
+    const { isPublic = false } = this.#method.service
+    if (isPublic) limits.slot.renew()
+    if (isPublic || limits.authenticate()) limits.enqueue(this)
     else this.fail(Status.unavailable, limits.slot.report('max-connections'))
   }
 
@@ -135,9 +141,14 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     })
   }
 
+  onAdmitted(bytes: number): void {
+    this.#connection.limits.windows.onRequestAdmitted(this, bytes)
+  }
+
   onMessage(message: Buffer): void {
     const { service, name, codec } = this.#method
-    const { id, address, executing } = this.#connection
+    const { id, address, executing, limits } = this.#connection
+    limits.windows.onRequestEnd(this)
     let request: unknown
     try {
       request = codec.decodeRequest(message)
@@ -188,6 +199,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
 
   #onError(error: unknown): void {
     const { service, name } = this.#method
+    if (error instanceof StatusError) return this.fail(error.code, error.message)
     if (service.isDenial?.(error)) return this.fail(Status.permissionDenied, error.message)
     if (error instanceof StorageError && error.type === 'temporary')
       return this.fail(Status.unavailable, `${error.code} ${error.name}: ${error.message} ${error.hint}`)
@@ -249,6 +261,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
   #onClose(): void {
     this.#stopWaiting()?.abort()
     this.#charge.release()
+    if (!this.#isAnswered) this.#connection.limits.onCallCancelled()
     this.#connection.limits.onCallClose(this, this.#isStarted)
   }
 }

@@ -12,11 +12,14 @@ import { createGunzip, createInflate } from 'node:zlib'
 import { PREFIX_BYTES } from './grpc-codec.ts'
 import { Status, type StatusCode } from './grpc-status.ts'
 import type { RequestCharge } from './limits/connection-slot.ts'
-import { OVERHEAD_BYTES, REQUEST_BYTES_MAX } from './limits/limit-settings.ts'
+import { OVERHEAD_BYTES } from './limits/limit-settings.ts'
 
 export type RequestReceiver = {
   /** True once the call has a reply or a status, or its stream has closed. */
   readonly isOver: boolean
+  readonly requestBytesMax: number
+  /** The rest of the request may now be read. */
+  onAdmitted(bytes: number): void
   onMessage(message: Buffer): void
   fail(code: StatusCode, details: string): void
 }
@@ -60,13 +63,14 @@ export class RequestReader {
     if (this.#receivedBytes < PREFIX_BYTES) return
     const prefix = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, PREFIX_BYTES)
     const messageBytes = prefix.readUInt32BE(1)
-    if (messageBytes > REQUEST_BYTES_MAX) return this.#refuseSize(messageBytes)
+    if (messageBytes > this.#receiver.requestBytesMax) return this.#refuseSize(messageBytes)
     this.#isCompressed = prefix[0] === 1 && this.#encoding !== 'identity'
     this.#frameBytes = PREFIX_BYTES + messageBytes
     if (this.#receivedBytes >= this.#frameBytes) return this.#advance()
     this.#stream.pause()
     this.#charge.queueBody(OVERHEAD_BYTES.request + messageBytes, () => {
       if (!this.#receiver.isOver) this.#chargeRequest(0)
+      if (!this.#receiver.isOver) this.#receiver.onAdmitted(messageBytes)
       this.#stream.resume()
     })
   }
@@ -97,7 +101,7 @@ export class RequestReader {
 
   /** Keeps the wording of gRPC's own servers, which clients may match. */
   #refuseSize(messageBytes: number): void {
-    const sizes = `Received message larger than max (${messageBytes} vs ${REQUEST_BYTES_MAX})`
+    const sizes = `Received message larger than max (${messageBytes} vs ${this.#receiver.requestBytesMax})`
     this.#receiver.fail(Status.resourceExhausted, `${this.#charge.slot.report('request-size')}. ${sizes}`)
   }
 
@@ -111,7 +115,7 @@ export class RequestReader {
     try {
       for await (const chunk of decompressor.end(message) as AsyncIterable<Buffer>) {
         bytes += chunk.length
-        if (receiver.isOver || bytes > REQUEST_BYTES_MAX) break
+        if (receiver.isOver || bytes > receiver.requestBytesMax) break
         chunks.push(chunk)
         this.#chargeRequest(bytes)
       }
@@ -119,7 +123,7 @@ export class RequestReader {
       return receiver.fail(Status.internal, `decompression failed: ${(error as Error).message}`)
     }
     if (receiver.isOver) return
-    if (bytes <= REQUEST_BYTES_MAX) receiver.onMessage(Buffer.concat(chunks))
+    if (bytes <= receiver.requestBytesMax) receiver.onMessage(Buffer.concat(chunks))
     else receiver.fail(Status.resourceExhausted, this.#charge.slot.report('decompressed-size'))
   }
 }

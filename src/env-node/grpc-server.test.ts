@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
 import { type ClientHttp2Stream, connect, constants, type OutgoingHttpHeaders } from 'node:http2'
+import { connect as connectSocket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
@@ -10,7 +11,9 @@ import { storageError } from '../base/errors/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import { listenGrpc } from './grpc-server.ts'
 import type { GrpcService } from './grpc-service.ts'
+import { ClientLimits } from './limits/client-limits.ts'
 
+const MIB = 1024 * 1024
 const PATH = '/kvraftpb.KVService/Command'
 
 type Outcome = { readonly status: string; readonly message: string; readonly body: Buffer }
@@ -25,6 +28,12 @@ function frame(message: Buffer, isCompressed = false): Buffer {
   const prefix = Buffer.of(Number(isCompressed), 0, 0, 0, 0)
   prefix.writeUInt32BE(message.length, 1)
   return Buffer.concat([prefix, message])
+}
+
+/** A request with an unknown field of this many MiB, which must be even. */
+function largeRequest(key: string, mebibytes: number): Buffer {
+  const header = Buffer.of(0x7a, 0x80, 0x80, 0x80, mebibytes / 2)
+  return frame(Buffer.concat([textMessage(key), header, Buffer.alloc(mebibytes * MIB)]))
 }
 
 function success(text: string): Outcome {
@@ -56,8 +65,9 @@ async function start(t: TestContext) {
       })
     },
   }
-  const listener = await listenGrpc({ host: '127.0.0.1', port: 0 }, [service], logger)
-  const session = connect(`http://127.0.0.1:${listener.address.port}`)
+  const limiter = new ClientLimits(undefined, { onRefusal: (_port, limit) => error(limit) }).port('eraft')
+  const listener = await listenGrpc({ host: '127.0.0.1', port: 0 }, [service], logger, undefined, limiter)
+  const session = connect(`http://127.0.0.1:${listener.address.port}`, { maxSessionMemory: 100 })
   t.after(() => {
     session.destroy()
     return listener.close()
@@ -170,11 +180,72 @@ test('the server answers pings, and on close sends GOAWAY and finishes running c
   const running = ask('wait')
   const [signal, reply] = await nextCall()
   for (let count = 0; count < 5; count++) await promisify(session.ping.bind(session))()
-  const closed = listener.close()
+  const closed = listener.close(60_000)
   const [code] = await once(session, 'goaway')
   assert.equal(code, constants.NGHTTP2_NO_ERROR)
   reply({ err: 'finished' })
   assert.deepEqual(await running, success('finished'))
   await closed
   assert.equal(signal.aborted, false)
+})
+
+test('an idle client that ignores GOAWAY does not prolong the drain', { timeout: 60_000 }, async (t) => {
+  const { listener, ask } = await start(t)
+  await ask('key')
+  const socket = connectSocket({ ...listener.address, allowHalfOpen: true })
+  t.after(() => socket.destroy())
+  socket.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
+  await once(socket, 'data')
+  await Promise.all([listener.close(3_600_000), once(socket, 'end')])
+})
+
+test('past the limit of cancelled calls, the server reports it and finishes the running calls', async (t) => {
+  const { session, open, ask, nextCall, logged } = await start(t)
+  const running = ask('wait')
+  const [, reply] = await nextCall()
+  await ask('key')
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const cancel = async (count: number): Promise<void> => {
+    const calls = Array.from({ length: count }, () => open())
+    for (const { stream } of calls) stream.end(frame(textMessage('wait')))
+    await promisify(session.ping.bind(session))()
+    for (const { stream } of calls) stream.close(constants.NGHTTP2_CANCEL)
+    await Promise.all(calls.map(({ outcome }) => outcome))
+  }
+  for (let round = 0; round < 11; round++) {
+    if (round === 1) t.mock.timers.tick(10_000)
+    await cancel(500)
+    assert.deepEqual(await ask('key'), success('key'))
+  }
+  assert.deepEqual(logged, [])
+  const [[code]] = await Promise.all([once(session, 'goaway'), cancel(500)])
+  t.mock.timers.reset()
+  assert.deepEqual([code, logged], [constants.NGHTTP2_NO_ERROR, ['cancelled-calls']])
+  reply({ err: 'finished' })
+  assert.deepEqual(await running, success('finished'))
+})
+
+test('the receive window is wide only while an admitted request arrives', async (t) => {
+  const { session, open, send, ask } = await start(t)
+  const untilWindow = async (bytes: number): Promise<void> => {
+    while (session.remoteSettings.initialWindowSize !== bytes) await once(session, 'remoteSettings')
+  }
+  await ask('key', { authorization: 'wrong' })
+  assert((session.state.remoteWindowSize as number) <= 65_535)
+  const [request, upload] = [largeRequest('large', 6), open()]
+  upload.stream.write(request.subarray(0, 100))
+  await untilWindow(4 * MIB)
+  assert((session.state.remoteWindowSize as number) > 3 * MIB)
+  const others = Array.from({ length: 11 }, () => open())
+  await untilWindow(MIB / 2)
+  upload.stream.end(request.subarray(100))
+  assert.deepEqual(await upload.outcome, success('large'))
+  await untilWindow(65_535)
+
+  // Most of these wait in the upload queue while the window changes.
+  for (const { stream } of others) stream.close()
+  const outcomes = await Promise.all(
+    [6, 2, 18, 6, 2, 6, 6, 2].map((size) => send(largeRequest('more', size))),
+  )
+  for (const outcome of outcomes) assert.deepEqual(outcome, success('more'))
 })

@@ -15,12 +15,11 @@ import type { GrpcService } from './grpc-service.ts'
 import { Status } from './grpc-status.ts'
 import { ClientLimits, type PortLimiter } from './limits/client-limits.ts'
 import { LimitedSession } from './limits/grpc-limits.ts'
-import { type Endpoint, listenShared } from './shared-port.ts'
+import { type Endpoint, listenShared, type SharedPort } from './shared-port.ts'
 import type { TlsGate } from './tls-gate.ts'
 
-export type GrpcListener = { readonly address: Address; close(): Promise<void> }
+export type GrpcListener = SharedPort
 
-const CLOSE_GRACE_MS = 1_000
 /** How long to wait for the replies to interrupted calls to reach their clients before the sockets are destroyed. */
 const FLUSH_MS = 250
 
@@ -59,7 +58,7 @@ export function openGrpc(services: readonly GrpcService[], logger: Logger, limit
         dispatch(connection, methods.get(headers[':path']), stream, headers),
       )
     },
-    close: () => close(connections),
+    close: (drainMs) => close(connections, drainMs),
   }
 }
 
@@ -74,16 +73,18 @@ function dispatch(
 ): void {
   stream.on('error', ignoreError)
   // Node.js parses the first bytes of a connection before it emits their streams, so a stream can be closed already.
-  if (stream.destroyed || stream.closed) stream.destroy()
-  else if (headers['content-type']?.startsWith('application/grpc') !== true)
+  if (stream.destroyed || stream.closed) {
+    stream.destroy()
+    connection.limits.onCallCancelled()
+  } else if (headers['content-type']?.startsWith('application/grpc') !== true)
     stream.respond({ ':status': constants.HTTP_STATUS_UNSUPPORTED_MEDIA_TYPE }, { endStream: true })
   else if (method === undefined)
     sendFailure(stream, Status.unimplemented, `The server does not implement the method ${headers[':path']}`)
   else new GrpcCall(connection, method, stream, headers).open()
 }
 
-/** Sends GOAWAY, lets running calls finish within the grace period, and then interrupts them and drops their connections. */
-async function close(connections: ReadonlyMap<Socket, GrpcConnection>): Promise<void> {
+/** Sends GOAWAY, lets running calls finish within `drainMs`, and then interrupts them and drops their connections. */
+async function close(connections: ReadonlyMap<Socket, GrpcConnection>, drainMs: number): Promise<void> {
   const closed = [...connections.keys()].map((socket) => new Promise((done) => socket.once('close', done)))
   for (const { limits } of connections.values()) limits.session.close()
   let timer = setTimeout(() => {
@@ -91,7 +92,7 @@ async function close(connections: ReadonlyMap<Socket, GrpcConnection>): Promise<
     timer = setTimeout(() => {
       for (const socket of connections.keys()) socket.destroy()
     }, FLUSH_MS)
-  }, CLOSE_GRACE_MS)
+  }, drainMs)
   await Promise.all(closed)
   clearTimeout(timer)
 }

@@ -4,6 +4,8 @@ export type GrpcService = {
   /** The .proto file that defines the service, and the service's full name. */
   readonly file: string
   readonly name: string
+  /** Its calls need no credentials. They must be small, and do not authenticate their connection. */
+  readonly isPublic?: boolean
   /** Handles every method. grpc-codec.ts describes the form of requests and replies. */
   readonly call: (
     method: string,

@@ -12,9 +12,13 @@ import type { TlsGate } from './tls-gate.ts'
 
 export type Endpoint = {
   readonly serve: (socket: Socket, slot: ConnectionSlot) => void
-  close(): Promise<void>
+  close(drainMs: number): Promise<void>
 }
-export type SharedPort = { readonly address: Address; close(): Promise<void> }
+export type SharedPort = {
+  readonly address: Address
+  /** Stops accepting requests, and interrupts those that still run after `drainMs` (default 0). */
+  close(drainMs?: number): Promise<void>
+}
 
 type Protocol = 'http1' | 'http2'
 
@@ -64,13 +68,13 @@ export async function listenShared(
   server.on('error', (error) => logger.warning('a connection could not be accepted', { address, error }))
   return {
     address: { host: address.host, port },
-    close: async () => {
+    close: async (drainMs = 0) => {
       const closed = new Promise((resolve) => server.close(resolve))
       gate?.close()
       for (const socket of unassigned) socket.destroy()
       await Promise.all([
         closed,
-        ...[...endpoints.values()].map(async (endpoint) => (await endpoint)?.close()),
+        ...[...endpoints.values()].map(async (endpoint) => (await endpoint)?.close(drainMs)),
       ])
     },
   }

@@ -79,6 +79,8 @@ export type LimitName =
   | 'max-unauthenticated-connections'
   | 'authentication-timeout'
   | 'max-concurrent-streams'
+  | 'cancelled-calls'
+  | 'unacknowledged-settings'
   | 'max-client-memory'
   | 'unauthenticated-memory'
   | 'unauthenticated-bytes'

@@ -5,22 +5,28 @@ import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import type { GrpcService } from '../env-node/grpc-service.ts'
 import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
-import { type Endpoint, listenShared } from '../env-node/shared-port.ts'
+import { type Endpoint, listenShared, type SharedPort } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import { PermissionDenied } from '../milvus/status.ts'
 import type { MilvusService } from '../server/vector/milvus/milvus-service.ts'
+import { healthService } from './health-service.ts'
 
 const SERVICES = {
   'milvus.proto.milvus.MilvusService': 'milvus.proto',
   'holdfast.Extensions': 'holdfast.proto',
 }
 
-export type MilvusListener = { readonly address: Address; close(): Promise<void> }
+export type MilvusListener = SharedPort
 
-/** `service` returns null until the node serves. */
+type MilvusBackend = {
+  /** Null until the node serves. */
+  readonly service: () => MilvusService | null
+  readonly isReady: () => boolean
+}
+
 export function listenMilvus(
   address: Address,
-  service: () => MilvusService | null,
+  { service, isReady }: MilvusBackend,
   logger: Logger,
   gate?: TlsGate,
   limiter: PortLimiter = new ClientLimits().port('milvus'),
@@ -42,7 +48,7 @@ export function listenMilvus(
         isDenial: (error) => error instanceof PermissionDenied,
       }),
     )
-    return openGrpc(services, logger, limiter)
+    return openGrpc([...services, healthService(services, isReady)], logger, limiter)
   }
   const http1 = async (): Promise<Endpoint> => (await import('./rest/rest-server.ts')).openRest(ready, logger)
   return listenShared(address, { http1, http2 }, logger, gate, limiter)

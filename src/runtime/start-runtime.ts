@@ -16,7 +16,7 @@ import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
-import { makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
+import { findNotReady, makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
 import { countingLogger, createMeasurements } from '../server/monitoring/measurements.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import { startNode } from '../server/node.ts'
@@ -102,10 +102,11 @@ async function start(
   const http = await openHttp(resolved, routes, logger, tls, limits)
   defer(() => http.close())
   const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger, tls?.eraft, limits.eraft)
-  const closeEraft = once(() => eraft?.close())
+  const drainMs = values['drain-timeout']
+  const closeEraft = once(() => eraft?.close(drainMs))
   defer(closeEraft)
   const milvus = listeners.milvus ? await openMilvus(resolved, () => serving, logger, tls, limits) : null
-  const closeMilvus = once(() => milvus?.close())
+  const closeMilvus = once(() => milvus?.close(drainMs))
   defer(closeMilvus)
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
@@ -140,10 +141,8 @@ async function start(
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))
-  defer(() => stopNode(node, fence, logger))
+  defer(() => awaitStop(node.stop(Promise.all([closeMilvus(), closeEraft()])), fence, logger))
   defer(() => diagnostics.stop())
-  // Cleanups run in reverse order, so the gRPC listeners drain before the node stops, while it can still answer their calls.
-  for (const close of [closeMilvus, closeEraft]) defer(close)
   defer(() => withdrawEndpoints(fence))
   const endpoints = { ...endpointsOf(node, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
   await fence.verify()
@@ -179,9 +178,9 @@ async function lockDirectory(
 }
 
 /** A node that has lost its directory cannot flush to it. `node.failed` reports that, so the stop does not fail as well. */
-async function stopNode(node: RunningNode, fence: DirectoryFence, logger: Logger): Promise<void> {
+async function awaitStop(stopping: Promise<void>, fence: DirectoryFence, logger: Logger): Promise<void> {
   try {
-    await node.stop()
+    await stopping
   } catch (error) {
     if ((await fence.check()) === null) throw error
     logger.info('the node stopped without flushing, because it lost its data directory', { error })
@@ -235,7 +234,17 @@ function openMilvus(
   limits: ListenerLimits,
 ): Promise<MilvusListener> {
   const address = { host: values.host, port: values['milvus-port'] }
-  return listenMilvus(address, () => node()?.milvus ?? null, logger, tls?.milvus, limits.milvus)
+  const isReady = (): boolean => {
+    const status = node()?.status()
+    return status !== undefined && findNotReady(status).length === 0
+  }
+  return listenMilvus(
+    address,
+    { service: () => node()?.milvus ?? null, isReady },
+    logger,
+    tls?.milvus,
+    limits.milvus,
+  )
 }
 
 function routesOf(

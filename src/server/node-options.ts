@@ -212,9 +212,10 @@ export interface RunningNode extends NodeStatusSource {
   serveCalls(handlers: CallHandlerFactory): void
   /**
    * Hands over leadership, completes in-flight requests, flushes and closes. Never takes much longer than
-   * `drainTimeoutMs`. A second call waits for the first.
+   * `drainTimeoutMs`. A second call waits for the first. `otherPorts` settles when the caller's own listeners have drained;
+   * the node serves their requests until then.
    */
-  stop(): Promise<void>
+  stop(otherPorts?: Promise<unknown>): Promise<void>
   /** Resolves with the reason if the node fails fatally; the caller then ends the process. Otherwise never settles. */
   readonly failed: Promise<Error>
 }

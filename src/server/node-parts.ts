@@ -358,9 +358,9 @@ export class NodeParts implements RunningNode {
     return this.#monitor.health()
   }
 
-  stop(): Promise<void> {
+  stop(otherPorts?: Promise<unknown>): Promise<void> {
     this.#node.isStopping = true
-    this.#stopping ??= this.#stop()
+    this.#stopping ??= this.#stop(otherPorts)
     return this.#stopping
   }
 
@@ -396,13 +396,20 @@ export class NodeParts implements RunningNode {
     await this.#node.log.close()
   }
 
-  async #stop(): Promise<void> {
+  async #stop(otherPorts: Promise<unknown> | undefined): Promise<void> {
     this.#state = 'draining'
-    const endMs = this.#node.world.clock.monotonicMs() + this.#node.options.drainTimeoutMs
-    await this.#node.host?.handOver(Math.min(HANDOVER_MS, this.#node.options.drainTimeoutMs))
-    await this.#redis.service.drain(Math.max(0, endMs - this.#node.world.clock.monotonicMs()))
+    const drained = await Promise.allSettled([this.#handOverAndDrain(), otherPorts])
     await this.#node.archiver?.flush(this.#node.options.drainTimeoutMs)
     await this.close()
+    for (const result of drained) if (result.status === 'rejected') throw result.reason
+  }
+
+  async #handOverAndDrain(): Promise<void> {
+    const { world, options, host } = this.#node
+    const endMs = world.clock.monotonicMs() + options.drainTimeoutMs
+    // The Redis port accepts requests during the transfer, so half of the period is reserved for them.
+    await host?.handOver(Math.min(HANDOVER_MS, options.drainTimeoutMs / 2))
+    await this.#redis.service.drain(Math.max(0, endMs - world.clock.monotonicMs()))
   }
 
   #clientStatus(): NodeStatus['clients'] {

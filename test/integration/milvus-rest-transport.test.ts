@@ -12,6 +12,7 @@ import { createMilvusService, type MilvusService } from '../../src/server/vector
 import { createCollectionCalls } from '../../src/server/vector/service/collection-calls.ts'
 
 const host = '127.0.0.1'
+const logger = createSimLog(createScheduler()).logger('node')
 const AUTHORIZED = { authorization: 'Bearer root:secret' }
 const WRITE = JSON.stringify({ collectionName: 'c', filter: 'id > 0' })
 
@@ -43,11 +44,8 @@ test('the HTTP side of the Milvus port', async (t) => {
   const calls = new EventEmitter()
   const starting = startingService()
   let service: MilvusService = starting
-  const listener = await listenMilvus(
-    { host, port: 0 },
-    () => service,
-    createSimLog(createScheduler()).logger('node'),
-  )
+  const backend = { service: () => service, isReady: () => true }
+  const listener = await listenMilvus({ host, port: 0 }, backend, logger)
   t.after(() => listener.close())
   const post = (route: string, init: RequestInit = {}): Promise<string> =>
     summaryOf(

@@ -7,17 +7,28 @@
 import { constants, performServerHandshake, type ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
 import type { ConnectionSlot } from './connection-slot.ts'
-import { HEADER_BYTES_MAX, UNAUTHENTICATED_STREAMS_MAX } from './limit-settings.ts'
+import {
+  CANCELLED_CALLS_MAX,
+  CANCELLED_CALLS_PERIOD_MS,
+  HEADER_BYTES_MAX,
+  UNAUTHENTICATED_STREAMS_MAX,
+} from './limit-settings.ts'
+import { ReceiveWindows } from './receive-windows.ts'
 
 /** A call that starts to read its request when it is its turn. */
 export type QueuedCall = { start(): void }
 
 const RUNNING_CALLS_MAX = 128
+const UNLIMITED = 2 ** 31 - 1
+/** How long a client may take to close its side of the connection after the last reply. An idle client may never do so. */
+const LINGER_MS = 1_000
 
 export class LimitedSession {
   readonly session: ServerHttp2Session
   readonly slot: ConnectionSlot
+  readonly windows: ReceiveWindows
   readonly #streamsMax: number
+  #cancelledCalls = 0
   #openStreams = 0
   #hasReachedMax = false
   #runningCalls = 0
@@ -31,6 +42,11 @@ export class LimitedSession {
       maxSessionMemory: Number.MAX_SAFE_INTEGER,
       // Disable the limit on response headers, because a status message can quote a long name.
       maxSendHeaderBlockLength: Number.MAX_SAFE_INTEGER,
+      // Disable the limits on reset and refused streams, which fail the running calls and report nothing. See `onCallCancelled`.
+      streamResetBurst: UNLIMITED,
+      streamResetRate: UNLIMITED,
+      maxSessionRejectedStreams: UNLIMITED,
+      maxSessionInvalidFrames: UNLIMITED,
       settings: {
         maxConcurrentStreams: Math.min(UNAUTHENTICATED_STREAMS_MAX, streamsMax),
         maxHeaderListSize: HEADER_BYTES_MAX,
@@ -38,7 +54,9 @@ export class LimitedSession {
     })
     this.session = session
     this.slot = slot
+    this.windows = new ReceiveWindows(session, socket, slot)
     this.#streamsMax = streamsMax
+    socket.once('finish', () => setTimeout(() => socket.destroy(), LINGER_MS).unref())
     slot.attach({
       close: (message) => {
         // Send GOAWAY with NO_ERROR, after which clients reconnect. ENHANCE_YOUR_CALM would make them fail their calls.
@@ -58,10 +76,27 @@ export class LimitedSession {
     if (this.slot.isAuthenticated) return true
     if (!this.slot.authenticate()) return false
     this.session.settings({ maxConcurrentStreams: this.#streamsMax })
+    this.windows.onAuthenticated()
     return true
   }
 
-  onCallOpen(): void {
+  /**
+   * A cancelled call costs CPU time but no longer counts as a concurrent stream. Past the limit, GOAWAY moves the client's new
+   * calls to another connection, and the running ones finish.
+   */
+  onCallCancelled(): void {
+    if (this.session.closed || this.session.destroyed) return
+    if (++this.#cancelledCalls === 1)
+      setTimeout(() => {
+        this.#cancelledCalls = 0
+      }, CANCELLED_CALLS_PERIOD_MS).unref()
+    if (this.#cancelledCalls <= CANCELLED_CALLS_MAX) return
+    this.slot.report('cancelled-calls')
+    this.session.close()
+  }
+
+  onCallOpen(call: QueuedCall): void {
+    this.windows.onRequestStart(call)
     // At the stream limit, HTTP/2 makes the client queue further calls and nothing is refused. Report the limit once per
     // connection instead.
     if (++this.#openStreams !== this.#streamsMax || this.#hasReachedMax) return
@@ -78,6 +113,7 @@ export class LimitedSession {
 
   onCallClose(call: QueuedCall, wasStarted: boolean): void {
     this.#openStreams--
+    this.windows.onRequestEnd(call)
     if (!wasStarted) return void this.#waitingCalls.delete(call)
     this.#runningCalls--
     if (this.#waitingCalls.size === 0) return

@@ -26,6 +26,11 @@ export const LIMIT_DEFAULTS: LimitSettings = {
 
 /** The maximum size of a gRPC message (before and after decompression) or a REST body. */
 export const REQUEST_BYTES_MAX = 64 * MIB
+/** The same for a gRPC service that needs no credentials. */
+export const PUBLIC_REQUEST_BYTES_MAX = KIB
+/** The calls that a client may cancel on one gRPC connection within `CANCELLED_CALLS_PERIOD_MS`. */
+export const CANCELLED_CALLS_MAX = 5_000
+export const CANCELLED_CALLS_PERIOD_MS = 10_000
 export const HEADER_BYTES_MAX = 16 * KIB
 /** The part of the memory budget that unauthenticated connections may use. */
 export const UNAUTHENTICATED_SHARE = 1 / 4
@@ -51,6 +56,9 @@ const DESCRIPTIONS: Readonly<Record<LimitName, (settings: LimitSettings) => stri
   'max-unauthenticated-connections': () => 'too many unauthenticated connections; the oldest is closed',
   'authentication-timeout': (settings) => `not authenticated within ${settings.authenticationTimeoutMs} ms`,
   'max-concurrent-streams': (settings) => `${settings.streamsMax} concurrent calls on one connection`,
+  'cancelled-calls': () =>
+    `more than ${CANCELLED_CALLS_MAX} cancelled calls in ${CANCELLED_CALLS_PERIOD_MS} ms; the connection closes after its running calls`,
+  'unacknowledged-settings': () => 'the client keeps sending without acknowledging an HTTP/2 SETTINGS frame',
   'max-client-memory': (settings) =>
     `the request and reply buffers of all clients exceed ${settings.memoryBytesMax} bytes`,
   'unauthenticated-memory': () => 'unauthenticated connections use too much memory; the oldest is closed',

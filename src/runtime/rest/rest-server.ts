@@ -1,5 +1,5 @@
 /** The HTTP/1.1 side of the Milvus port (docs/reference/rest.md). Loaded with the first HTTP connection. */
-import { createServer, type Server } from 'node:http'
+import { createServer, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { getRequestListener, type HttpBindings } from '@hono/node-server'
 import { Hono } from 'hono'
@@ -18,7 +18,12 @@ import { RestExchange, type RestParts } from './rest-exchange.ts'
 import { RestThread } from './rest-thread.ts'
 
 type Bindings = { Bindings: HttpBindings }
-type State = { readonly running: Set<RestExchange>; readonly sockets: Set<Socket>; isClosing: boolean }
+type State = {
+  readonly running: Set<RestExchange>
+  /** The open connections, each with its last response while that is incomplete. */
+  readonly sockets: Map<Socket, ServerResponse | null>
+  isClosing: boolean
+}
 
 const PREFIX = '/v2/vectordb/'
 const HEADERS_TIMEOUT_MS = 10_000
@@ -29,7 +34,6 @@ const REQUEST_TIMEOUT_MS = 300_000
  */
 const KEEP_ALIVE_MS = 75_000
 const TIMEOUT_CHECK_MS = 2_000
-const CLOSE_GRACE_MS = 1_000
 /** How long shutdown waits for the responses to interrupted requests to reach their clients. */
 const FLUSH_MS = 250
 
@@ -48,7 +52,7 @@ const UNSERVED: Readonly<Record<string, string>> = {
 
 export async function openRest(service: () => MilvusService, logger: Logger): Promise<Endpoint> {
   const thread = new RestThread()
-  const state: State = { running: new Set(), sockets: new Set(), isClosing: false }
+  const state: State = { running: new Set(), sockets: new Map(), isClosing: false }
   const app = createApp({ service, thread, logger }, await thread.routes, state)
   // Do not override the global Request and Response classes, because the object store clients need those of Node.js.
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false })
@@ -62,6 +66,7 @@ export async function openRest(service: () => MilvusService, logger: Logger): Pr
     },
     limitHttpRequests((incoming, outgoing) => void listener(incoming, outgoing)),
   )
+  server.on('request', ({ socket }, response) => trackResponse(state, socket, response))
   server.on('clientError', refuseMalformed)
   // The server has no port of its own, and tracks connections and their timeouts only after this event.
   server.emit('listening')
@@ -69,12 +74,13 @@ export async function openRest(service: () => MilvusService, logger: Logger): Pr
     serve: (socket, slot) => {
       limitHttpConnection(socket, slot)
       if (socket.destroyed) return
-      state.sockets.add(socket)
+      state.sockets.set(socket, null)
       socket.once('close', () => state.sockets.delete(socket))
       server.emit('connection', socket)
     },
-    close: async () => {
-      await drain(server, state)
+    close: async (drainMs) => {
+      await drain(state, drainMs)
+      server.close()
       await thread.close()
     },
   }
@@ -142,16 +148,31 @@ function createApp(parts: RestParts, routes: readonly string[], state: State): H
   return app
 }
 
-/** Closes idle connections now, and the others after their response. Requests that outlast the grace period are interrupted. */
-async function drain(server: Server, state: State): Promise<void> {
+function trackResponse(state: State, socket: Socket, response: ServerResponse): void {
+  if (!state.sockets.has(socket)) return
+  state.sockets.set(socket, response)
+  response.once('finish', () => {
+    if (state.sockets.get(socket) !== response) return
+    state.sockets.set(socket, null)
+    if (state.isClosing) socket.destroySoon()
+  })
+}
+
+/**
+ * Closes idle connections now, and the others after their response. Requests that outlast `drainMs` are interrupted.
+ * `Server.close` cannot do this, because it treats a connection as idle while its response is still being sent.
+ */
+async function drain(state: State, drainMs: number): Promise<void> {
   state.isClosing = true
-  server.close()
+  for (const [socket, response] of state.sockets) if (response === null) socket.destroy()
   const interrupt = setTimeout(() => {
     for (const exchange of state.running) exchange.interrupt()
-  }, CLOSE_GRACE_MS)
-  const force = setTimeout(() => server.closeAllConnections(), CLOSE_GRACE_MS + FLUSH_MS)
+  }, drainMs)
+  const force = setTimeout(() => {
+    for (const socket of state.sockets.keys()) socket.destroy()
+  }, drainMs + FLUSH_MS)
   await Promise.all(
-    [...state.sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+    [...state.sockets.keys()].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
   )
   clearTimeout(interrupt)
   clearTimeout(force)
