@@ -50,6 +50,17 @@ const ROWS: Readonly<Record<string, readonly Panel[]>> = {
     panel('Latency, p99', 's', p99('operation', CLIENT_OPERATIONS)),
     panel('Errors', 'ops', ['{{code}} {{name}}', `sum by (code, name) (${rate('holdfast_errors_total')})`]),
   ],
+  Queues: [
+    panel('Jobs', 'short', [
+      '{{queue}} {{state}}',
+      `max by (db, queue, state) (${select('holdfast_queue_jobs')})`,
+    ]),
+    panel('Completed jobs', 'ops', [
+      '{{queue}}',
+      `max by (db, queue) (${rate('holdfast_queue_completed_total')})`,
+    ]),
+    panel('Oldest waiting job', 's', maxBy('queue', 'holdfast_queue_oldest_waiting_seconds')),
+  ],
   Replication: [
     panel(
       'Leaders per node',

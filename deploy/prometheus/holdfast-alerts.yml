@@ -308,3 +308,15 @@ groups:
           summary: Event loop delay exceeds 100 ms
           description: Commands that arrive during a delay wait until it ends.
           action: Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).
+      - alert: HoldfastQueueBacklog
+        expr: holdfast_queue_oldest_waiting_seconds > 900 or (holdfast_queue_oldest_waiting_seconds > 450
+          and ignoring (alertname, alertstate, severity)
+          ALERTS{alertname="HoldfastQueueBacklog",alertstate="firing"})
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A job has waited for a worker for more than 15 minutes
+          description: The queue has no worker, or its workers cannot keep up. No job is lost.
+          action: Run `holdfast queues list`. If the queue has no active job, start a worker; otherwise add
+            workers or raise their `concurrency`.

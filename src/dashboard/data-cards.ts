@@ -1,7 +1,8 @@
-/** Collections, their snapshots, restore jobs and backups. */
-import type { ComponentChildren } from 'preact'
+/** Queues, collections, their snapshots, restore jobs and backups. */
+import { type ComponentChildren, h } from 'preact'
 import { formatBytes, formatCount, formatDuration, formatTime } from './format.ts'
-import type { DashboardState } from './state.ts'
+import type { DashboardState, QueueView } from './state.ts'
+import { linkTo } from './use-route.ts'
 import { badge, card, detailLine, named, progressBar, type Tone, table } from './widgets.ts'
 
 const TONES: Readonly<Record<string, Tone>> = {
@@ -17,6 +18,41 @@ const TONES: Readonly<Record<string, Tone>> = {
 function stateBadge(state: string): ComponentChildren {
   const text = state.toLowerCase()
   return badge(TONES[text] ?? 'neutral', text)
+}
+
+export function queuesCard({ queues }: DashboardState): ComponentChildren {
+  const link = ({ name, db }: QueueView): ComponentChildren =>
+    h(
+      'a',
+      { href: `../data/${linkTo({ db: String(db), type: 'queue', key: name })}` },
+      named(name, db === 0 ? '' : `database ${db}`),
+    )
+  return card(
+    'Queues',
+    'open a queue for its jobs and errors',
+    table({
+      label: 'Queues',
+      rows: queues,
+      empty: 'No queue has been used since the nodes started.',
+      columns: [
+        { title: 'Name', cell: link },
+        { title: 'Waiting', isNumeric: true, cell: ({ waiting }) => formatCount(waiting) },
+        { title: 'Delayed', isNumeric: true, cell: ({ delayed }) => formatCount(delayed) },
+        { title: 'Active', isNumeric: true, cell: ({ active }) => formatCount(active) },
+        {
+          title: 'Failed',
+          isNumeric: true,
+          cell: ({ failed }) => (failed === 0 ? 0 : badge('critical', formatCount(failed))),
+        },
+        { title: 'Completed', isNumeric: true, cell: ({ completed }) => formatCount(completed) },
+        {
+          title: 'Oldest waiting',
+          isNumeric: true,
+          cell: ({ oldestWaitingMs }) => formatDuration(oldestWaitingMs || null),
+        },
+      ],
+    }),
+  )
 }
 
 export function collectionsCard({ collections }: DashboardState): ComponentChildren {

@@ -6,12 +6,30 @@ import { choice, counted, form, indentJson, Panel, pager, results, textBox } fro
 import { formatBytes, formatDuration } from './format.ts'
 import { type Paged, usePages } from './use-data.ts'
 import { linkTo, navigate, type Route } from './use-route.ts'
-import { table } from './widgets.ts'
+import { badge, type Column, detailLine, table } from './widgets.ts'
 
 /** A type's index in this list selects its colour. */
-const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream']
+const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'queue']
 const DATABASES = Array.from({ length: 16 }, (_, at) => String(at))
 const ALL_TYPES = 'all'
+/** The panel is too narrow for a column for each field of a job. */
+const JOB_COLUMNS: readonly Column<readonly string[]>[] = [
+  {
+    title: 'Job',
+    cell: ([id, state = '', attempt, runAt]) => [
+      h('div', { class: 'stored' }, id),
+      badge(state === 'failed' ? 'critical' : 'neutral', `${state}, attempt ${attempt}`),
+      detailLine(runAt ?? ''),
+    ],
+  },
+  {
+    title: 'Error and data',
+    cell: ([, , , , error, data]) => [
+      h('strong', { class: 'stored' }, error),
+      h('div', { class: 'stored' }, data),
+    ],
+  },
+]
 
 export function KeysView({ route }: { readonly route: Route }): ComponentChildren {
   const { db, pattern, type, key } = route
@@ -100,10 +118,13 @@ function ValuePanel({
           rows: value.entries,
           page: pages.page,
           empty: 'No elements on this page.',
-          columns: value.columns.map((title, at) => ({
-            title,
-            cell: (entry: readonly string[]) => h('span', { class: 'stored' }, entry[at]),
-          })),
+          columns:
+            value.type === 'queue'
+              ? JOB_COLUMNS
+              : value.columns.map((title, at) => ({
+                  title,
+                  cell: (entry: readonly string[]) => h('span', { class: 'stored' }, entry[at]),
+                })),
         }),
   ]
   const closeLink = linkTo({ ...route, key: undefined })
@@ -115,5 +136,6 @@ function typeBadge(type: string): ComponentChildren {
 }
 
 function formatSize({ type, size }: KeySummary): string {
+  if (type === 'queue') return counted(size, 'job')
   return type === 'string' ? formatBytes(size) : counted(size, type === 'hash' ? 'field' : 'item')
 }

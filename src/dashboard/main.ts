@@ -3,7 +3,7 @@ import { type ComponentChildren, h, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { balancingCard } from './balancing-card.ts'
 import { groupsCard, movesCard, nodesCard } from './cluster-cards.ts'
-import { backupsCard, collectionsCard, jobsCard, snapshotsCard } from './data-cards.ts'
+import { backupsCard, collectionsCard, jobsCard, queuesCard, snapshotsCard } from './data-cards.ts'
 import { formatClock } from './format.ts'
 import { alertList, plots, summary } from './overview.ts'
 import type { DashboardState } from './state.ts'
@@ -11,7 +11,7 @@ import { useLiveState } from './use-live-state.ts'
 import { useTheme } from './use-theme.ts'
 import { logo, themeButton } from './widgets.ts'
 
-const SECTIONS = ['Health', 'Nodes', 'Groups', 'Balancing', 'Collections', 'Snapshots', 'Backups']
+const SECTIONS = ['Health', 'Nodes', 'Groups', 'Balancing', 'Queues', 'Collections', 'Snapshots', 'Backups']
 
 function App(): ComponentChildren {
   const [isPaused, setPaused] = useState(false)
@@ -48,6 +48,7 @@ function App(): ComponentChildren {
           nodesCard(state),
           groupsCard(state),
           h('div', { class: 'pairs' }, balancingCard(state), movesCard(state)),
+          queuesCard(state),
           collectionsCard(state),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
           backupsCard(state),

@@ -20,6 +20,7 @@ export type DashboardState = {
   /** Nodes and groups that are being added or removed. */
   readonly changes: readonly string[]
   readonly collections: Listing<CollectionView>
+  readonly queues: readonly QueueView[]
   readonly snapshots: Listing<SnapshotView>
   readonly jobs: Listing<JobView>
   readonly backups: readonly BackupView[]
@@ -131,6 +132,12 @@ export type CollectionView = {
   readonly shards: number
   readonly vectorFields: readonly string[]
 }
+
+export type QueueView = {
+  /** The key as the data browser displays it. */
+  readonly name: string
+  readonly db: number
+} & Readonly<Record<'waiting' | 'delayed' | 'active' | 'failed' | 'completed' | 'oldestWaitingMs', number>>
 
 export type SnapshotView = {
   readonly id: number

@@ -39,6 +39,7 @@ import { CommitProgress } from './monitoring/commit-progress.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
+import { QueueMonitor, queueMetrics } from './monitoring/queue-monitor.ts'
 import { Readiness } from './monitoring/readiness.ts'
 import { ReplicaMoveProgress } from './monitoring/replica-move-progress.ts'
 import { timeMilvusCalls } from './monitoring/time-milvus-calls.ts'
@@ -80,6 +81,7 @@ export class NodeParts implements RunningNode {
   readonly #scrubber: Scrubber
   readonly #redis: RedisGateway
   readonly #monitor: NodeMonitor
+  readonly #queues = new QueueMonitor()
   readonly #readiness: Readiness
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
@@ -125,6 +127,7 @@ export class NodeParts implements RunningNode {
       () => this.status(),
       () => [
         ...(node.snapshots?.metrics() ?? []),
+        ...queueMetrics(this.#queues.views()),
         missingPasswordMetric(isPasswordMissing(node.access, options)),
       ],
     )
@@ -139,12 +142,13 @@ export class NodeParts implements RunningNode {
       backups: this.#backups,
       snapshots: this.snapshots,
       scrubber: this.#scrubber,
+      queues: this.#queues,
       status: () => this.status(),
       resumeStorage: () => this.#resumeStorage(),
     })
     node.configuration = this.#redis.facts.configuration
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
-    this.dashboard = new DashboardService(node, parts, () => this.status())
+    this.dashboard = new DashboardService(node, parts, this.#queues, () => this.status())
     this.collections = createCollectionCalls(
       () => (this.isServing ? parts : null),
       node.access,
@@ -272,6 +276,7 @@ export class NodeParts implements RunningNode {
     this.#node.archiver?.start()
     this.#scrubber.start()
     this.#balance.start()
+    this.#queues.start(this.#node.world.clock, this.openKeySession())
   }
 
   waitingFor(): Readonly<Record<string, unknown>> {
@@ -370,6 +375,7 @@ export class NodeParts implements RunningNode {
     this.#stopping ??= Promise.resolve()
     const spaceStopped = this.#space.stop()
     this.#monitor.stop()
+    this.#queues.stop()
     this.#readiness.stop()
     this.upgrade.stop()
     this.#maintenance?.stop()

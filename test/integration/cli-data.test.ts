@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType } from '@zilliz/milvus2-sdk-node'
 import { runProgram } from '../../src/cli/program.ts'
 import { connect, type Database } from '../../src/index.ts'
@@ -65,6 +66,7 @@ test('the data of a demo', async (t) => {
   await t.test('keys of every type are listed and shown', () => checkKeys(cli))
   await t.test('cursors visit each key and element once', () => checkCursors(cli, db))
   await t.test('stored control characters never reach the terminal', () => checkEscapes(cli, db))
+  await t.test('queues and jobs are listed, and failed jobs are retried', () => checkQueues(cli, db))
   await t.test('without a password, other sites cannot read data', () => checkSites(http.port))
   // Stop the demo with SIGTERM: after SIGKILL, its node would still write to the directory while the test removes it.
   demo.kill('SIGTERM')
@@ -154,6 +156,41 @@ async function checkKeys(cli: Cli): Promise<void> {
   await fails(cli('keys', 'scan', '--type', 'json'), /must be one of string, hash/)
   await fails(cli('keys', 'scan', '--db', '16'), /out of range/)
   await fails(cli('keys', 'show', 'cart:1', '--cursor', 'x'), /cursor is not valid/)
+}
+
+async function checkQueues(cli: Cli, db: Database): Promise<void> {
+  type Jobs = { jobs: { id: string; error: string | null }[]; cursor: string | null }
+  const queue = db.queues.get('mäil')
+  const ids = await Promise.all(Array.from({ length: 1_003 }, (_, to) => queue.add({ to })))
+  const worker = queue.work((job) => job.fail(`refused${ESCAPE}`), { concurrency: 200 })
+  while ((await queue.stats()).failed < ids.length) await sleep(20)
+  await worker.stop()
+  ids.push(await queue.add('now'), await queue.add('later', { delayMs: 1e9 }))
+  assert.match(await text(cli('queues', 'list')), /\nmäil +1 +1 +0 +1,?003 +0 /)
+  assert.match(await text(cli('keys', 'scan', 'mä*')), /\nmäil +queue +1,?005 /)
+  assert.match(await text(cli('keys', 'show', 'mäil')), /\n\d+ +failed +1 +\S+Z +refused\\x1b.* \{"to":0\}\n/)
+  assert.match(await text(cli('queues', 'jobs', 'mäil', '--state', 'delayed')), /^ID.*\n.*Z +"later"\n$/)
+  const first = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--limit', '5000')
+  const rest = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--cursor', String(first.cursor))
+  assert.deepEqual(
+    [...first.jobs, ...rest.jobs].map(({ id }) => id),
+    ids,
+  )
+  assert.deepEqual(
+    [first.jobs[0]?.error, rest.jobs.at(-1)?.error, rest.cursor],
+    [`refused${ESCAPE}`, null, null],
+  )
+  await fails(cli('queues', 'jobs', 'mäil', '--state', 'done'), /must be one of failed/)
+  await fails(cli('queues', 'jobs', 'mäil', '--cursor', 'x'), /cursor is not valid/)
+  await fails(cli('queues', 'retry', 'customer:1', '--all'), /is a hash, not a queue/)
+  await fails(cli('queues', 'retry', 'mäil'), /either --id or --all/)
+  assert.equal(await text(cli('queues', 'retry', 'mäil', `--id=${ids[0]}`)), 'retried 1 job\n')
+  await fails(cli('queues', 'retry', 'mäil', `--id=${ids[0]}`), /no failed job/)
+  assert.equal((await queue.stats()).failed, 1_002)
+  // This worker fails each job again, which must not prolong the command.
+  await using _ = queue.work((job) => job.fail('again'), { concurrency: 200 })
+  while ((await queue.stats()).failed < 1_004) await sleep(20)
+  assert.deepEqual(await json(cli, 'queues', 'retry', 'mäil', '--all'), { retried: 1_004 })
 }
 
 async function checkCursors(cli: Cli, { keys }: Database): Promise<void> {

@@ -175,6 +175,14 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     nearlyGood: 2_000,
   },
   {
+    alert: 'HoldfastQueueBacklog',
+    metric: 'holdfast_queue_oldest_waiting_seconds',
+    labels: { queue: 'mail' },
+    good: 2,
+    bad: 1_000,
+    nearlyGood: 600,
+  },
+  {
     alert: 'HoldfastEventLoopDelay',
     metric: 'holdfast_event_loop_delay_seconds',
     labels: { quantile: '0.99' },

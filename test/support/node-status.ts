@@ -14,6 +14,7 @@ import type {
   NodeStatus,
   NodeStatusSource,
 } from '../../src/server/monitoring/node-status.ts'
+import { queueMetrics } from '../../src/server/monitoring/queue-monitor.ts'
 import { snapshotMetrics } from '../../src/server/vector/collections/snapshots/snapshot-metrics.ts'
 import { NO_SNAPSHOTS } from '../../src/vector/snapshot/snapshot-state.ts'
 
@@ -125,6 +126,18 @@ export function nodeWith(
     () => status,
     () => [
       ...snapshotMetrics(NO_SNAPSHOTS, { stalledMs: 0, isGcFailing: false }, 0),
+      ...queueMetrics([
+        {
+          name: 'mail',
+          db: 0,
+          waiting: 1,
+          delayed: 0,
+          active: 0,
+          failed: 0,
+          completed: 0,
+          oldestWaitingMs: 1,
+        },
+      ]),
       missingPasswordMetric(false),
     ],
   )

@@ -1,5 +1,6 @@
 /** Lists keys in pages of a bounded size and cost. Unlike SCAN, it omits the keys that the caller may not read. */
 import type { ByteString } from '../../base/bytes.ts'
+import { countJobs, parseStats, type QueueCounts } from '../../kv/types/queue/queue-stats.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { checkLimit, checkStrings, type ReadCommand } from './read-command.ts'
@@ -12,6 +13,7 @@ const SIZE_COMMANDS = {
   set: 'scard',
   zset: 'zcard',
   stream: 'xlen',
+  queue: 'holdfast.qstats',
 } as const
 
 export type KeyType = keyof typeof SIZE_COMMANDS
@@ -23,6 +25,8 @@ export type KeyInfo = {
   readonly size: number
   /** Null: the key does not expire. */
   readonly ttlMs: number | null
+  /** Only for a queue. */
+  readonly jobs?: QueueCounts
 }
 
 export type KeysQuery = {
@@ -94,8 +98,15 @@ export async function describeKey(read: ReadCommand, key: ByteString): Promise<K
   const type = await read<KeyType | 'none'>('type', key)
   if (type === 'none') return null
   try {
-    const [size, ttl] = await Promise.all([read(SIZE_COMMANDS[type], key), read('pttl', key)])
-    return ttl === '-2' ? null : { key, type, size: Number(size), ttlMs: ttl === '-1' ? null : Number(ttl) }
+    const [size, ttl] = await Promise.all([
+      read<string | string[]>(SIZE_COMMANDS[type], key),
+      read('pttl', key),
+    ])
+    if (ttl === '-2') return null
+    const ttlMs = ttl === '-1' ? null : Number(ttl)
+    if (typeof size === 'string') return { key, type, size: Number(size), ttlMs }
+    const jobs = parseStats(size)
+    return { key, type, size: countJobs(jobs), ttlMs, jobs }
   } catch (error) {
     if (error instanceof HoldfastError && error.code === 'WRONGTYPE') return null
     throw error

@@ -1,22 +1,14 @@
 /** The requests of the dashboard's data browser: each converts its parameters, calls one operation, and formats the result. */
 import type { Principal } from '../../auth/access.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
+import { parseShown, showBytes, showLines, showText } from '../../base/show-bytes.ts'
 import type { DataReplies, KeySummary, RowsView } from '../../dashboard/data-types.ts'
 import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
 import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
 import type { Id } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { CallOperation } from '../operations/table.ts'
-import {
-  parseShown,
-  shorten,
-  showBytes,
-  showCell,
-  showEntry,
-  showJson,
-  showLines,
-  showText,
-} from './display.ts'
+import { shorten, showCell, showEntry, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
 import type { RowTable } from './read-rows.ts'
 import { VALUE_COLUMNS } from './read-value.ts'

@@ -1,4 +1,4 @@
-/** `holdfast collections` and `holdfast keys`: read-only views of the data of a running cluster. */
+/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. Only `queues retry` writes. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
@@ -11,16 +11,18 @@ export function addDataCommands(
 ): void {
   const collections = program.command('collections').summary('list, describe, query and search collections')
   const keys = program.command('keys').summary('list keys and show their values')
-  const add = (parent: Command, action: DataAction, usage: string, summary: string): Command => {
+  const queues = program.command('queues').summary('list queues and jobs, and retry failed jobs')
+  const add = (parent: Command, name: string, usage: string, summary: string): Command => {
     const command = parent
-      .command(`${action} ${usage}`.trim())
+      .command(`${name} ${usage}`.trim())
       .summary(summary)
       .description(`${summary[0]?.toUpperCase()}${summary.slice(1)}.`)
     withNodeFlags(command).option('--json', 'print JSON, without shortening any value')
-    if (parent === keys) command.option('--db <N>', 'numbered database, as in SELECT', '0')
+    if (parent !== collections) command.option('--db <N>', 'numbered database, as in SELECT', '0')
     else command.option('--database <NAME>', 'database of the collections', 'default')
     return command.action(async () => {
       const { runDataCommand } = await import('../data/run-data-command.ts')
+      const action = `${parent.name()} ${name}` as DataAction
       finish(await runDataCommand(action, command.args[0], command.opts<DataFlags>(), context))
     })
   }
@@ -36,12 +38,22 @@ export function addDataCommands(
     .option('--like <KEY>', 'search near the row with this primary key')
     .option('--field <NAME>', 'field to search (default: the first that fits)')
   add(keys, 'scan', '[pattern]', 'list the keys that match a glob pattern')
-    .option('--type <TYPE>', 'list only keys of this type: string, hash, list, set, zset or stream')
+    .option('--type <TYPE>', 'list only keys of this type: string, hash, list, set, zset, stream or queue')
     .option('--limit <N>', 'maximum number of keys', '50')
     .option('--cursor <CURSOR>', 'continue an earlier scan')
   add(keys, 'show', '<key>', 'show the value of a key of any type')
     .option('--limit <N>', 'maximum number of elements, or KiB of a string', '100')
     .option('--cursor <CURSOR>', 'continue with the next part of the value')
+  add(queues, 'list', '[pattern]', 'list the queues that match a glob pattern, with their job counts')
+    .option('--limit <N>', 'maximum number of queues', '50')
+    .option('--cursor <CURSOR>', 'continue an earlier listing')
+  add(queues, 'jobs', '<queue>', 'list jobs with their errors, failed jobs first')
+    .option('--state <STATE>', 'list only jobs in this state: failed, active, waiting or delayed')
+    .option('--limit <N>', 'maximum number of jobs', '50')
+    .option('--cursor <CURSOR>', 'continue an earlier listing')
+  add(queues, 'retry', '<queue>', 'requeue failed jobs and reset their attempts')
+    .option('--id <ID>', 'retry this job')
+    .option('--all', 'retry every failed job')
 }
 
 function withRowFlags(command: Command, limit: string): Command {

@@ -58,7 +58,7 @@ export function addDiagnosticsCommands(
   withNodeFlags(program.command('support-bundle'))
     .summary('collect diagnostics of all nodes into one file')
     .description(
-      "Writes each node's status, health, metrics, options and recent log, and the findings of doctor, to a JSON file. It contains no secrets, keys, values or vectors.",
+      "Writes each node's status, health, metrics, options and recent log, and the findings of doctor, to a JSON file. It contains the names of queues, but no secrets, other keys, values or vectors.",
     )
     .option(...OUTPUT_FLAG)
     .action((flags: OutputFlags) =>

@@ -1,14 +1,19 @@
 /** Calls the operations of `connect()` on the node that the connection flags name. It does not retry or fail over. */
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
-import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
 import { openSocket } from '../../client/tls-socket.ts'
 import { callWords, decodeOutcome, encodeCall } from '../../library/remote/call-frames.ts'
 import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
 
-export type CliSession = { readonly call: CallOperation; close(): void }
+export type CliSession = {
+  readonly call: CallOperation
+  /** Sends a Redis command. */
+  readonly send: (args: readonly ByteString[]) => Promise<RespReply>
+  close(): void
+}
 
 /** The request timeout. It is long because a query waits while its collection loads. */
 const TIMEOUT_MS = 120_000
@@ -31,13 +36,14 @@ export async function openSession(
       if (!error.message.includes('without any password configured')) explain(error)
     })
   if (db !== '0') await connection.call(['select', utf8ToBytes(db)]).catch(explain)
+  const send: CliSession['send'] = (args) => connection.call<RespReply>(args).catch(explain)
   const call = async (operation: string, ...args: readonly unknown[]): Promise<unknown> => {
     const words = callWords(0, encodeCall(operation, utf8ToBytes(database), args))
-    const outcome = decodeOutcome(await connection.call<RespReply>(words).catch(explain))
+    const outcome = decodeOutcome(await send(words))
     if (outcome[0] !== 'answered') throw new HoldfastError(outcome[1])
     return outcome[1]
   }
-  return { call: call as CallOperation, close: () => connection.close() }
+  return { call: call as CallOperation, send, close: () => connection.close() }
 }
 
 function explainFailure(target: NodeTarget, error: Error): Error {

@@ -1,10 +1,11 @@
 /** `holdfast collections list`, `describe`, `query` and `search`. */
 import { invalidArgument } from '../../api/arguments.ts'
 import type { CollectionDescription } from '../../api/browse/describe-collection.ts'
-import { showCell, showText } from '../../api/browse/display.ts'
+import { showCell } from '../../api/browse/display.ts'
 import type { RowSelection, RowTable } from '../../api/browse/read-rows.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
+import { showText } from '../../base/show-bytes.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import { quoteForShell } from '../target/settings.ts'
 import { renderTable, type View, type ViewFlags } from './view.ts'

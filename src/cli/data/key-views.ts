@@ -1,17 +1,18 @@
 /** `holdfast keys scan` and `holdfast keys show`. */
-import { parseShown, showBytes, showEntry, textOf } from '../../api/browse/display.ts'
-import type { KeyInfo } from '../../api/browse/list-keys.ts'
+import { showEntry } from '../../api/browse/display.ts'
+import type { KeyInfo, KeysPage } from '../../api/browse/list-keys.ts'
 import { pairsOf, VALUE_COLUMNS, type ValuePage } from '../../api/browse/read-value.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
+import { parseShown, showBytes, textOf } from '../../base/show-bytes.ts'
 import { renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
-export async function scanKeys(
+export async function findKeys(
   call: CallOperation,
   pattern: string | undefined,
   flags: ViewFlags,
-): Promise<View> {
+): Promise<KeysPage> {
   const limit = Number(flags.limit)
   const query = { pattern: parseShown(pattern ?? '*'), type: flags.type }
   const keys: KeyInfo[] = []
@@ -21,11 +22,20 @@ export async function scanKeys(
     keys.push(...page.keys)
     cursor = page.cursor ?? undefined
   } while (cursor !== undefined && keys.length < limit)
-  const rows = keys.map(({ key, type, size, ttlMs }) => [showBytes(key), type, size, showTtl(ttlMs)])
+  return { keys, cursor: cursor ?? null }
+}
+
+export async function scanKeys(
+  call: CallOperation,
+  pattern: string | undefined,
+  flags: ViewFlags,
+): Promise<View> {
+  const { keys, cursor } = await findKeys(call, pattern, flags)
+  const rows = keys.map(({ key, type, size, ttlMs }) => [showBytes(key), type, size, showDuration(ttlMs)])
   return {
-    json: { keys: keys.map((info) => ({ ...info, key: toJson(info.key) })), cursor: cursor ?? null },
+    json: { keys: keys.map((info) => ({ ...info, key: toJson(info.key) })), cursor },
     text: keys.length === 0 ? '' : renderColumns(['KEY', 'TYPE', 'SIZE', 'EXPIRES IN'], rows),
-    note: keys.length === 0 ? 'no keys match' : continuation(cursor ?? null),
+    note: keys.length === 0 ? 'no keys match' : continuation(cursor),
   }
 }
 
@@ -40,7 +50,7 @@ export async function showKey(
   const rows = page.entries.map((entry) => showEntry(type, entry))
   const headings = VALUE_COLUMNS[type].map((heading) => heading.toUpperCase())
   const unit = `${type === 'string' ? 'byte' : 'element'}${size === 1 ? '' : 's'}`
-  const summary = `${type}, ${size} ${unit}, ${ttlMs === null ? 'no expiry' : `expires in ${showTtl(ttlMs)}`}`
+  const summary = `${type}, ${size} ${unit}, ${ttlMs === null ? 'no expiry' : `expires in ${showDuration(ttlMs)}`}`
   return {
     json: { key: toJson(key), type, size, ttlMs, value: valueToJson(page), cursor },
     text: type === 'string' ? `${rows[0]?.[0]}\n` : renderColumns(headings, rows),
@@ -48,11 +58,11 @@ export async function showKey(
   }
 }
 
-function continuation(cursor: string | null): string | undefined {
+export function continuation(cursor: string | null): string | undefined {
   return cursor === null ? undefined : `continue with --cursor ${cursor}`
 }
 
-function showTtl(ms: number | null): string {
+export function showDuration(ms: number | null): string {
   if (ms === null) return '-'
   const units = [
     ['d', 86_400_000],
@@ -63,9 +73,13 @@ function showTtl(ms: number | null): string {
   return `${Math.round(ms / length)}${unit}`
 }
 
-function valueToJson({ type, entries }: ValuePage): unknown {
+export function valueToJson({ type, entries }: ValuePage): unknown {
   const items = entries.map(([first = '', ...rest]) => {
     const [second = ''] = rest
+    if (type === 'queue') {
+      const [state, attempt, runAt, error, data] = rest.map(toJson)
+      return { id: first, state, attempt: Number(attempt), runAt, error: error || null, data }
+    }
     if (type === 'hash') return { field: toJson(first), value: toJson(second) }
     if (type === 'zset') return { member: toJson(first), score: Number(second.replace('inf', 'Infinity')) }
     if (type === 'stream') return { id: first, fields: pairsOf(rest).map((pair) => pair.map(toJson)) }
@@ -74,6 +88,6 @@ function valueToJson({ type, entries }: ValuePage): unknown {
   return type === 'string' ? items[0] : items
 }
 
-function toJson(bytes: ByteString): string | { readonly base64: string } {
+export function toJson(bytes: ByteString): string | { readonly base64: string } {
   return textOf(bytes) ?? { base64: bytesToBuffer(bytes).toString('base64') }
 }

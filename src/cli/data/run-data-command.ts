@@ -1,6 +1,7 @@
-/** Runs one of the commands that show data. The result goes to standard output, and notes about it to standard error. */
-import { showJson, showText } from '../../api/browse/display.ts'
+/** Runs one of the data commands. The result goes to standard output, and notes about it to standard error. */
+import { showJson } from '../../api/browse/display.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
+import { showText } from '../../base/show-bytes.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
@@ -8,15 +9,19 @@ import { reportError } from '../report-error.ts'
 import { openSession } from './cli-session.ts'
 import { describeCollection, listCollections, queryRows, searchRows } from './collection-views.ts'
 import { scanKeys, showKey } from './key-views.ts'
+import { listJobs, listQueues, retryJobs } from './queue-views.ts'
 import type { ViewFlags } from './view.ts'
 
 const VIEWS = {
-  list: { what: 'cannot list the collections', view: listCollections },
-  describe: { what: 'cannot describe the collection', view: describeCollection },
-  query: { what: 'cannot query the collection', view: queryRows },
-  search: { what: 'cannot search the collection', view: searchRows },
-  scan: { what: 'cannot scan the keys', view: scanKeys },
-  show: { what: 'cannot show the key', view: showKey },
+  'collections list': { what: 'cannot list the collections', view: listCollections },
+  'collections describe': { what: 'cannot describe the collection', view: describeCollection },
+  'collections query': { what: 'cannot query the collection', view: queryRows },
+  'collections search': { what: 'cannot search the collection', view: searchRows },
+  'keys scan': { what: 'cannot scan the keys', view: scanKeys },
+  'keys show': { what: 'cannot show the key', view: showKey },
+  'queues list': { what: 'cannot list the queues', view: listQueues },
+  'queues jobs': { what: 'cannot list the jobs', view: listJobs },
+  'queues retry': { what: 'cannot retry', view: retryJobs },
 }
 
 export type DataAction = keyof typeof VIEWS
@@ -33,7 +38,9 @@ export async function runDataCommand(
   const { what, view } = VIEWS[action]
   try {
     const session = await openSession(await findNode(flags, context), flags)
-    const { json, text, note } = await view(session.call, argument, flags).finally(() => session.close())
+    const { json, text, note } = await view(session.call, argument, flags, session.send).finally(() =>
+      session.close(),
+    )
     context.write(flags.json ? `${showJson(json)}\n` : text)
     if (!flags.json && note !== undefined) context.writeError(`${note}\n`)
     return EXIT_OK

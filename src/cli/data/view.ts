@@ -1,4 +1,4 @@
-/** Code shared by the views of keys and collections. */
+/** Code shared by the views of keys, queues and collections. */
 import { shorten } from '../../api/browse/display.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 
@@ -13,8 +13,10 @@ export type ViewFlags = {
     | 'text'
     | 'vector'
     | 'like'
+    | 'state'
+    | 'id'
     | 'field']?: string
-}
+} & { readonly all?: true }
 
 /** `text` and `note` are for people, and must contain no control characters from stored data. */
 export type View = { readonly json: unknown; readonly text: string; readonly note?: string | undefined }

@@ -372,6 +372,20 @@ const RULE_TABLE: readonly AlertRule[] = [
     meaning: 'Commands that arrive during a delay wait until it ends.',
     action: 'Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).',
   },
+  {
+    name: 'HoldfastQueueBacklog',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_queue_oldest_waiting_seconds' },
+    fires: 'above',
+    threshold: 900,
+    clearsAt: 450,
+    forMs: MINUTE_MS,
+    unit: 'duration',
+    summary: 'A job has waited for a worker for more than {}',
+    meaning: 'The queue has no worker, or its workers cannot keep up. No job is lost.',
+    action:
+      'Run `holdfast queues list`. If the queue has no active job, start a worker; otherwise add workers or raise their `concurrency`.',
+  },
 ]
 
 export const ALERT_RULES: readonly AlertRule[] = alertRules(new Map())

@@ -5,13 +5,20 @@
  * Failure model: a peer that does not answer is shown as unreachable. No step needs a quorum.
  */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
-import type { DashboardState } from '../../dashboard/state.ts'
+import type { DashboardState, QueueView } from '../../dashboard/state.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
+import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
 import type { CollectionParts } from '../vector/service/call.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { clusterViews } from './cluster-views.ts'
 import { Inventory } from './inventory.ts'
-import { type NodeReport, requestReport, serveReports, trafficOf } from './node-reports.ts'
+import {
+  type NodeReport,
+  type ReportOutcome,
+  requestReport,
+  serveReports,
+  trafficOf,
+} from './node-reports.ts'
 
 const REUSE_MS = 500
 
@@ -19,12 +26,19 @@ export class DashboardService {
   readonly #node: NodeContext
   readonly #status: () => NodeStatus
   readonly #inventory: Inventory
+  readonly #queues: QueueMonitor
   #latest: Promise<DashboardState> | null = null
   #reusableUntilMs = 0
 
-  constructor(node: NodeContext, collections: CollectionParts, status: () => NodeStatus) {
+  constructor(
+    node: NodeContext,
+    collections: CollectionParts,
+    queues: QueueMonitor,
+    status: () => NodeStatus,
+  ) {
     this.#node = node
     this.#status = status
+    this.#queues = queues
     this.#inventory = new Inventory(collections)
     serveReports(node.transport, () => this.#ownReport())
   }
@@ -60,6 +74,7 @@ export class DashboardService {
       changes,
       ...clusterViews(own.status, catalog, new Map([[nodeId, own], ...reports])),
       ...this.#inventory.read(),
+      queues: mergeQueues([...reports.map(([, report]) => report), own]),
       latencyBoundsMs: LATENCY_BOUNDS_SECONDS.map((seconds) => seconds * 1_000),
     }
   }
@@ -68,7 +83,17 @@ export class DashboardService {
     return {
       status: this.#status(),
       traffic: trafficOf(this.#node.world.measurements.latencies),
+      queues: this.#queues.views(),
       memoryBytes: this.#node.options.residentMemoryBytes?.() ?? null,
     }
   }
+}
+
+/** Lists each queue once. Those with the most failed jobs come first. */
+function mergeQueues(reports: readonly ReportOutcome[]): readonly QueueView[] {
+  const all = reports.flatMap((report) => (typeof report === 'string' ? [] : (report.queues ?? [])))
+  const distinct = new Map(all.map((queue) => [`${queue.db} ${queue.name}`, queue]))
+  return [...distinct.values()].sort(
+    (left, right) => right.failed - left.failed || (left.name < right.name ? -1 : 1),
+  )
 }

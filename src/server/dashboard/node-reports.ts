@@ -7,7 +7,7 @@ import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { OperationLatencies, TimedOperation } from '../../base/operation-latencies.ts'
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
-import type { Traffic } from '../../dashboard/state.ts'
+import type { QueueView, Traffic } from '../../dashboard/state.ts'
 import type { Clock } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
@@ -20,6 +20,8 @@ export type NodeReport = {
   readonly status: NodeStatus
   readonly traffic: Traffic
   readonly memoryBytes: number | null
+  /** Absent before release 0.5. */
+  readonly queues?: readonly QueueView[]
 }
 
 export type ReportOutcome = NodeReport | 'disconnected' | 'timeout' | 'unsupported'

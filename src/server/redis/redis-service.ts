@@ -64,6 +64,8 @@ export type RedisServiceOptions = {
   readonly bus: MessageBus
   readonly blocked: BlockedClients
   readonly onClosed: () => void
+  /** Called for every request that is routed to a group. */
+  readonly onRequest: (request: DataRequest) => void
   /** Called for every error that is sent to a client. */
   readonly onError: (error: StorageError) => void
 }
@@ -371,6 +373,7 @@ export class RedisService {
       return
     }
     const request = to === ANYWHERE ? command.request : ofNow(command.request)
+    this.#options.onRequest(request)
     const sole = to.peer ?? soleGroup(catalog)
     if (sole === null) this.#route(command, routeOf(catalog, request), router, lanes, to.marked)
     // The common case: the target group is known, so no slot is computed and the request may use any keys.

@@ -19,6 +19,7 @@ import type { BackupService } from '../backup/backup-service.ts'
 import { placementControl } from '../control/placement-control.ts'
 import { diagnosticsControl } from '../monitoring/diagnostics-control.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
+import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
 import { buildClusterView } from '../redis/cluster-view.ts'
 import { countByDatabase } from '../redis/count-keys.ts'
 import { makeRedisFacts } from '../redis/redis-facts.ts'
@@ -35,6 +36,7 @@ export type RedisAdmin = {
   readonly backups: BackupService | null
   readonly snapshots: SnapshotApi
   readonly scrubber: Scrubber
+  readonly queues: QueueMonitor
   readonly status: () => NodeStatus
   readonly resumeStorage: () => Promise<StorageError | null>
 }
@@ -63,6 +65,7 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
     bus: messaging.bus,
     blocked: messaging.blocked,
     onClosed: messaging.stop,
+    onRequest: (request) => admin.queues.observe(request),
     router: () => node.routers?.keys ?? null,
     catalog: () => node.cluster.catalog,
     random: node.world.random,

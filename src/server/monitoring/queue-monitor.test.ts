@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import { runConnected } from '../../../sim/regressions/library/connect-scenario.ts'
+import { renderMetrics } from './metrics-text.ts'
+
+function series({ nodes }: SimCluster, name: string): readonly string[] {
+  const lines = renderMetrics(nodes[0]?.running?.metrics() ?? []).split('\n')
+  return lines.flatMap((line) => line.split(new RegExp(`^holdfast_queue_${name}`)).slice(1))
+}
+
+test('a node reports the queues of its commands and commits, and every dashboard shows them', () =>
+  runConnected({ seed: 1, nodes: 3 }, async ({ cluster, connect, wait }) => {
+    const db = await connect('n1')
+    await db.atomic().enqueue('é"\n\x1b', 1).commit()
+    const mail = db.queues.get<number>('mail')
+    await Promise.all([mail.add(0), mail.add(1), mail.add(1), mail.add(1, { delayMs: 1e6 })])
+    mail.work((job) => job.data === 0 && job.fail('no address'))
+    await db.keys.set('text', 'x')
+    await assert.rejects(db.queues.get('text').stats(), { code: 'WRONGTYPE' })
+    await db.queues.get('absent').stats()
+    await wait(11_000)
+    assert.deepEqual(series(cluster, 'completed_total'), [
+      `{queue=${JSON.stringify('"é\\"\\n\\x1b"')}} 0`,
+      '{queue="mail"} 2',
+    ])
+    assert.deepEqual(series(cluster, 'jobs{queue="mail",state='), [
+      '"waiting"} 0',
+      '"delayed"} 1',
+      '"active"} 0',
+      '"failed"} 1',
+    ])
+    const [waited, idle] = series(cluster, 'oldest_waiting_seconds.* ').map(Number)
+    assert.ok(Number(waited) > 5 && Number(waited) < 12 && idle === 0, `${waited} ${idle}`)
+    const state = await cluster.nodes[1]?.running?.dashboard.state()
+    assert.deepEqual(
+      state?.queues.map(({ failed }) => failed),
+      [1, 0],
+    )
+    await db.keys.command('DEL', 'mail')
+    await wait(6_000)
+    assert.equal(series(cluster, 'completed_total').length, 1)
+    await db.close()
+  }))
+
+test('a node reports at most 1,000 queues, and then evicts the empty ones', () =>
+  runConnected({ seed: 1, nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    await Promise.all(Array.from({ length: 1_001 }, (_, at) => db.queues.get(`q${at}`).add(at)))
+    const worker = db.queues.get('q0').work(() => {})
+    await wait(6_000)
+    await worker.stop()
+    assert.equal((await db.queues.get('q0').stats()).completed, 1)
+    await db.queues.get('q1000').add(0)
+    await wait(11_000)
+    await db.queues.get('q1000').add(0)
+    await db.queues.get('q1001').add(0)
+    await wait(11_000)
+    const reported = series(cluster, 'completed_total')
+    assert.deepEqual(
+      [reported.length, reported[0], reported.at(-1)],
+      [1_000, '{queue="q1"} 0', '{queue="q1000"} 0'],
+    )
+    await db.close()
+  }))
