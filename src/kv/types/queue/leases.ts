@@ -105,7 +105,7 @@ export function qrelease(transaction: KvTransaction, args: Args): Reply {
   else job.error = (args.at(-1) as ByteString).slice(0, ERROR_BYTES_MAX)
   if (mode === 'fail' || isExhausted(job)) queue.fail(job)
   else {
-    job.runAtMs = transaction.timeMs + delayMs
+    if (delayMs > 0) job.runAtMs = transaction.timeMs + delayMs
     queue.requeue(job)
   }
   queue.save('qrelease')
