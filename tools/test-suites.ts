@@ -53,6 +53,7 @@ const SWEEPS = [
   'src/kv/types/aggregate/stored-bytes.test.ts',
   'src/kv/types/aggregate/tree.test.ts',
   'src/kv/types/hash/field-expiry.test.ts',
+  'src/kv/types/queue/queue.test.ts',
   'src/server/access/password-scenarios.test.ts',
   'src/server/balance/balance-scenarios.test.ts',
   'src/server/monitoring/node-metrics.test.ts',
@@ -73,6 +74,7 @@ const SWEEPS = [
   'sim/regressions/cluster/failover-sweep.test.ts',
   'sim/regressions/cluster/new-addresses.test.ts',
   'sim/regressions/cluster/old-copies.test.ts',
+  'sim/regressions/library/queues.test.ts',
   'sim/regressions/cluster/readiness.test.ts',
   'sim/regressions/cluster/strong-reads.test.ts',
 ]

@@ -112,6 +112,44 @@ test('a FLUSHALL and a collection drop are undone from an encrypted archive', OP
   await checkVerification(t, store, path('aside'))
 })
 
+test('a queue survives a point-in-time restore', OPTIONS, async (t) => {
+  const { path, data, store } = await prepare(t)
+  const db = await open({
+    dataDir: data,
+    listen: { redis: 0, http: 0 },
+    settings: { 'backup-to': store, 'archive-interval': '200ms' },
+  })
+  let restored = db
+  try {
+    await untilArchived(data)
+    const queue = db.queues.get('jobs')
+    const ids = await Promise.all(Array.from({ length: 200 }, (_, at) => queue.add(at, { orderKey: 'k' })))
+    await queue.schedule('later', { cron: '0 0 0 1 1 * 2200', data: 1 })
+    await db.keys.command('HOLDFAST.QCLAIM', 'jobs', 1, 1)
+    const schedules = await queue.schedules()
+    await sleep(2)
+    await db.keys.command('FLUSHALL')
+    const lostId = await queue.add('lost')
+    await untilArchived(data)
+    const at =
+      /FLUSHALL +(\S+)/.exec(await holdfast(t, 'backup', 'history', '--from', store))?.[1] ?? assert.fail()
+    const restore = ['backup', 'restore', '--from', store, '--at', at, '--data-dir']
+    await holdfast(t, ...restore, data, '--prefix', 'old:')
+    await holdfast(t, ...restore, path('restored'))
+    restored = await open({ dataDir: path('restored') })
+    for (const copy of [db.queues.get('old:jobs'), restored.queues.get('jobs')]) {
+      const ran: unknown[] = []
+      await new Promise((resolve) =>
+        copy.work((job) => ran.push([job.data, job.id]) === ids.length && resolve(null), { concurrency: 4 }),
+      )
+      assert.deepEqual([ran, await copy.schedules()], [[...ids.entries()], schedules])
+      assert(Number(await copy.add('new')) > Number(lostId))
+    }
+  } finally {
+    await Promise.all([db.close(), restored.close()])
+  }
+})
+
 /** Without the key, the archive reveals no name, and a corrupt, missing or reordered object fails verification. */
 async function checkVerification(t: TestContext, store: string, aside: string): Promise<void> {
   const objects = globSync(join(store, 'log', '*', '*')).toSorted()

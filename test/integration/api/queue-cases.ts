@@ -55,7 +55,7 @@ export const QUEUE_CASES: Cases = {
         .complete(job)
         .commit(),
     )
-    // @ts-expect-error: the data does not match the queue's type
+    // @ts-expect-error the data does not match the queue's type
     db.atomic().enqueue(queue, { id: '1', text: '' })
     const refused = await db.atomic().check('{q}:absent', 1).enqueue(queue, { id: 2, text: '' }).commit()
     const added = await db.atomic().enqueue(queue, { id: 1, text: 'é' }).commit()

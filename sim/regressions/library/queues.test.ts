@@ -1,0 +1,182 @@
+/** Queue workers on simulated clusters, for the rules that depend on time or on the state of the nodes. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { HoldfastError } from '../../../src/api/holdfast-error.ts'
+import { sleep } from '../../../src/env/clock.ts'
+import { loadCron } from '../../../src/library/queues/cron.ts'
+import { startScenario } from '../../cluster/scenario.ts'
+import { leaderOf } from '../../cluster/scenario-client.ts'
+import type { SimClusterOptions } from '../../cluster/sim-cluster.ts'
+import { createSimClock } from '../../world/clock.ts'
+import { attachApplication } from './connect-scenario.ts'
+
+await loadCron()
+
+async function begin(options: Partial<SimClusterOptions> = {}) {
+  const scenario = await startScenario({ seed: 'queues', nodes: 1, ...options })
+  const { cluster } = scenario
+  const application = attachApplication(cluster, () => false)
+  const connect = () => scenario.settle('connect', application())
+  const db = await connect()
+  const errors: string[] = []
+  return {
+    cluster,
+    client: scenario.client,
+    connect,
+    db,
+    errors,
+    queue: db.queues.get('q'),
+    leader: leaderOf(scenario),
+    clock: createSimClock(cluster.scheduler),
+    onError: (error: unknown) => void errors.push((error as HoldfastError).code),
+    done: <Value>(call: Promise<Value>) => scenario.settle('a call', call),
+  }
+}
+
+test('idle workers write no log entries, and each wakes for a job at once', async () => {
+  const { cluster, connect, queue, leader, done } = await begin()
+  await done(queue.remove(await done(queue.add(0))))
+  await cluster.run(3_000)
+  const logEnds = () => leader.replicas.map(({ raft }) => raft.lastIndex)
+  const before = logEnds()
+  let started = 0
+  for (let at = 0; at < 3; at++) (await connect()).queues.get('q').work(() => new Promise(() => started++))
+  await cluster.run(40_300)
+  assert.deepEqual(logEnds(), before)
+  await done(Promise.all([1, 2, 3].map((data) => queue.add(data))))
+  await cluster.runUntil('all workers start a job', () => started === 3, 50)
+})
+
+test('QWAIT blocks a Redis client on a follower until a script adds a job', async () => {
+  const { cluster, client, db, queue, leader, done } = await begin({ nodes: 3 })
+  await done(queue.remove(await done(queue.add(0))))
+  const waiter = await client(cluster.nodes.find((node) => node !== leader) ?? assert.fail())
+  const replies: unknown[] = []
+  void waiter.call('HOLDFAST.QWAIT', 'q', '0', '0').then((reply) => replies.push(reply))
+  await cluster.run(1_500)
+  assert.equal(replies.length, 0)
+  const script = `for _, data in ipairs({1, 2}) do redis.call('holdfast.qadd', KEYS[1], data) end
+    local claim = redis.call('holdfast.qclaim', KEYS[1], 1, 1000)
+    return redis.call('holdfast.qcomplete', KEYS[1], claim[4][1][1], claim[3])`
+  assert.equal(await done(db.keys.command('EVAL', script, 1, 'q')), 1)
+  await cluster.run(50)
+  assert.deepEqual(replies, [{ kind: 'integer', value: 0 }])
+  leader.crash('reset', true)
+  assert.partialDeepStrictEqual(await done(queue.stats()), { waiting: 1, completed: 1 })
+})
+
+test('five restarting workers fire each tick once, through a leader crash', async () => {
+  const { cluster, connect, leader, done, errors, onError } = await begin({ nodes: 3 })
+  const ticks: number[] = []
+  const start = async () => {
+    const db = await connect()
+    await done(db.queues.get('q').schedule('tick', { cron: '*/2 * * * * *', data: null }))
+    db.queues.get('q').work(({ runAt }) => ticks.push(runAt.getTime()), { onError })
+    return db
+  }
+  const handles = []
+  for (let restarts = 0; ticks.length < 12; restarts++) {
+    assert(restarts < 200, 'the schedule has stopped')
+    if (handles.length === 5) await done(handles.shift()?.close() ?? assert.fail())
+    handles.push(await start())
+    if (restarts === 20) leader.crash('reset', true)
+    await cluster.run(cluster.random.below(800))
+  }
+  const numbers = ticks.map((timeMs) => (timeMs - (ticks[0] as number)) / 2_000)
+  assert.deepEqual([numbers, errors], [[...ticks.keys()], []])
+})
+
+test('the ticks that pass without a worker collapse into one', async () => {
+  const { cluster, queue, done } = await begin()
+  await done(queue.schedule('tick', { cron: '* * * * * *', data: null }))
+  await cluster.run(10_000)
+  const ticks: number[] = []
+  queue.work(({ runAt }) => ticks.push(runAt.getTime()))
+  await cluster.runUntil('two runs', () => ticks.length === 2, 2_000)
+  assert((ticks[1] as number) - (ticks[0] as number) >= 10_000)
+})
+
+test('the default backoff doubles from one second', async () => {
+  const { cluster, queue, clock, done, onError } = await begin()
+  const starts: number[] = []
+  await done(queue.add(null))
+  queue.work(() => assert.fail(`attempt ${starts.push(clock.monotonicMs())}`), { onError })
+  await cluster.runUntil('five attempts', () => starts.length === 5, 16_000)
+  const exponents = starts
+    .slice(1)
+    .map((ms, at) => Math.round(Math.log2(ms - (starts[at] as number)) - Math.log2(500)))
+  assert.deepEqual(exponents, [1, 2, 3, 4])
+})
+
+test('a worker keeps its job through an outage that outlasts the lease', async () => {
+  const { cluster, queue, leader, clock, done, errors, onError } = await begin()
+  const attempts: number[] = []
+  await done(queue.add(null))
+  queue.work(({ attempt }) => sleep(clock, 8_000 * attempts.push(attempt)), {
+    concurrency: 2,
+    leaseMs: 1_500,
+    onError,
+  })
+  await cluster.run(2_000)
+  leader.crash('reset', true)
+  await cluster.run(3_000)
+  leader.start()
+  await cluster.run(4_000)
+  assert.deepEqual([attempts, errors, (await done(queue.stats())).completed], [[1], [], 1])
+})
+
+test('a queue drains on a full disk, and a refused commit uses no attempt', async () => {
+  const { cluster, db, queue, leader, done, errors, onError } = await begin({ capacityBytes: () => 2 ** 25 })
+  await done(Promise.all(['stores', 'returns', 'commits'].map((data) => queue.add(data, { maxAttempts: 1 }))))
+  await done(queue.schedule('tick', { cron: '* * * * * *', data: 'returns' }))
+  const disk = leader.disk.disk()
+  const filler = await done(disk.open('filler', 'create'))
+  await done(filler.truncate((await done(disk.freeSpace())).freeBytes - 2 ** 20))
+  await cluster.run(5_000)
+  await assert.rejects(done(queue.add('more')), { code: 'diskFull' })
+  queue.work(
+    async (job) => {
+      if (job.data === 'stores') await db.atomic().set('attempt', job.attempt).complete(job).commit()
+      if (job.data === 'commits') await db.atomic().delete('old').complete(job).commit()
+    },
+    { onError },
+  )
+  await cluster.run(8_000)
+  assert.partialDeepStrictEqual(await done(queue.stats()), { completed: 2, failed: 0 })
+  assert(
+    errors.length > 1 && errors.length < 20 && errors.every((code) => code === 'diskFull'),
+    errors.join(),
+  )
+  await done(filler.truncate(0))
+  await cluster.run(12_000)
+  assert.equal(await done(db.keys.get('attempt')), '1')
+  assert((await done(queue.stats())).completed > 3, 'the schedule fires again')
+})
+
+test('a cluster with a node of the previous release refuses queues, and its workers start after the upgrade', async () => {
+  const { cluster, db, queue, done, errors, onError } = await begin({
+    nodes: 3,
+    node: { holdClusterVersion: 4 },
+  })
+  const restart = async (at: number, release: number | null): Promise<void> => {
+    const node = cluster.nodes[at] ?? assert.fail()
+    node.crash('reset', true)
+    node.changes = { holdClusterVersion: null }
+    node.release = release
+    node.start()
+    await cluster.run(2_000)
+  }
+  for (const at of [2, 1, 0]) await restart(at, at === 2 ? 4 : null)
+  const ran: unknown[] = []
+  queue.work(({ data }) => ran.push(data), { onError })
+  const refused = { code: 'clusterVersionTooLow' }
+  await assert.rejects(done(queue.add(1)), refused)
+  await assert.rejects(done(db.atomic().set('k', 1).enqueue(queue, 2).commit()), refused)
+  await assert.rejects(done(queue.schedule('tick', { cron: '* * * * *', data: 3 })), refused)
+  assert.equal(await done(db.keys.command('DBSIZE')), 0)
+  await restart(2, null)
+  await cluster.run(3_000)
+  await done(queue.add(4))
+  await cluster.runUntil('the job runs', () => ran.length > 0, 10_000)
+  assert.deepEqual([ran, errors.filter((code) => code !== refused.code)], [[4], []])
+})
