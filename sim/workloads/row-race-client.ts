@@ -29,7 +29,13 @@ export class RowRaceClient extends CollectionWorkload {
 
   async #run(): Promise<void> {
     const { clock, milvus, nodes } = this.world
-    const shape = { shardCount: this.random.between(1, 2), isKeyed: false, isAutoId: false, counters: SIDES }
+    const shape = {
+      shardCount: this.random.between(1, 2),
+      isKeyed: false,
+      isAutoId: false,
+      counters: SIDES,
+      indexes: ['left'],
+    }
     let collection: { readonly name: string; readonly id: number } | null = null
     for (let key = 0; !this.isStopping; key++) {
       await sleep(clock, this.random.next() * PAUSE_MS_MAX)
@@ -71,9 +77,11 @@ export class RowRaceClient extends CollectionWorkload {
     const serial = ++this.#serial
     const { kind, value } = write
     const counters = kind === 'upsert' ? { left: value, right: value } : { [write.side]: value }
+    // The arithmetic hides the primary key from the planner, so the read uses the counter's index or scans.
+    const id = key % 2 === 0 ? 'id' : 'id + 0'
     const [method, request] =
       kind === 'deleteIf'
-        ? ['Delete', deleteWhereRequest(name, `id == ${key} and ${write.side} == ${value}`)]
+        ? ['Delete', deleteWhereRequest(name, `${id} == ${key} and ${write.side} == ${value}`)]
         : ['Upsert', updateRequest(name, [key, serial], counters, kind === 'partialUpsert')]
     const answer = await milvus.callWithId(nodes, String(serial), method, request, ({ delete_cnt }) =>
       Number(delete_cnt),

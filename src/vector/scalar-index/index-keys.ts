@@ -119,6 +119,8 @@ export class IndexKeys {
   #extendJson(column: Column, endRow: number): void {
     assert(column.kind === 'texts')
     const { values, offsets, validity } = column
+    // Discard the entries of an earlier call that failed to allocate.
+    while (this.#count > 0 && this.rowOf(this.#count - 1) >= this.#rowCount) this.#count -= 1
     for (let row = this.#rowCount; row < endRow; row++) {
       const end = offsets[row + 1] as number
       const at = hasValue(validity, row) ? findJson(values, offsets[row] as number, end, this.#path) : -1

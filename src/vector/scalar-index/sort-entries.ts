@@ -15,8 +15,7 @@ type Part = { readonly from: number; readonly to: number; readonly depth: number
 /** Sorts in place, with a most-significant-byte radix sort. */
 export function* sortEntries(keys: IndexKeys, entries: Uint32Array): Task<void> {
   if (entries.length <= INSERTION_SORT_MAX) return insertionSort(keys, entries, 0, entries.length)
-  const sort = new RadixSort(keys, entries)
-  while (sort.step()) yield
+  yield* new RadixSort(keys, entries).run()
 }
 
 class RadixSort {
@@ -27,6 +26,9 @@ class RadixSort {
   /** All zero between passes. */
   readonly #counts = new Uint32Array(BUCKETS)
   readonly #unsorted: Part[]
+  /** The range of buckets that the current pass uses. */
+  #lowest = BUCKETS
+  #highest = 0
 
   constructor(keys: IndexKeys, entries: Uint32Array) {
     this.#keys = keys
@@ -36,50 +38,70 @@ class RadixSort {
     this.#unsorted = [{ from: 0, to: entries.length, depth: 0 }]
   }
 
-  /** Returns false once the entries are sorted. */
-  step(): boolean {
-    for (let work = 0; work < STEP_ENTRIES; ) {
-      const part = this.#unsorted.pop()
-      if (part === undefined) return false
-      if (part.to - part.from <= INSERTION_SORT_MAX)
-        insertionSort(this.#keys, this.#entries, part.from, part.to)
-      else this.#distribute(part, this.#commonLength(part))
-      work += part.to - part.from
+  *run(): Task<void> {
+    let work = 0
+    for (let part = this.#unsorted.pop(); part !== undefined; part = this.#unsorted.pop()) {
+      const { from, to } = part
+      if (to - from <= INSERTION_SORT_MAX) insertionSort(this.#keys, this.#entries, from, to)
+      else yield* this.#distribute(part)
+      work += to - from
+      if (work < STEP_ENTRIES) continue
+      work = 0
+      yield
     }
-    return true
   }
 
-  #commonLength({ from, to, depth }: Part): number {
+  /** Orders a part by the first byte in which its keys differ. */
+  *#distribute(part: Part): Task<void> {
+    const { from, to } = part
+    const first = this.#entries[from] as number
+    let depth = Math.max(part.depth, this.#keys.endOf(first) - this.#keys.startOf(first))
+    for (let at = from; at < to && depth > part.depth; at += STEP_ENTRIES) {
+      if (at > from) yield
+      depth = this.#commonLength(part, at, Math.min(to, at + STEP_ENTRIES), depth)
+    }
+    for (let at = from; at < to; at += STEP_ENTRIES) {
+      if (at > from) yield
+      this.#count(at, Math.min(to, at + STEP_ENTRIES), depth)
+    }
+    this.#move(part, depth)
+  }
+
+  /** The number of leading bytes, up to `lengthMax`, that the entries in [from, to) share with the part's first. */
+  #commonLength(part: Part, from: number, to: number, lengthMax: number): number {
     const keys = this.#keys
     const { bytes } = keys
-    const first = keys.startOf(this.#entries[from] as number)
-    let length = keys.endOf(this.#entries[from] as number) - first
+    const first = keys.startOf(this.#entries[part.from] as number)
+    let length = lengthMax
     // Start at the far end, where keys that arrive in order differ most.
-    for (let at = to - 1; at > from && length > depth; at--) {
+    for (let at = to - 1; at >= from && length > part.depth; at--) {
       const entry = this.#entries[at] as number
       const start = keys.startOf(entry)
       const shared = Math.min(length, keys.endOf(entry) - start)
-      length = depth
+      length = part.depth
       while (length < shared && bytes[start + length] === bytes[first + length]) length++
     }
-    return Math.max(length, depth)
+    return length
   }
 
-  /** Orders a part by the byte at `depth`, and queues the buckets that are not sorted yet. */
-  #distribute({ from, to }: Part, depth: number): void {
-    const [keys, entries, buckets, counts] = [this.#keys, this.#entries, this.#buckets, this.#counts]
-    let [lowest, highest] = [BUCKETS, 0]
+  #count(from: number, to: number, depth: number): void {
+    const keys = this.#keys
     for (let at = from; at < to; at++) {
-      const entry = entries[at] as number
+      const entry = this.#entries[at] as number
       const position = keys.startOf(entry) + depth
       const left = keys.endOf(entry) - position
       const bucket = left > 0 ? FIRST_BYTE_BUCKET + (keys.bytes[position] as number) : left + 1
-      buckets[at] = bucket
-      counts[bucket] = (counts[bucket] as number) + 1
-      lowest = Math.min(lowest, bucket)
-      highest = Math.max(highest, bucket)
+      this.#buckets[at] = bucket
+      this.#counts[bucket] = (this.#counts[bucket] as number) + 1
+      this.#lowest = Math.min(this.#lowest, bucket)
+      this.#highest = Math.max(this.#highest, bucket)
     }
-    for (let bucket = lowest, next = from; bucket <= highest; bucket++) {
+  }
+
+  /** Moves the counted entries to their buckets, and queues the buckets that are not sorted yet. */
+  #move({ from, to }: Part, depth: number): void {
+    const counts = this.#counts
+    for (let bucket = this.#lowest, next = from; bucket <= this.#highest; bucket++) {
       const count = counts[bucket] as number
       if (count > 1 && bucket >= FIRST_BYTE_BUCKET)
         this.#unsorted.push({ from: next, to: next + count, depth: depth + 1 })
@@ -87,13 +109,15 @@ class RadixSort {
       next += count
     }
     for (let at = from; at < to; at++) {
-      const bucket = buckets[at] as number
+      const bucket = this.#buckets[at] as number
       const next = counts[bucket] as number
-      this.#moved[next] = entries[at] as number
+      this.#moved[next] = this.#entries[at] as number
       counts[bucket] = next + 1
     }
-    entries.set(this.#moved.subarray(from, to), from)
-    counts.fill(0, lowest, highest + 1)
+    this.#entries.set(this.#moved.subarray(from, to), from)
+    counts.fill(0, this.#lowest, this.#highest + 1)
+    this.#lowest = BUCKETS
+    this.#highest = 0
   }
 }
 
@@ -142,6 +166,8 @@ export function bisect(
 
 /** As `bisect` up to the end of the run, but faster if the position is near `from`. */
 export function gallop(run: Uint32Array, from: number, isBefore: (entry: number) => boolean): number {
+  // Open ranges and ascending inserts reach the end of the run.
+  if (from === run.length || isBefore(run[run.length - 1] as number)) return run.length
   let [low, high] = [from, from]
   for (let stride = 1; high < run.length && isBefore(run[high] as number); stride *= 4) {
     low = high + 1

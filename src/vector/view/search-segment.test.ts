@@ -121,6 +121,79 @@ test('a sampled search, which filters only the index candidates, returns the sam
   assert.equal(Array.from({ length: 10 }, () => testsAllRows(repeated)).indexOf(true), 8)
 })
 
+test('a search scores the few rows that a scalar index lists, and uses the vector index for many', () => {
+  assert.deepEqual(search(filterOf('700 <= id < 720')), { hits: [700, 701, 702], sizes: [] })
+  assert.deepEqual(search(filterOf('id < 1000')), { hits: [0, 1, 2], sizes: [64] })
+})
+
+test('a suspended search ignores a vector index that no longer matches its snapshot', () => {
+  const query = { field: PLACE, metric: 'L2', queries: new Uint8Array(4), queryCount: 1, limit: 3 } as const
+  // Replacing every row compacts the segment. Replacing one only extends it.
+  for (const [from, covered] of [
+    [0, ROWS],
+    [ROWS - 1, ROWS + 1],
+  ] as const) {
+    const view = createView()
+    const proposer: Proposer = {
+      costOf: () => 0,
+      propose: () => ({ rows: Uint32Array.of(8, 10, 12), covered }),
+    }
+    const filter = filterOf('id % 2 == 0')
+    const task = view.search(
+      { ...query, filter, partitions: null, expansion: 16, bounds: null, fields: [] },
+      proposer,
+    )
+    assert.equal(task.next().done, false)
+    insert(view, from, ROWS)
+    assert.deepEqual(Array.from(finish(task).scores, Math.sqrt), [0, 2, 4])
+  }
+})
+
+test('an exact search of several steps merges their hits and ignores later rows', () => {
+  const dimension = 32_768
+  const field = { ...PLACE, dimension }
+  const view = new ShardView({ fields: [KEY, field] }, new VectorArena())
+  const add = (id: number, distance: number): void => {
+    const vector = new Float32Array(dimension).fill(distance, 0, 1)
+    const column = {
+      kind: 'vectors',
+      length: 1,
+      width: 4 * dimension,
+      validity: null,
+      values: new Uint8Array(vector.buffer),
+    } as const
+    const columns = new Map([
+      [KEY.id, makeColumn(KEY, [BigInt(id)])],
+      [field.id, column],
+    ])
+    view.apply({
+      sequence: id + 1,
+      time: 1n,
+      batch: { kind: 'rows', partition: 1, rows: { count: 1, columns } },
+    })
+  }
+  // The first step ends between the two nearest rows.
+  for (let id = 0; id < 150; id++) add(id, id - 127.25)
+  const query = {
+    field,
+    metric: 'L2',
+    queries: new Uint8Array(4 * dimension),
+    queryCount: 1,
+    limit: 2,
+  } as const
+  const task = view.search({
+    ...query,
+    filter: null,
+    partitions: null,
+    expansion: 1,
+    bounds: null,
+    fields: [],
+  })
+  assert.equal(task.next().done, false)
+  add(150, 0)
+  assert.deepEqual(Array.from(finish(task).scores, Math.sqrt), [0.25, 0.75])
+})
+
 test('a repeated filter sees later inserts and deletions', () => {
   const view = createView()
   const choice = { filter: filterOf('id % 2 == 0'), partitions: null }
