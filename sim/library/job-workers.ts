@@ -71,7 +71,7 @@ export class JobWorkers implements LibraryWorkload {
   async #run(): Promise<void> {
     const producer = this.#producer
     const { collections } = await producer.db
-    await producer.retry(() => collections.create(COLLECTION, { dimension: 2, hashTag: TAG }))
+    await producer.retry(() => collections.create(COLLECTION, { dimension: 2, metric: 'L2', hashTag: TAG }))
     while (this.#workers.length < WORKERS) this.#startWorker()
     await Promise.all([
       producer.repeat(ADD_PAUSE_MS_MAX, (db) => this.#add(db)),
