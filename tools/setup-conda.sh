@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 declare -A specs=(
+  [actionlint]='actionlint'
   [helm]='kubernetes-helm'
   [kvrocks]='kvrocks'
   [pgvector]='postgresql=18 pgvector=0.8.1'
