@@ -44,6 +44,11 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     edit('src/server/vector/collections/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
   ),
   bug(
+    'catalog-change-is-not-logged',
+    'the change log of the catalog lists the entries that each version changed',
+    edit('src/vector/catalog/working-set.ts', 'changed.map(([id]) => id)', '[]'),
+  ),
+  bug(
     'failed-target-is-kept',
     'a failed restore removes its target',
     edit('src/vector/snapshot/change-restores.ts', 'collections: { ...collections, dropped }', 'collections'),

@@ -48,6 +48,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/replica/transport/frame.test.ts',
     title: 'every bit flip is detected, and no corrupt frame is delivered',
   },
+  'collection-snapshot-catalog-change-is-not-logged': {
+    file: 'src/server/vector/collections/collection-catalog.test.ts',
+    title: 'a change and its distribution',
+  },
   'frozen-slots-still-served': {
     file: 'src/kv/slots/moves.test.ts',
     title: 'is served by at most one group at a time, and the other group redirects to it',
