@@ -1,6 +1,7 @@
 /** Runs a script that uses the real `connect()` client on a simulated cluster, while virtual time passes. */
+import type { Socket } from 'node:net'
 import type { ConnectOptions, Database } from '../../../src/api/api.ts'
-import { sleep } from '../../../src/env/clock.ts'
+import { type Clock, sleep } from '../../../src/env/clock.ts'
 import { randomHex } from '../../../src/env/random.ts'
 import { connectDatabase } from '../../../src/library/remote/connect.ts'
 import { startScenario } from '../../cluster/scenario.ts'
@@ -15,7 +16,11 @@ export type ConnectScenario = {
   readonly wait: (delayMs: number) => Promise<void>
   /** Resets the next connection that receives data, instead of delivering it. */
   readonly loseNextReply: () => void
+  /** Delays the next request or reply that contains `text`, and the data behind it on its connection. */
+  readonly delayNext: (...delay: Delay) => void
 }
+
+type Delay = readonly [direction: 'request' | 'reply', text: string, delayMs: number]
 
 const TIMEOUT_MS = 120_000
 
@@ -26,10 +31,12 @@ export async function runConnected(
   const { cluster, settle } = await startScenario(options)
   const clock = createSimClock(cluster.scheduler)
   const losses: true[] = []
+  const delays: Delay[] = []
   const scenario: ConnectScenario = {
     cluster,
-    connect: attachApplication(cluster, () => losses.pop() ?? false),
+    connect: attachApplication(cluster, () => losses.pop() ?? false, delays),
     wait: (delayMs) => sleep(clock, delayMs),
+    delayNext: (...delay) => void delays.push(delay),
     loseNextReply: () => void losses.push(true),
   }
   await settle('the script ends', script(scenario), TIMEOUT_MS)
@@ -39,6 +46,7 @@ export async function runConnected(
 export function attachApplication(
   { scheduler, network, random, nodes }: SimCluster,
   losesData: () => boolean,
+  delays: Delay[] = [],
 ): ConnectScenario['connect'] {
   const clock = createSimClock(scheduler)
   const sockets = { clock, network: network.attach('application', clock), losesData }
@@ -46,6 +54,27 @@ export function attachApplication(
   return (hosts = nodes.map(({ host }) => host).join(), options = {}) =>
     connectDatabase(`holdfast://${hosts}`, options, {
       env,
-      openSocket: (address) => openSimSocket(sockets, address),
+      openSocket: (address) => withDelays(openSimSocket(sockets, address), clock, delays),
     })
+}
+
+function withDelays(socket: Socket, clock: Clock, delays: Delay[]): Socket {
+  const gate = (wanted: Delay[0], deliver: (data: string | Buffer) => boolean) => {
+    const held: (string | Buffer)[] = []
+    return (data: string | Buffer): boolean => {
+      const [direction, text = '', delayMs = 0] = delays[0] ?? []
+      if (direction === wanted && data.includes(text)) {
+        delays.shift()
+        clock.setTimer(delayMs, () => held.splice(0).map((each) => deliver(each)))
+      } else if (held.length === 0) return deliver(data)
+      held.push(data)
+      return true
+    }
+  }
+  const emit = socket.emit.bind(socket)
+  const receive = gate('reply', (data) => emit('data', data as Buffer<ArrayBuffer>))
+  return Object.assign(socket, {
+    write: gate('request', socket.write.bind(socket)),
+    emit: (event: string, data: Buffer) => (event === 'data' ? receive(data) : emit(event, data)),
+  })
 }

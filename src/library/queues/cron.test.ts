@@ -9,6 +9,8 @@ const CASES = [
   ['a repeated time fires once', '30 1 * * *', '11-06T05:30 11-07T05:30 11-08T06:30'],
   ['a tick that fires late, in the repeated hour, is not repeated', '30 1 * * *', '11-07T06:10 11-08T06:30'],
   ['an interval continues through a repeated hour', '0 * * * *', '11-07T05:00 11-07T06:00 11-07T07:00'],
+  ['a skipped time in a list fires', '30 2,14 * * *', '03-13T19:30 03-14T07:00 03-14T18:30'],
+  ['a repeated time in a range fires once', '30 0-2 * * *', '11-07T04:30 11-07T05:30 11-07T07:30'],
 ] as const
 
 for (const [name, cron, utcTimes] of CASES)

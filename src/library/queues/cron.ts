@@ -14,7 +14,9 @@ export function loadCron(): Promise<typeof Croner> {
 export async function nextTickMs(cron: string, timeZone: string, afterMs: number): Promise<number | null> {
   const { Cron } = await loadCron()
   try {
-    return new Cron(cron, { timezone: timeZone }).nextRun(new Date(afterMs))?.getTime() ?? null
+    // By default, a time in a list or a range would be skipped or repeated when daylight saving changes.
+    const pattern = new Cron(cron, { timezone: timeZone, fixedTimeRule: 'no-wildcard' })
+    return pattern.nextRun(new Date(afterMs))?.getTime() ?? null
   } catch (error) {
     throw invalidArgument(
       `invalid cron pattern '${cron}' or time zone '${timeZone}': ${(error as Error).message}`,

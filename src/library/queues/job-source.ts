@@ -23,7 +23,7 @@ export type JobSink = {
   readonly leaseMs: number
   /** Null if the claim need not wait. */
   readonly beforeClaim: () => Promise<void> | null
-  readonly start: (job: JobReply, token: number) => void
+  readonly start: (job: JobReply, token: number, claimedMs: number) => void
   readonly report: (error: unknown) => void
   /** Called when `isDue` becomes true. */
   readonly wake: () => void
@@ -102,9 +102,10 @@ export class JobSource {
     const sink = this.#sink
     const renewal = sink.beforeClaim()
     if (renewal !== null) await renewal
+    const claimedMs = this.#nowMs
     const [timeMs, nextMs, token, jobs, due] = await this.#call<ClaimReply>('qclaim', count, sink.leaseMs)
     this.#failures = 0
-    for (const job of jobs) sink.start(job, token)
+    for (const job of jobs) sink.start(job, token, claimedMs)
     if (due.length > 0 && this.#nowMs >= this.#fireFromMs)
       await Promise.all(due.map((schedule) => this.#fire(schedule, timeMs)))
     return { timeMs, nextMs }

@@ -19,6 +19,8 @@ export class Lease {
   readonly queue: string
   readonly job: Job<unknown>
   readonly dataLength: number
+  /** The monotonic time at which the worker sent the claim or the last answered renewal. */
+  renewedMs: number
   /** A commit, `defer` or `fail` has succeeded. */
   isSettled: boolean = false
   /** The error of the latest commit, `defer` or `fail` that did not succeed. */
@@ -28,11 +30,12 @@ export class Lease {
   readonly #call: QueueCall
   readonly #controller = new AbortController()
 
-  constructor(queue: string, call: QueueCall, reply: JobReply, token: number) {
+  constructor(queue: string, call: QueueCall, reply: JobReply, token: number, claimedMs: number) {
     const controller = this.#controller
     this.queue = queue
     this.dataLength = reply[1].length
     this.#call = call
+    this.renewedMs = claimedMs
     this.job = {
       ...jobInfoOf(reply),
       token,

@@ -6,12 +6,15 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { toJsonText } from '../../api/json-text.ts'
 import type { JobInfo, JobOptions, JobState, QueueStats } from '../../api/queue-types.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Reply } from '../../kv/reply.ts'
 import {
   INT32_MAX,
   JOB_DATA_BYTES_MAX,
   NAME_BYTES_MAX,
   TIME_MS_MAX,
 } from '../../kv/types/queue/queue-limits.ts'
+import { parseStats } from '../../kv/types/queue/queue-stats.ts'
 import { parseExactJson } from '../../milvus/json/exact-json.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
@@ -35,20 +38,16 @@ export type Outlook = { readonly timeMs: number; readonly nextMs: number | null 
 export function queueCall(
   transport: Transport,
   name: string,
-  operation: 'command' | 'unorderedCommand' = 'command',
+  send: (args: ByteString[]) => Promise<Reply> = (args) => transport.call('command', args),
 ): QueueCall {
   return async (command, ...args) =>
-    decodeReply(
-      await transport.call(operation, encodeCommand([`holdfast.${command}`, name, ...args])),
-    ) as never
+    decodeReply(await send(encodeCommand([`holdfast.${command}`, name, ...args]))) as never
 }
 
 export async function readStats(call: QueueCall): Promise<Outlook & { readonly stats: QueueStats }> {
   const flat = await call<unknown[]>('qstats')
   const field = (name: string): number => flat[flat.indexOf(name) + 1] as number
-  const counts = ['waiting', 'delayed', 'active', 'failed', 'completed'].map((name) => [name, field(name)])
-  const stats = { ...Object.fromEntries(counts), oldestWaitingMs: field('oldest-waiting-ms') } as QueueStats
-  return { stats, timeMs: field('time-ms'), nextMs: field('next-ms') }
+  return { stats: parseStats(flat), timeMs: field('time-ms'), nextMs: field('next-ms') }
 }
 
 export function jobInfoOf([id, text, state, attempt, runAtMs, error]: JobReply): JobInfo<unknown> {

@@ -3,8 +3,9 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Queue, Queues, ScheduleOptions } from '../../api/queue-types.ts'
 import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
-import { CLOSED, type Transport } from '../transport.ts'
+import { JOB_STATES } from '../../kv/types/queue/queue-stats.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
+import { CLOSED, type Transport } from '../transport.ts'
 import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
 import {
@@ -35,7 +36,10 @@ export function createQueues(transport: BatchingTransport, node: Transport): Que
   const get = (name: string): Queue<unknown> => ({
     ...createQueue(queueCall(transport, checkText('the name of a queue', name))),
     name,
-    add: async (data, options) => decodeReply(await transport.addJob(encodeArgument(name), encodeJob(data, options).map(encodeArgument))) as string,
+    add: async (data, options) =>
+      decodeReply(
+        await transport.addJob(encodeArgument(name), encodeJob(data, options).map(encodeArgument)),
+      ) as string,
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
       const worker = new JobWorker(node, name, handler, options)
@@ -60,7 +64,7 @@ function createQueue(call: QueueCall): Omit<Queue<unknown>, 'name' | 'add' | 'wo
       return job === null ? null : jobInfoOf(job)
     },
     async *scan(state) {
-      if (!['waiting', 'delayed', 'active', 'failed'].includes(state))
+      if (!JOB_STATES.includes(state))
         throw invalidArgument("the state must be 'waiting', 'delayed', 'active' or 'failed'")
       for await (const job of list<JobReply>(call, state)) yield jobInfoOf(job)
     },

@@ -40,8 +40,6 @@ export class JobWorker implements QueueWorker {
   /** The running jobs, and those whose completion or release is not acknowledged yet. */
   readonly #held = new Set<Lease>()
   readonly #returned: Lease[] = []
-  /** No held lease started before this monotonic time. */
-  #renewedMs = 0
   #renewal: Timer | null = null
   #isStopping = false
   #wake = (): void => {}
@@ -62,14 +60,19 @@ export class JobWorker implements QueueWorker {
     this.#timeoutMs = checkDuration('timeoutMs', options.timeoutMs ?? HOUR_MS, 1, TIMER_MS_MAX)
     this.#name = name
     this.#env = transport.env
-    this.#call = queueCall(transport, name)
-    this.#unorderedCall = queueCall(transport, name, 'unorderedCommand')
+    // Completions and releases outlast an outage, or a finished job would run again.
+    this.#call = queueCall(
+      transport,
+      name,
+      (args) => transport.attempt?.(args, () => !this.#isStopping) ?? transport.call('command', args),
+    )
+    this.#unorderedCall = queueCall(transport, name, (args) => transport.call('unorderedCommand', args))
     this.#handler = handler
     this.#options = options
     this.#source = new JobSource(transport, name, {
       leaseMs: this.#leaseMs,
       beforeClaim: () => this.#renewIfLate(),
-      start: (job, token) => this.#start(new Lease(name, this.#call, job, token)),
+      start: (job, token, claimedMs) => this.#start(new Lease(name, this.#call, job, token, claimedMs)),
       report: (error) => this.#report(error),
       wake: () => this.#wake(),
     })
@@ -205,10 +208,12 @@ export class JobWorker implements QueueWorker {
     tick()
   }
 
-  /** After a stall, the worker's own claim would otherwise expire its leases. */
+  /** After a stall or a late reply, the worker's own claim would otherwise expire its leases. */
   #renewIfLate(): Promise<void> | null {
-    const isLate = this.#env.clock.monotonicMs() - this.#renewedMs > this.#leaseMs / 2
-    return isLate && this.#held.size > 0 ? this.#renew() : null
+    const lateMs = this.#env.clock.monotonicMs() - this.#leaseMs / 2
+    return [...this.#held].some(({ isSettled, renewedMs }) => !isSettled && renewedMs < lateMs)
+      ? this.#renew()
+      : null
   }
 
   async #renew(): Promise<void> {
@@ -216,13 +221,13 @@ export class JobWorker implements QueueWorker {
     const renewals = batchesOf([...this.#held].filter(({ isSettled }) => !isSettled)).map(async (batch) => {
       const results = await this.#unorderedCall<number[]>('qrenew', this.#leaseMs, ...tokensOf(batch))
       for (const [at, lease] of batch.entries()) {
+        lease.renewedMs = startMs
         // The handler's own commit also ends the lease, and its reply can arrive after this one.
         const isOpen = this.#running.has(lease) && !lease.isSettled && lease.settling === null
         if (results[at] === 0 && isOpen) lease.abort(leaseLost())
       }
     })
     await Promise.all(renewals)
-    this.#renewedMs = startMs
   }
 
   #report(error: unknown, job?: JobInfo<unknown>): void {

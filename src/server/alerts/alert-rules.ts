@@ -384,7 +384,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     summary: 'A job has waited for a worker for more than {}',
     meaning: 'The queue has no worker, or its workers cannot keep up. No job is lost.',
     action:
-      'Run `holdfast queues list`. If the queue has no active job, start a worker; otherwise add workers or raise their `concurrency`.',
+      'Run `holdfast queues list`. If the queue completes no jobs, start a worker; otherwise add workers or raise their `concurrency`.',
   },
 ]
 

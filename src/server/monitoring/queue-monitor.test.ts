@@ -38,8 +38,9 @@ test('a node reports the queues of its commands and commits, and every dashboard
       [1, 0],
     )
     await db.keys.command('DEL', 'mail')
+    await db.keys.command('HOLDFAST.QSCHEDULE', 'cron', 'tick', '@yearly', 'UTC', 2 ** 46, '')
     await wait(6_000)
-    assert.equal(series(cluster, 'completed_total').length, 1)
+    assert.deepEqual(series(cluster, 'completed_total').slice(1), ['{queue="cron"} 0'])
     await db.close()
   }))
 

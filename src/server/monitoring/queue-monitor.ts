@@ -9,7 +9,7 @@ import { showBytes } from '../../base/show-bytes.ts'
 import type { QueueView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
+import { isError, type MapReply } from '../../kv/reply.ts'
 import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import { countJobs, JOB_STATES, parseStats } from '../../kv/types/queue/queue-stats.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
@@ -66,10 +66,12 @@ export class QueueMonitor {
           if (reply.text.startsWith('WRONGTYPE')) this.#queues.delete(id)
           return
         }
-        const counts = parseStats((reply as Extract<Reply, { kind: 'map' }>).entries.flat())
+        const { entries } = reply as MapReply
+        const counts = parseStats(entries.flat())
+        const isEmpty = countJobs(counts) === 0 && new Map(entries).get('next-ms') === null
         queue.view = { name: showBytes(key), db, ...counts }
         // All counts of a deleted queue are 0.
-        if (countJobs(counts) === 0 && (evictsEmpty || counts.completed === 0)) this.#queues.delete(id)
+        if (isEmpty && (evictsEmpty || counts.completed === 0)) this.#queues.delete(id)
       })
       await Promise.all(reads)
     }

@@ -23,6 +23,7 @@ import {
   type StoredJob,
   scheduleDataKey,
 } from './queue-records.ts'
+import { JOB_STATES } from './queue-stats.ts'
 
 const BAD_STATE = error('ERR the state must be waiting, delayed, active, failed or schedules')
 /** The size of a schedule's data is unknown until it is read, so a page has few schedules. */
@@ -114,7 +115,7 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
   return {
     kind: 'map',
     entries: [
-      ...['waiting', 'delayed', 'active', 'failed'].map(count),
+      ...JOB_STATES.map(count),
       ['completed', queue.completed],
       ['oldest-waiting-ms', oldestWaitingMs(queue)],
       ['time-ms', transaction.nowMs],
@@ -123,11 +124,10 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
   }
 }
 
-/** The longest time for which a job has been claimable. */
+/** The longest time for which a job has been claimable. Expired leases and due ticks count: they also wait for a claim. */
 function oldestWaitingMs(queue: JobQueue): number {
   const { index, transaction } = queue
-  const delayed = queue.first(Section.delayed)
-  let sinceMs = delayed === null ? transaction.nowMs : readU64(delayed, 1)
+  let sinceMs = queue.nextDueMs() ?? transaction.nowMs
   let rank = queue.range(Section.ready).to
   for (let examined = 0; rank > 0 && examined < EXAMINED_PRIORITIES_MAX; examined++) {
     rank = index.rankOf(index.at(rank - 1).slice(0, READY_PREFIX_BYTES))

@@ -65,6 +65,19 @@ test('a due job counts as waiting without a claim, and runs before the jobs adde
   assert.deepEqual(claim().data, ['high', 'due', 'later', 'low'])
 })
 
+test('without a worker, an expired lease and a due tick count towards the oldest waiting time', () => {
+  const { client, q, claim, stats } = start()
+  q('add', 'a', 'order', 'k', 'job', 'b', 'order', 'k')
+  claim()
+  assert.equal(stats()['oldest-waiting-ms'], 0)
+  client.timeMs += 5_000
+  assert.equal(stats()['oldest-waiting-ms'], 4_000)
+  client.call('del', 'q')
+  q('schedule', 'tick', '* * * * *', 'UTC', client.timeMs + 2_000, '')
+  client.timeMs += 5_000
+  assert.equal(stats()['oldest-waiting-ms'], 3_000)
+})
+
 test('a claim ends at 1 MiB of data, and promotes at most 1,000 jobs', () => {
   const { client, q, claim } = start(createKvClient())
   for (const bytes of [2 ** 20, 500_000, 500_000, 500_000]) q('add', 'x'.repeat(bytes))
@@ -108,7 +121,13 @@ test('invalid arguments, and commands on a missing queue, write nothing', () => 
 test('oversized data refuses only its own job of a batch', () => {
   const { q, claim } = start(createKvClient({ maxValueBytes: 4 }))
   const replies = q('add', 'job', 'job', 'large', 'job', 'b', 'priority', 1) as Reply[]
-  assert.deepEqual([replies.map(isError), claim().data], [[false, true, false], ['b', 'job']])
+  assert.deepEqual(
+    [replies.map(isError), claim().data],
+    [
+      [false, true, false],
+      ['b', 'job'],
+    ],
+  )
 })
 
 test('only the commands that add are refused on a full disk', () => {
@@ -213,7 +232,9 @@ for (const seed of [2, 3]) {
 
 test('a job behind 100,000 of another order key is in the first claim, and each command reads a few pages', () => {
   const { q, claim } = start(createKvClient({ readBytesMax: 32_000 }))
-  const add = Array.from({ length: 1_000 }, () => ['job', 'bulk', 'order', 'a']).flat().slice(1)
+  const add = Array.from({ length: 1_000 }, () => ['job', 'bulk', 'order', 'a'])
+    .flat()
+    .slice(1)
   for (let at = 0; at < 100; at++) q('add', ...add)
   assert.equal(q('add', 'other', 'order', 'b'), String(TEST_START_MS * 1_000 + 100_000))
   const { data, jobs, token } = claim()

@@ -86,7 +86,11 @@ export class JobQueue {
 
   /** The earliest time at which a claim has work to do: 0 if a job is ready, null if never. */
   nextMs(): number | null {
-    if (this.first(Section.ready) !== null) return 0
+    return this.first(Section.ready) === null ? this.nextDueMs() : 0
+  }
+
+  /** The earliest end of a delay or a lease, or tick of a schedule. */
+  nextDueMs(): number | null {
     const times = [Section.delayed, Section.leased, Section.tick].flatMap((section) => {
       const entry = this.first(section)
       return entry === null ? [] : [readU64(entry, 1)]
@@ -169,7 +173,8 @@ export class JobQueue {
   /** Loads the pages that `add` needs for deduplication keys and order keys. */
   prefetchKeys(jobs: readonly NewJob[]): void {
     mapTogether(this.transaction, jobs, ({ dedupeKey, orderKey }) => {
-      if (orderKey !== undefined) this.index.request([named(Section.order, orderKey), `${named(Section.blocked, orderKey)}\xff`])
+      if (orderKey !== undefined)
+        this.index.request([named(Section.order, orderKey), `${named(Section.blocked, orderKey)}\xff`])
       const duplicate = dedupeKey === undefined ? null : this.index.find(named(Section.dedupe, dedupeKey))
       if (duplicate !== null) this.payloads.request([u64Bytes(this.#jobOf(duplicate).id)])
     })
