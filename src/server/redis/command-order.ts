@@ -41,6 +41,10 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
   /** When a group first refused the command because its slots had moved. */
   firstRefusedMs: number | null = null
   #isLoggedRead = false
+  /** The original request of a read that is logged only to share a WAL sync. */
+  plainRequest: DataRequest | null = null
+  /** The command failed, and no group executed it. */
+  isRejected = false
   /** The command's position in the connection's order. */
   readonly serial: number
   /** For a write that spans groups: the groups that executed it, each with its slots. Null: none can have executed it. */
@@ -49,7 +53,7 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
   units = 0
   script: FlowCommand['script'] = null
   readonly #order: CommandOrder
-  readonly #respond: (reply: Reply) => void
+  readonly respond: (reply: Reply) => void
 
   constructor(
     request: DataRequest,
@@ -63,7 +67,7 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
     this.serial = serial
     this.forecast = order.flow.forecastOf(request)
     this.#order = order
-    this.#respond = respond
+    this.respond = respond
   }
 
   get readLane(): number {
@@ -79,6 +83,16 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
     this.#isLoggedRead = true
   }
 
+  /** Reverts `moveToLog`. */
+  moveFromLog(): void {
+    assert(!this.isOpen && this.plainRequest !== null)
+    this.request = this.plainRequest
+    this.plainRequest = null
+    this.isWrite = false
+    this.isRejected = false
+    this.#isLoggedRead = false
+  }
+
   dispatched(group: GroupId, route: number): void {
     this.#order.reads.dispatched(this, group, route)
   }
@@ -90,8 +104,11 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
 
   fail(failure: OperationFailure): void {
     this.#order.flow.failed()
+    this.isRejected = failure.kind !== 'unknown' && this.doneBy === null
+    if (this.plainRequest !== null && failure.kind === 'storage') this.#order.logRefused(this, failure)
     // To its client, a logged read has no effect that could be unknown.
-    if (this.#isLoggedRead && failure.kind === 'unknown') this.end(this.#order.refusal({ kind: 'noLeader' }))
+    else if (this.#isLoggedRead && failure.kind === 'unknown')
+      this.end(this.#order.refusal({ kind: 'noLeader' }))
     else this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
   }
 
@@ -108,7 +125,7 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand, O
   /** Sends the final reply to the client. */
   end(reply: Reply): void {
     this.#order.close(this)
-    this.#respond(reply)
+    this.respond(reply)
     if (!this.isWrite) this.#order.reads.advance()
     this.#order.release()
   }
@@ -139,6 +156,10 @@ export class CommandOrder {
   readonly #held = new Queue<OrderedCommand>()
   /** The serials of the atomic commits that have not started. */
   readonly #commits = new Queue<number>()
+  /** The reads that the log refused. They wait for the outcome of the writes in flight. */
+  readonly #refusedReads: { readonly read: OrderedCommand; readonly failure: OperationFailure }[] = []
+  /** The highest serial of a write that may have been executed. */
+  #lastWritten = 0
   #lastSerial = 0
   #openWrites = 0
   #openReads = 0
@@ -171,7 +192,9 @@ export class CommandOrder {
 
   /** No command is in flight or held. */
   get isIdle(): boolean {
-    return this.#openWrites === 0 && this.#openReads === 0 && this.#held.length === 0
+    return (
+      this.#openWrites === 0 && this.#openReads === 0 && this.#held.length + this.#refusedReads.length === 0
+    )
   }
 
   answered(command: OrderedCommand, reply: Reply): void {
@@ -187,6 +210,8 @@ export class CommandOrder {
     command.isOpen = false
     if (this.#moved.isBusy) this.#moved.answered(command)
     if (this.#alone === command) this.#alone = null
+    if (command.isWrite && !command.isRejected)
+      this.#lastWritten = Math.max(this.#lastWritten, command.serial)
     if (command.isWrite) this.#openWrites -= 1
     else this.#openReads -= 1
     assert(this.#openWrites >= 0 && this.#openReads >= 0, 'a command was answered twice')
@@ -209,9 +234,29 @@ export class CommandOrder {
     this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
+  /** A replica whose log accepts no entries, for example on a full disk, still serves the read. */
+  logRefused(read: OrderedCommand, failure: OperationFailure): void {
+    this.#refusedReads.push({ read, failure })
+    this.close(read)
+    this.release()
+  }
+
   /** Starts the commands that need not wait any longer. Also call it when the client has read replies. */
   release(): void {
+    if (this.#refusedReads.length > 0 && this.#openWrites === 0) this.#repeatRefusedReads()
     if (this.#held.length > 0 && !this.#isReleasing) this.#releaseHeld()
+  }
+
+  /** A read that a later write has overtaken fails instead, because it would see that write. */
+  #repeatRefusedReads(): void {
+    const refused = this.#refusedReads
+      .splice(0)
+      .toSorted((left, right) => left.read.serial - right.read.serial)
+    const overtaken = refused.filter(({ read }) => read.serial < this.#lastWritten)
+    const reads = refused.slice(overtaken.length).map(({ read }) => read)
+    for (const read of reads) read.moveFromLog()
+    this.#held.prepend(reads)
+    for (const { read, failure } of overtaken) read.respond(this.refusal(failure))
   }
 
   #accept(read: OrderedCommand, reply: Reply): void {
@@ -238,6 +283,7 @@ export class CommandOrder {
     // A command sent to a slot's new owner must not overtake one that is in flight to the old owner.
     const configuration = this.#configuration()
     if (this.#moved.isBusy || this.#alone !== null || this.reads.hasDiscarded) return true
+    if (this.#refusedReads.length > 0) return true
     if (configuration !== this.#sentBy) {
       if (this.#openWrites + this.#openReads > 0) return true
       this.#sentBy = configuration
@@ -265,7 +311,10 @@ export class CommandOrder {
     this.#isReleasing = true
     try {
       for (let next = this.#held.first; next !== undefined; next = this.#held.first) {
-        if (this.#delaysCommit(next)) next.moveToLog()
+        if (this.#delaysCommit(next)) {
+          next.plainRequest = next.request
+          next.moveToLog()
+        }
         if (this.#mustWait(next)) break
         this.#held.shift()
         this.#start(next)

@@ -4,7 +4,6 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Catalog, soleGroup } from '../../cluster/catalog.ts'
@@ -41,6 +40,7 @@ import { PopGate } from './blocking/pop-gate.ts'
 import { closingOnCeleryOutage } from './celery-outage.ts'
 import type { FlowSources } from './command-flow.ts'
 import { CommandOrder, type OrderedCommand } from './command-order.ts'
+import { failureReply } from './failure-reply.ts'
 import { flushDatabase } from './flush-database.ts'
 import { GatheredReplies } from './gathered-replies.ts'
 import { ANYWHERE, type Destination, MovedCommands } from './moved-commands.ts'
@@ -410,7 +410,7 @@ export class RedisService {
 
   #toErrorReply(failure: StorageError): ErrorReply {
     this.#options.onError(failure)
-    return error(redisErrorLine(failure))
+    return failureReply(failure)
   }
 
   /** Holds commands until the node serves, so that a client of a starting node sees only a delay. */

@@ -12,6 +12,7 @@ import { slotOf } from '../../../kv/slot.ts'
 import { slotsOfCommand } from '../../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../../kv/slots/out-of-scope.ts'
 import type { ParsedCommand, ReservedPosition } from '../../../redis/data-request.ts'
+import { failureOfReply } from '../../redis/failure-reply.ts'
 import { CROSS_SLOT } from '../../redis/request-route.ts'
 import type { ShardRouter } from './shard-router.ts'
 
@@ -31,7 +32,7 @@ export type Commit = {
 
 export type CommitOutcome =
   | Exclude<AtomicOutcome, { readonly kind: 'fenced' }>
-  /** The commit exceeds a limit of transactions, or has a position and failed as a Redis command would. */
+  /** The commit exceeds a limit of transactions, was overtaken in its session, or reached a node that is loading. */
   | ErrorReply
   /** No single group owns all the slots. The commit was not applied, and never will be. */
   | { readonly kind: 'split' }
@@ -87,6 +88,8 @@ async function sendAt(
     atomic,
     ...(session === null ? {} : { tag: session }),
   })
+  const failure = failureOfReply(reply)
+  if (failure !== undefined) throw failure
   if (reply === CROSS_SLOT) return { kind: 'split', command }
   if (isOutOfScope(reply)) throw storageError('slotMoving')
   return { kind: 'reply', reply }
