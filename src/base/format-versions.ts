@@ -18,7 +18,7 @@
  *      Atomic commits, and the placement of collections by hash tag.
  *      One index per path of a JSON field; key lookups in shards that are not loaded.
  *      The log archive, for which every node retains and serves its log.
- *   5  Ordered sessions.
+ *   5  Ordered sessions, job queues, catalog format 2, one-slot scans in the log and the guard `reportsReservation`.
  *      One catalog record per collection, and more than 4,096 collections.
  *      Job queues.
  */

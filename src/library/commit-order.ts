@@ -1,11 +1,8 @@
 /**
- * Orders the commits that the node does not order among the key calls of one `Database`: those that delete by a filter, and
- * all commits during an upgrade from release 0.4. A node may plan such a commit again, so a later key call could overtake it. Each
- * kind of call therefore waits until the earlier calls of the other kind have ended. Consecutive commits of this kind run
- * concurrently, so that they share WAL syncs.
+ * Orders commits among the key calls of one `Database` during an upgrade from release 0.4, whose nodes do not. Each kind of call
+ * then waits until the earlier calls of the other kind have ended. Consecutive commits run concurrently, as in that release.
  */
 import { HoldfastError } from '../api/holdfast-error.ts'
-import type { RowChange } from '../api/operations/atomic-operations.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
 type Kind = 'keys' | 'commit'
@@ -27,11 +24,7 @@ export function orderCommits(transport: Transport): Transport {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const kind = KINDS.get(operation)
     if (kind === undefined) return send(operation, ...args)
-    if (
-      kind === 'commit' &&
-      transport.isOrderEnforced !== false &&
-      !hasFilter(args[2] as readonly RowChange[])
-    )
+    if (kind === 'commit' && transport.isOrderEnforced !== false)
       return order.run('keys', () => send(operation, ...args, true))
     // The arguments cannot change while the call waits: key calls have only strings, and the builder copies a commit.
     return order.run(kind, () => send(operation, ...args))
@@ -62,10 +55,6 @@ export function orderCommits(transport: Transport): Transport {
       return order.started()?.then(() => transport.close()) ?? transport.close()
     },
   }
-}
-
-function hasFilter(changes: readonly RowChange[]): boolean {
-  return changes.some(([, , rows]) => !Array.isArray(rows))
 }
 
 class CommitOrder {

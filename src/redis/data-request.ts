@@ -42,16 +42,17 @@ export type DataRequest = ParsedCommand | ParsedTransaction
 export type ReservedPosition = {
   /** Resolves when all earlier requests are submitted. */
   readonly reached: Promise<void>
-  /** Whether no later position has been reserved. */
-  isLast(): boolean
+  /** Resolves when the holders of all earlier positions have ended. */
+  readonly earlierEnded: Promise<void>
   /** Submits an authorized request. Call it between `reached` and `release`. */
   execute(request: DataRequest): Promise<Reply>
   release(): void
 }
 
-/** Reserves the next position until `use` releases it or ends. */
+/** Reserves the next position until `use` releases it or ends. `bytes` is the size of the request, for backpressure. */
 export type ReservePosition = <Result>(
   use: (position: ReservedPosition) => Promise<Result>,
+  bytes?: number,
 ) => Promise<Result>
 
 export function rowBytesOf({ atomic }: ParsedTransaction): number {

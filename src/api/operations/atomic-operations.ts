@@ -22,6 +22,7 @@ import { parseCommand, resolveCommand } from './key-operations.ts'
 import { selectionOf } from './read-options.ts'
 import { readRevision } from './read-revision.ts'
 import { rowSource } from './row-encoding.ts'
+import { sizeOf } from './value-size.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
 export type RowChange =
@@ -65,12 +66,21 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       const placed = inDatabase(request, keys.database) as ParsedTransaction
       const { collections } = context
       const rows = changes.map((change) => requestOf(collections, change))
+      const hasFilter = changes.some(([, , selection]) => !Array.isArray(selection))
+      const bytes = sizeOf([given, changes])
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
-        const commit = { checks: placed.watches, commands: placed.commands, rows, tag: requestId, position }
-        return collections.commit(commit, [given, changes])
+        const commit = {
+          checks: placed.watches,
+          commands: placed.commands,
+          rows,
+          hasFilter,
+          tag: requestId,
+          position,
+        }
+        return collections.commit(commit, bytes)
       }
       // Nothing before this line may await, or a later command would take the position.
-      return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send) : send()
+      return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send, bytes) : send()
     },
   }
 }

@@ -90,12 +90,15 @@ export class CollectionCaller {
     return this.run('DescribeCollection', name, describedCollection)
   }
 
-  commit(request: CommitRequest, input: unknown): Promise<CommitResult> {
-    const execute = (): Promise<CommitResult> => this.#service.commit(request, this.#context)
-    // Bypass the window: later commits could fill it while they wait for this one.
-    if (request.position !== undefined) return execute()
-    const readsRows = request.rows.some(({ method }) => READS_ROWS.has(method))
-    return this.#admit(sizeOf(input), readsRows ? () => retryWhileLoading(execute) : execute)
+  commit(request: CommitRequest, bytes: number): Promise<CommitResult> {
+    const { position, hasFilter = false } = request
+    // A closed connection must not cancel the commit: the writes behind it would still execute, and overtake its retry.
+    const context = position === undefined ? this.#context : { ...this.#context, signal: undefined }
+    const execute = (): Promise<CommitResult> => this.#service.commit(request, context)
+    const run = hasFilter ? () => retryWhileLoading(execute) : execute
+    if (position === undefined) return this.#admit(bytes, run)
+    // Bypass the window: later commits could fill it while they wait for this one. A filter must see the rows of earlier commits.
+    return hasFilter ? position.earlierEnded.then(run) : run()
   }
 
   targetOf(method: string, name: unknown): OfCollection {

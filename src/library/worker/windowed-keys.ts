@@ -8,7 +8,7 @@ export function windowedKeys(session: KeySession): KeySession {
   const { reserve } = session
   return {
     ...session,
-    reserve: reserve && ((use) => admit(0, () => reserve(use))),
+    reserve: reserve && ((use, bytes = 0) => admit(bytes, () => reserve(use))),
     execute: (request) => admit(bytesOf(request), () => session.execute(request)),
   }
 }

@@ -11,7 +11,7 @@ export class PositionGate {
   readonly #next: Pick<PopGate, 'add' | 'isIdle'>
   /** Each entry proceeds and returns true, or returns false while it is a reserved position. */
   readonly #held = new Queue<() => boolean>()
-  #reservations = 0
+  #allEnded = Promise.resolve()
 
   constructor(next: Pick<PopGate, 'add' | 'isIdle'>) {
     this.#next = next
@@ -29,7 +29,9 @@ export class PositionGate {
   /** Reserves the next position until `use` releases it or ends. */
   async reserve<Result>(use: (position: ReservedPosition) => Promise<Result>): Promise<Result> {
     const reached = Promise.withResolvers<void>()
-    const number = ++this.#reservations
+    const ended = Promise.withResolvers<void>()
+    const earlierEnded = this.#allEnded
+    this.#allEnded = ended.promise
     let isReleased = false
     const proceed = (): boolean => {
       reached.resolve()
@@ -44,12 +46,13 @@ export class PositionGate {
     try {
       return await use({
         reached: reached.promise,
-        isLast: () => number === this.#reservations,
+        earlierEnded,
         execute: (request) => new Promise((resolve) => this.#next.add(request, resolve)),
         release,
       })
     } finally {
       release()
+      ended.resolve(earlierEnded)
     }
   }
 

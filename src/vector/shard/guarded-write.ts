@@ -21,6 +21,8 @@ import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { CHECKED_BYTES_MAX, keysOfBatches, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
 
+export const RESERVATION_REPORT_VERSION = 5
+
 export type WriteGuards = {
   /** The field id of the primary key. */
   readonly keyField: number
@@ -30,6 +32,8 @@ export type WriteGuards = {
   readonly reserve?: { readonly owner: number; readonly leaseMs: number }
   /** Set once the gateway has waited long enough: the write proceeds even if another writer has reserved its keys. */
   readonly ignoresReservation?: boolean
+  /** The reply states whether the write bypassed a reservation. Requires `RESERVATION_REPORT_VERSION`. */
+  readonly reportsReservation?: boolean
   /** `result` is stored with the receipt, and returned to retries. */
   readonly request?: RequestTag & { readonly result: number }
   /** A duplicate of `request` counts as a conflict, and leaves its receipt unchanged. Requires cluster version 4. */
@@ -44,6 +48,7 @@ export type GuardedOutcome =
   | { readonly kind: 'dropped' }
 
 const Reply = { applied: 'a', duplicate: 'd', conflict: 'c', reserved: 'r' } as const
+const APPLIED_REPLY_BYTES = 17
 
 /**
  * `append` stores the record batches and returns their encoded time. A write without batches only leaves a
@@ -66,8 +71,9 @@ export function guardedWrite(
   const earlier = receipt?.result ?? null
   if (earlier !== null && guards.mustBeNew === true) return Reply.conflict
   const isAppending = earlier === null && batches.length > 0
+  const isReserved = isAppending && foreign !== null && mustWait(foreign, guards, batches)
   if (isAppending) {
-    if (foreign !== null && mustWait(foreign, guards, batches)) return Reply.reserved
+    if (isReserved && guards.ignoresReservation !== true) return Reply.reserved
     const hasConflict = detectConflict(records, head, guards, batches, isOwn)
     if (hasConflict === undefined) return undefined
     if (hasConflict) return Reply.conflict
@@ -76,11 +82,11 @@ export function guardedWrite(
   const result = earlier ?? guards.request?.result ?? 0
   receipt?.save(result)
   const time = isAppending ? append(batches) : u64Bytes(head.time)
-  return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result))
+  const report = isReserved && guards.reportsReservation === true ? Reply.reserved : ''
+  return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report
 }
 
 function mustWait(reservation: KeyReservation, guards: WriteGuards, batches: readonly ByteString[]): boolean {
-  if (guards.ignoresReservation === true) return false
   // A shard holds one reservation at a time, so a write that may need its own must wait.
   if (guards.reserve !== undefined) return true
   // A write that is too large to check must wait: whatever its keys, it would fail the reservation owner's conflict check.
@@ -114,6 +120,10 @@ function detectConflict(
 
 export function isAccepted(reply: ByteString): boolean {
   return reply.startsWith(Reply.applied) || reply.startsWith(Reply.duplicate)
+}
+
+export function bypassedReservation(reply: ByteString): boolean {
+  return reply[APPLIED_REPLY_BYTES] === Reply.reserved
 }
 
 export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {

@@ -33,6 +33,8 @@ export type ShardPlan = (number: number) => Promise<RowChange & { readonly readS
 
 /** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
 export class CollectionWriter {
+  /** The shards on which this gateway's latest atomic commit bypassed a reservation. */
+  readonly contendedShards: Set<ByteString> = new Set()
   readonly #sources: ShardWriterSources
   readonly #shards: ShardWriter
 

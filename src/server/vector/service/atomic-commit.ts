@@ -17,7 +17,11 @@ import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
 import type { Schema } from '../../../vector/schema.ts'
-import { parseGuardedOutcome } from '../../../vector/shard/guarded-write.ts'
+import {
+  bypassedReservation,
+  parseGuardedOutcome,
+  RESERVATION_REPORT_VERSION,
+} from '../../../vector/shard/guarded-write.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../collections/commit-router.ts'
 import { bytesOfCommand } from '../collections/shard-router.ts'
 import {
@@ -38,7 +42,11 @@ export type RowRequest = OfCollection &
     | { readonly method: 'Delete'; readonly filter: (schema: Schema) => Filter }
   )
 
-export type CommitRequest = Omit<Commit, 'shards'> & { readonly rows: readonly RowRequest[] }
+export type CommitRequest = Omit<Commit, 'shards'> & {
+  readonly rows: readonly RowRequest[]
+  /** A delete is given as a filter instead of IDs. */
+  readonly hasFilter?: boolean
+}
 export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused' | 'split' }>
 
 /**
@@ -46,6 +54,8 @@ export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused
  * the collection.
  */
 export const ROW_CHANGES_MAX = 1_024
+
+const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
@@ -59,11 +69,9 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
     for (let nowMs = startedMs; nowMs - startedMs < CONFLICT_TIMEOUT_MS; nowMs = clock.monotonicMs()) {
       const writes = await planShards(call, rows)
       await position?.reached
-      const isPipelined = mayPipeline(position, writes)
-      const ignoresReservation = isPipelined || nowMs - startedMs >= LEASE_MS_MAX
-      const shards = writes.map((write) =>
-        guardedStep(write, ignoresReservation ? { ignoresReservation } : {}),
-      )
+      const isPipelined = mayPipeline(call, request, writes)
+      const guards = nowMs - startedMs >= LEASE_MS_MAX ? { ignoresReservation: true } : {}
+      const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : guards))
       // Do not send an empty commit: the group would interpret it as a fence.
       if (checks.length + commands.length + shards.length === 0)
         return { kind: 'committed', shardReplies: [], replies: [] }
@@ -71,6 +79,7 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
       const sent = sendCommit(call.router, { checks, commands, shards, tag, position })
       if (isPipelined) position?.release()
       const outcome = await sent
+      if (outcome.kind === 'committed') trackContention(call, writes, outcome.shardReplies)
       if (outcome.kind === 'error' && mayApplyLater) throw new Error(outcome.text)
       if (outcome.kind !== 'shardRefused') {
         mayApplyLater = false
@@ -94,11 +103,29 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
 
 /**
  * Whether later commands may follow the commit into the log before its outcome is known. It must then never be planned again, so
- * it ignores row reservations. The last commit of a burst honours them, so that a stream of commits does not starve an update.
+ * it bypasses row reservations. After a shard reports that, its next commit honours them, so that no update starves.
  */
-function mayPipeline(position: Commit['position'], writes: readonly ShardWrite[]): boolean {
-  if (position === undefined || (writes.length > 0 && position.isLast())) return false
-  return writes.every(({ guards }) => guards.unchangedSince === undefined)
+function mayPipeline(
+  { writer, clusterVersion }: Call,
+  { position, hasFilter }: CommitRequest,
+  writes: readonly ShardWrite[],
+): boolean {
+  if (position === undefined || hasFilter === true) return false
+  if (writes.length > 0 && clusterVersion() < RESERVATION_REPORT_VERSION) return false
+  return writes.every(
+    ({ shard, guards }) => guards.unchangedSince === undefined && !writer.contendedShards.has(shard),
+  )
+}
+
+function trackContention(
+  { writer }: Call,
+  writes: readonly ShardWrite[],
+  replies: readonly ByteString[],
+): void {
+  for (const [at, { shard }] of writes.entries()) {
+    if (bypassedReservation(replies[at] ?? '')) writer.contendedShards.add(shard)
+    else writer.contendedShards.delete(shard)
+  }
 }
 
 function validate({ clusterVersion }: Call, { checks, commands, rows }: CommitRequest): void {

@@ -1,0 +1,89 @@
+/** Commits in the call order of a handle: with filters, beside row updates, and on a full disk. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createExecutor } from '../../../src/api/operations/executor.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const ROWS = { dimension: 2, schema: { version: 'integer' } } as const
+
+test('the filter of a commit sees the rows of all earlier commits, also after a lost reply', () =>
+  runConnected({ seed: 'filters', nodes: 3 }, async ({ connect, loseNextReply }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', ROWS)
+    const write = (version: number) => {
+      const commit = db.atomic().upsertRows(rows, [{ id: version, vector: [1, 1], version }])
+      if (version % 3 > 0) commit.deleteRows(rows, { filter: 'version >= 0' })
+      return commit.command('APPEND', 'versions', version).commit()
+    }
+    await write(0)
+    await Promise.all([1, 2, 3, 4].map(write))
+    assert.deepEqual(await rows.query({ limit: 9, fields: ['id'] }), [{ id: 4 }])
+    loseNextReply()
+    await Promise.all([5, 6, 7, 8, 9, 10].map(write))
+    assert.deepEqual(await rows.query({ limit: 9, fields: ['id'] }), [{ id: 10 }])
+    assert.equal(await db.keys.get('versions'), '012345678910')
+  }))
+
+test('a stream of commits to a row does not starve an update of that row', () =>
+  runConnected(
+    {
+      seed: 'starvation',
+      nodes: 3,
+      diskLatencyMs: (_random, operation) => (operation === 'datasync' ? 60 : 0.1),
+    },
+    async ({ connect, wait }) => {
+      const db = await connect()
+      const rows = await db.collections.create('rows', ROWS)
+      const commits: Promise<unknown>[] = []
+      let update: Promise<unknown> | undefined
+      let version = 0
+      for (const state = { isUpdated: false }; !state.isUpdated; await wait(20)) {
+        assert(++version < 200, 'the update is still waiting')
+        commits.push(
+          db
+            .atomic()
+            .upsertRows(rows, [{ id: 1, vector: [1, 1], version }])
+            .commit(),
+          db.atomic().set('version', version).commit(),
+        )
+        if (version === 10)
+          update = rows.update([1], { vector: [2, 2] }).finally(() => (state.isUpdated = true))
+      }
+      await Promise.all(commits)
+      assert.deepEqual([await update, (await rows.get([1]))[0]?.version], [1, version])
+    },
+  ))
+
+test('while the WAL refuses writes, reads between commits succeed, and the commits fail with a hint', () =>
+  runConnected({ seed: 'full disk', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    await db.keys.set('k', 'v')
+    const revision = await db.keys.revision('k')
+    cluster.nodes[0]?.disk.setCapacity(0)
+    await assert.rejects(db.keys.set('large', 'x'.repeat(4_000_000)))
+    await wait(100)
+    const node = cluster.nodes[0]?.running as RunningNode
+    const execute = createExecutor({
+      node,
+      toStoreUrl: String,
+      principal: node.access.system,
+      origin: { protocol: 'redis', address: '' },
+      keys: node.openKeySession(),
+    })
+    const options = { database: '', requestId: null, signal: undefined }
+    const embedded = () => [
+      execute('commit', [[], [['set', 'k', 'new']], [], true], options),
+      execute('command', [['get', 'k']], options),
+      execute('revision', ['k'], options),
+    ]
+    const remote = () => [db.atomic().set('k', 'new').commit(), db.keys.get('k'), db.keys.revision('k')]
+    for (const calls of [embedded, remote]) {
+      const results = await Promise.all(
+        [...calls(), ...calls()].map((call) =>
+          call.catch(({ hint }: { hint?: string }) => /space/.test(hint ?? '')),
+        ),
+      )
+      assert.deepEqual(results, [true, 'v', revision, true, 'v', revision], calls.name)
+    }
+  }))
