@@ -16,7 +16,7 @@ import { decodeReply, encodeArgument, encodeCommand } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
 import { checkText, encodeJob } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
-import { plainRows, toPlainData } from './row-inputs.ts'
+import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
 import type { Transport } from './transport.ts'
 
 type Named = string | { readonly name: string }
@@ -59,7 +59,8 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   upsertRows(collection: Named, rows: readonly object[]): this {
-    this.#changes.push(['Upsert', nameOf(collection), plainRows(rows, declaredFields(collection), copyOf)])
+    const fields = declaredFields(collection)
+    this.#changes.push(['Upsert', nameOf(collection), plainRows(rows, fields, copyOf), requiredNames(fields)])
     return this
   }
 

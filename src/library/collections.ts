@@ -5,7 +5,7 @@ import { parseSchema, type SchemaField } from '../api/field-types.ts'
 import { type FlatHits, toHits } from '../api/flat-hits.ts'
 import type { Page } from '../api/operations/row-pages.ts'
 import { createRowDecoder } from './row-decoder.ts'
-import { plainRows, toPlainData, trim } from './row-inputs.ts'
+import { plainRows, requiredNames, toPlainData, trim } from './row-inputs.ts'
 import type { Transport } from './transport.ts'
 
 const schemas = new WeakMap<object, readonly SchemaField[]>()
@@ -40,6 +40,7 @@ export function createCollections(thread: Transport): Collections {
 
 function createCollection(thread: Transport, name: string, fields: readonly SchemaField[]): Collection {
   const decode = fields.length === 0 ? null : createRowDecoder(name, fields)
+  const required = requiredNames(fields)
   const rows = async (read: Promise<Row[]>, options: QueryOptions): Promise<Row[]> => {
     const found = await read
     if (decode !== null) for (const row of found) decode(row, options.fields)
@@ -52,11 +53,11 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
   }
   return {
     name,
-    insert: async (rows) => thread.call('write', name, 'Insert', plainRows(rows, fields)),
-    upsert: async (rows) => thread.call('write', name, 'Upsert', plainRows(rows, fields)),
+    insert: async (rows) => thread.call('write', name, 'Insert', plainRows(rows, fields), required),
+    upsert: async (rows) => thread.call('write', name, 'Upsert', plainRows(rows, fields), required),
     async update(rows, changes) {
       if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
-      return thread.call('update', name, plain(rows), plainRows([changes], fields)[0] as Row)
+      return thread.call('update', name, plain(rows), plainRows([changes], fields)[0] as Row, required)
     },
     get: async (ids, options = {}) => rows(thread.call('get', name, plain(ids), options), options),
     query: async (options) => rows(thread.call('query', name, plain(options)), options),

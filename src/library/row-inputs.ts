@@ -24,6 +24,11 @@ export function plainRows(rows: readonly object[], fields: readonly SchemaField[
   })
 }
 
+/** The node checks these fields, because only it knows which columns have defaults. */
+export function requiredNames(fields: readonly SchemaField[]): string[] {
+  return fields.filter(({ isOptional }) => !isOptional).map(({ name }) => name)
+}
+
 /** Whether a read would accept the value. The node checks nulls and the limits of the column. */
 function readsBack({ type, decode }: SchemaField, value: unknown): boolean {
   if (value === undefined || value === null || type === DataType.json) return true

@@ -26,7 +26,7 @@ import { sizeOf } from './value-size.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
 export type RowChange =
-  | readonly [method: 'Upsert', collection: string, rows: readonly Row[]]
+  | readonly [method: 'Upsert', collection: string, rows: readonly Row[], required?: readonly string[]]
   | readonly [method: 'Delete', collection: string, rows: readonly Id[] | Filter]
 
 export type AtomicOperations = {
@@ -98,7 +98,7 @@ function watchOf(check: Check): WatchedKey {
 }
 
 function requestOf(caller: CollectionCaller, change: RowChange): RowRequest {
-  const [method, name, rows] = Array.isArray(change) ? (change as RowChange) : []
+  const [method, name, rows, required] = Array.isArray(change) ? (change as RowChange) : []
   if (method === 'Delete')
     return {
       method,
@@ -107,5 +107,9 @@ function requestOf(caller: CollectionCaller, change: RowChange): RowRequest {
     }
   if (method !== 'Upsert' || !Array.isArray(rows) || !rows.every(isPlainObject))
     throw invalidArgument('upsertRows() takes a collection and an array of objects')
-  return { method, rows: rows.length === 0 ? null : rowSource(rows), ...caller.targetOf(method, name) }
+  return {
+    method,
+    rows: rows.length === 0 ? null : rowSource(rows, required),
+    ...caller.targetOf(method, name),
+  }
 }

@@ -23,9 +23,16 @@ import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'
 
-/** Omits the columns that have no value, unless a partial write sets them to null. */
-export function rowSource(rows: readonly Row[]): RowSource {
+/**
+ * Omits the columns that have no value, unless a partial write sets them to null. `required` names the fields that the caller's
+ * typed handle cannot read without a value.
+ */
+export function rowSource(rows: readonly Row[], required: readonly string[] = []): RowSource {
+  if (!Array.isArray(required) || !required.every((name) => typeof name === 'string'))
+    throw invalidArgument('the required fields must be an array of names')
   return (schema, rules) => {
+    for (const name of new Set(required))
+      if (mayBeEmpty(schema, name)) requireValues(rows, name, rules.isPartial === true)
     const extras = extraFields(schema, rows)
     const isAbsent = (value: unknown): boolean => value === undefined || (value === null && !rules.isPartial)
     const given = new Map<number, (Scalar | null)[]>()
@@ -43,6 +50,23 @@ export function rowSource(rows: readonly Row[]): RowSource {
     }
     return rowsFromValues(schema, given, rows.length, rules)
   }
+}
+
+/** Whether the collection itself would store a row without a value in this field. */
+function mayBeEmpty(schema: Schema, name: string): boolean {
+  const field = schema.fields.find((each) => each.name === name)
+  return field === undefined || (field.isNullable && field.defaultValue === null)
+}
+
+function requireValues(rows: readonly Row[], name: string, isPartial: boolean): void {
+  const at = rows.findIndex((row) => {
+    const value = Object.hasOwn(row, name) ? row[name] : undefined
+    return value === null || (value === undefined && !isPartial)
+  })
+  if (at >= 0)
+    throw invalidArgument(
+      `field '${name}' of row ${at} must have a value, because schema declares it as required`,
+    )
 }
 
 /** The values of each row that belong in the dynamic field. */

@@ -34,8 +34,18 @@ import { type Cursor, type Page, readPage } from './row-pages.ts'
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy }
 
 export type RowOperations = {
-  write(name: string, method: 'Insert' | 'Upsert', rows: readonly Row[]): Promise<Id[]>
-  update(name: string, rows: readonly Id[] | Filter, changes: Row): Promise<number>
+  write(
+    name: string,
+    method: 'Insert' | 'Upsert',
+    rows: readonly Row[],
+    required?: readonly string[],
+  ): Promise<Id[]>
+  update(
+    name: string,
+    rows: readonly Id[] | Filter,
+    changes: Row,
+    required?: readonly string[],
+  ): Promise<number>
   get(name: string, ids: readonly Id[], options?: QueryOptions): Promise<Row[]>
   query(name: string, options: OrderedQuery): Promise<Row[]>
   scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
@@ -77,8 +87,8 @@ export function rowOperations(caller: CollectionCaller): RowOperations {
       const [row] = await query(name, { fields: ['count(*)'], ...options })
       return row?.['count(*)'] as number
     },
-    write: (name, method, rows) => write(caller, name, method, rows),
-    update: (name, rows, changes) => update(caller, name, rows, changes),
+    write: (name, method, rows, required) => write(caller, name, method, rows, required),
+    update: (name, rows, changes, required) => update(caller, name, rows, changes, required),
     async delete(name, rows) {
       const remove: Action<Collection, unknown> = (call, collection) =>
         deleteRows(call, collection, selectionOf('delete()', collection.schema, rows))
@@ -87,13 +97,23 @@ export function rowOperations(caller: CollectionCaller): RowOperations {
   }
 }
 
-function write(caller: CollectionCaller, name: string, method: string, rows: readonly Row[]): Promise<Id[]> {
+function write(
+  caller: CollectionCaller,
+  name: string,
+  method: string,
+  rows: readonly Row[],
+  required?: readonly string[],
+): Promise<Id[]> {
   if (method !== 'Insert' && method !== 'Upsert') throw invalidArgument('a write is an Insert or an Upsert')
   if (!Array.isArray(rows) || !rows.every(isPlainObject))
     throw invalidArgument('rows must be an array of objects')
   if (rows.length === 0) return caller.describe(name).then(() => [])
   const action: Action<Collection, Id[]> = async (call, collection) => {
-    const { keys } = await (method === 'Insert' ? insertRows : upsertRows)(call, collection, rowSource(rows))
+    const { keys } = await (method === 'Insert' ? insertRows : upsertRows)(
+      call,
+      collection,
+      rowSource(rows, required),
+    )
     return storedValues(primaryKeyOf(collection.schema), keys) as Id[]
   }
   return caller.write(method, name, action, rows)
@@ -104,6 +124,7 @@ function update(
   name: string,
   rows: readonly Id[] | Filter,
   changes: Row,
+  required?: readonly string[],
 ): Promise<number> {
   if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
   const action: Action<Collection, number> = (call, collection) => {
@@ -114,7 +135,7 @@ function update(
       call,
       collection,
       selectionOf('update()', collection.schema, rows),
-      rowSource([changes]),
+      rowSource([changes], required),
     )
   }
   return caller.write('UpdateRows', name, action, [rows, changes])

@@ -145,6 +145,25 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     })
   },
 
+  async 'a typed handle requires its fields on a collection that does not'(db) {
+    await db.collections.create('lax_dynamic', { dimension: 2 })
+    await db.collections.create('lax_nullable', { dimension: 2, schema: { n: 'integer?' } })
+    for (const name of ['lax_dynamic', 'lax_nullable']) {
+      const typed = db.collections.get(name, { dimension: 2, schema: { n: 'integer' } })
+      await typed.insert([{ id: 1, vector: [1, 2], n: 7 }])
+      const incomplete = [{ id: 1, vector: [1, 2] }] as never
+      for (const write of [
+        () => typed.insert(incomplete),
+        () => typed.upsert(incomplete),
+        () => typed.update([1], { n: null } as never),
+        () => db.atomic().upsertRows(typed, incomplete).commit(),
+      ])
+        await assert.rejects(write, { code: 'parameterInvalid', message: /'n' of row 0 must have a value/ })
+      await typed.update([1], { vector: [3, 4] })
+      assert.deepEqual(await typed.get([1]), [{ id: 1, vector: [3, 4], n: 7 }])
+    }
+  },
+
   async 'update() changes some fields, never inserts, and is a compare-and-set'({ collections }) {
     const books = await collections.create('updated_books', BOOKS)
     await books.insert([{ ...book('a', 1), price: 5, tags: ['x'] }, book('b', 2)])
