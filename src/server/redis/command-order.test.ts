@@ -76,6 +76,20 @@ class Harness {
   }
 }
 
+/** A failed command replies with the kind of its failure. */
+function orderWith(submit: (command: OrderedCommand) => void): CommandOrder {
+  return new CommandOrder({
+    readLane: 1,
+    submit,
+    refusal: ({ kind }) => kind,
+    clock: createSimClock(createScheduler()),
+    isCrowded: () => false,
+    isBacklogged: () => false,
+    moved: new MovedCommands({ clock: createSimClock(createScheduler()), submit, giveUp: () => {} }),
+    configuration: () => 1,
+  })
+}
+
 const MOVED = error('TRYAGAIN slots of this command are moving to another group: group 2')
 
 test('commands of the same kind run concurrently', () => {
@@ -115,16 +129,7 @@ test('thousands of held commands that are refused at once do not exhaust the sta
     if (nameOf(command.request) === 'slow') waiting.push(command)
     else command.fail({ kind: 'overloaded' })
   }
-  const order = new CommandOrder({
-    readLane: 1,
-    submit,
-    refusal: ({ kind }) => kind,
-    clock: createSimClock(createScheduler()),
-    isCrowded: () => false,
-    isBacklogged: () => false,
-    moved: new MovedCommands({ clock: createSimClock(createScheduler()), submit, giveUp: () => {} }),
-    configuration: () => 1,
-  })
+  const order = orderWith(submit)
   const add = (name: string, isWrite: boolean): void =>
     order.add({ kind: 'command', info: {}, args: [name] } as unknown as ParsedCommand, isWrite, (reply) =>
       answers.push(reply),
@@ -258,4 +263,29 @@ test('after 64 distinct quick scripts, unknown scripts are pipelined too', () =>
   for (let length = 1; length <= 70; length++) harness.sendScript('a'.repeat(length))
   for (let length = 1; length <= 64; length++) harness.answer('a'.repeat(length))
   assert.equal(harness.started.length, 70)
+})
+
+test('a read that the log refuses is repeated as a plain read, unless a later write was applied', () => {
+  const started: OrderedCommand[] = []
+  const reads: Reply[] = []
+  const order = orderWith((command) => void started.push(command))
+  const atomic = { slot: 0, shards: [], reusesTag: false }
+  const commit = (): void =>
+    order.add({ kind: 'transaction', watches: [], commands: [], atomic }, true, () => {})
+  commit()
+  for (const key of ['overtaken', 'repeated']) {
+    order.add(internalCommand(['get', key]), false, (reply) => reads.push(reply))
+    commit()
+  }
+  assert.equal(started.length, 5)
+  for (const [at, command] of started.splice(0).entries()) {
+    if (at === 2) command.reply(null)
+    else command.fail({ kind: 'storage', error: new Error('disk full') })
+  }
+  assert.deepEqual(
+    started.map(({ serial, isWrite }) => [serial, isWrite]),
+    [[4, false]],
+  )
+  started[0]?.reply('value')
+  assert.deepEqual([reads, order.isIdle], [['storage', 'value'], true])
 })
