@@ -20,3 +20,15 @@ for (const [release, library] of [
     await runSuite(t, () => library.connect(`holdfast://127.0.0.1:${node.ports.redis}`))
   })
 }
+
+test('a node of the previous release refuses queues with clusterVersionTooLow', async (t) => {
+  const [node] = (await createNodes(t, RELEASE_0_4, 1)) as [UpgradeNode]
+  await node.start('previous')
+  await using db = await current.connect(`holdfast://127.0.0.1:${node.ports.redis}`)
+  const [queue, refused] = [db.queues.get('q'), { code: 'clusterVersionTooLow' }]
+  await assert.rejects(queue.add(1), refused)
+  await assert.rejects(db.atomic().set('k', 1).enqueue(queue, 1).commit(), refused)
+  await assert.rejects(new Promise((_, onError) => queue.work(() => {}, { onError })), refused)
+  await assert.rejects(db.keys.command('holdfast.qtypo'), { code: 'ERR' })
+  assert.equal(await db.keys.command('DBSIZE'), 0)
+})
