@@ -23,11 +23,13 @@ export class BlockingPops implements LibraryWorkload {
     world.onKey(KEY)
     this.#producer = new Application(world, 'pop-producer')
     // Fast consumers keep the list empty, and slow ones leave a backlog.
-    const pauseMsMax = PUSH_PAUSE_MS_MAX * CONSUMERS * this.#producer.random.pick([0.3, 2])
+    const pauseMsMax = PUSH_PAUSE_MS_MAX * CONSUMERS * this.#producer.random.pick([0.3, 2, 2])
+    // A pop with a timeout may end with an unknown outcome, which excuses a lost element, so most seeds have none.
+    const timeouts = this.#producer.random.pick([[0], [0], [0, 0.05, 2]])
     const consume = async (consumer: Application): Promise<void> => {
       const { name, clock, random } = consumer
       await Promise.all([
-        consumer.repeat(pauseMsMax, (db) => this.#pop(db, random.pick([0, 0, 0.05, 2]), world)),
+        consumer.repeat(pauseMsMax, (db) => this.#pop(db, random.pick(timeouts), world)),
         consumer.repeat(0, ({ keys }) => {
           void keys.set(`{pops}${name}`, 'alive').catch(failureOf)
           return sleep(clock, random.next() * HEARTBEAT_MS_MAX)

@@ -2,19 +2,23 @@
  * Real queue workers, which are killed, closed, or paused past their leases. Each job commits a counter, a row and a list element
  * with `complete(job)`, and every worker declares the same cron schedule when it starts (checkers/job-oracle.ts).
  */
+
 import type { Database } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import type { Job } from '../../src/api/queue-types.ts'
 import { sleep } from '../../src/env/clock.ts'
 import { loadCron } from '../../src/library/queues/cron.ts'
 import { type Completion, JobOracle } from '../checkers/job-oracle.ts'
+import { MilvusClient } from '../cluster/milvus-client.ts'
+import { CollectionAdmin } from '../workloads/collection-admin.ts'
+import { createTaggedRequest } from '../workloads/document-messages.ts'
 import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
 
 const TAG = 'jobs'
 const QUEUE = `{${TAG}}queue`
 const CRON_QUEUE = `{${TAG}}cron`
 const COMPLETIONS = `{${TAG}}completions`
-const COLLECTION = 'job_rows'
+const CREATE_TIMEOUT_MS = 4_000
 const WORKERS = 3
 const HANDLER_MS_MAX = 150
 const ADD_PAUSE_MS_MAX = 100
@@ -37,6 +41,9 @@ export class JobWorkers implements LibraryWorkload {
   readonly #workers: Application[] = []
   readonly #closing: Promise<void>[] = []
   readonly #done: Promise<unknown>
+  /** The token of each commit, by the serial number of its row. */
+  readonly #tokens: number[] = []
+  #collection = ''
   #started = 0
 
   constructor(world: LibraryWorld) {
@@ -60,23 +67,42 @@ export class JobWorkers implements LibraryWorkload {
     const counters = (await producer.retry(() => keys.transaction(gets))).map(Number)
     const rows = await producer.retry(() =>
       collections
-        .get<{ id: number; token: number }>(COLLECTION)
+        .get<{ id: number; serial: number }>(this.#collection)
         .query({ filter: 'id >= 0', limit: gets.length + 1 }),
     )
-    this.#oracle.check({ completions, counters, rows: rows.map(({ id, token }) => [id, token]) })
+    this.#oracle.check({
+      completions,
+      counters,
+      rows: rows.map(({ id, serial }) => [id, this.#tokens[serial] as number]),
+    })
     await producer.close()
     return completions.length
   }
 
   async #run(): Promise<void> {
     const producer = this.#producer
-    const { collections } = await producer.db
-    await producer.retry(() => collections.create(COLLECTION, { dimension: 2, metric: 'L2', hashTag: TAG }))
+    this.#collection = await this.#createCollection()
     while (this.#workers.length < WORKERS) this.#startWorker()
     await Promise.all([
       producer.repeat(ADD_PAUSE_MS_MAX, (db) => this.#add(db)),
       producer.repeat(FAULT_PAUSE_MS_MAX, () => this.#replaceWorker()),
     ])
+  }
+
+  /** Uses the schema that checkers/collection-rows.ts expects of every collection. */
+  async #createCollection(): Promise<string> {
+    const { clock, random } = this.#producer
+    const milvus = new MilvusClient(clock, random, CREATE_TIMEOUT_MS)
+    const admin = new CollectionAdmin(
+      { clock, milvus, nodes: this.#world.cluster.nodes, onShard: () => {} },
+      TAG,
+      random,
+    )
+    const shape = { shardCount: 1, isKeyed: false, isAutoId: false }
+    for (; ; await sleep(clock, POLL_MS)) {
+      const created = await admin.create(shape, (name) => createTaggedRequest(name, shape, TAG))
+      if (created !== null) return created.name
+    }
   }
 
   async #add(db: Database): Promise<void> {
@@ -147,7 +173,7 @@ export class JobWorkers implements LibraryWorkload {
       .atomic()
       .command('incr', counterOf(id))
       .command('rpush', COMPLETIONS, JSON.stringify([id, token]))
-      .upsertRows(COLLECTION, [{ id, token, vector: [1, id] }])
+      .upsertRows(this.#collection, [{ id, serial: this.#tokens.push(token) - 1, place: [1, id] }])
       .complete(job)
       .commit()
   }

@@ -14,6 +14,7 @@ import { LIBRARY_VERIFY_MS, LibraryClients, type LibraryCounts } from './library
 
 const QUIET_MS_MAX = 700
 const SHORT_FAULT_MS_MAX = 1_500
+const RESET_PAUSE_MS_MAX = 100
 const OUTAGES_MS = [10_500, 12_000, 17_000]
 const RESTART_MS = 30_000
 /** The time from a node's stop to the exit of its process, in which its last packets arrive. */
@@ -74,6 +75,7 @@ const FAULTS: readonly Fault[] = [
   (run, forMs) => freeze(run, [run.random.pick(run.cluster.nodes)], 2 * forMs),
   stopGracefully,
   moveSlots,
+  resetPeers,
 ]
 
 /** The leader of a random group, or any node if there is none. */
@@ -115,6 +117,18 @@ async function freeze({ cluster }: Run, nodes: readonly SimNode[], forMs: number
   for (const { clock } of nodes) clock?.freeze()
   await cluster.run(forMs)
   for (const { clock } of nodes) clock?.thaw()
+}
+
+/** Stalls and resets peer connections, so that gateways retry the commands in flight. */
+async function resetPeers({ cluster, random }: Run, forMs: number): Promise<void> {
+  const { network, scheduler, nodes } = cluster
+  for (const endMs = scheduler.nowMs + forMs; scheduler.nowMs < endMs; ) {
+    const [from, to] = random.shuffle(nodes.map(({ host }) => host)) as [string, string]
+    network.block(from, to)
+    await cluster.run(random.next() * RESET_PAUSE_MS_MAX)
+    network.reset(from, to)
+    network.unblock(from, to)
+  }
 }
 
 async function stopGracefully(run: Run): Promise<void> {

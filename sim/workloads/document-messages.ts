@@ -25,8 +25,12 @@ export function documentKey(document: number): string {
 const DOCUMENT_KEYS = Array.from({ length: DOCUMENTS }, (_, document) => documentKey(document))
 export const WORKLOAD_KEYS: readonly string[] = [...DOCUMENT_KEYS, JOBS_KEY]
 
-export function createTaggedRequest(name: string, shape: CollectionShape): object {
-  return { ...createRequest(name, shape), properties: [{ key: 'hash_tag', value: DOCUMENT_TAG }] }
+export function createTaggedRequest(
+  name: string,
+  shape: CollectionShape,
+  tag: string = DOCUMENT_TAG,
+): object {
+  return { ...createRequest(name, shape), properties: [{ key: 'hash_tag', value: tag }] }
 }
 
 export function commandsOnly(...commands: readonly (readonly string[])[]): CommitRequest {
