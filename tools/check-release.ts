@@ -40,9 +40,8 @@ function sourceChecks(): Check[] {
 }
 
 function tarballChecks(): Check[] {
-  // The build's output precedes the JSON.
   const output = run('npm', 'pack', '--dry-run', '--json', '--loglevel=error')
-  const [{ files }] = JSON.parse(output.slice(output.search(/^\[$/m))) as [{ files: { path: string }[] }]
+  const [{ files }] = JSON.parse(output) as [{ files: { path: string }[] }]
   const paths = files.map(({ path }) => path)
   const entryPoints = read('package.json').match(/(?<=")(\.\/)?dist\/[^" ]+(?=")/g) ?? []
   const required = new Set([...entryPoints.map(normalize), 'LICENSE', 'NOTICE', 'README.md', 'SECURITY.md'])
