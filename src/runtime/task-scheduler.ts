@@ -2,18 +2,26 @@
  * Shares the view worker between long tasks and incoming messages. A task starts at once, so a short one never waits for a long
  * one. If it outlasts its time slice, it continues in later iterations of the event loop.
  */
-import { finish, type Task } from '../vector/task.ts'
+import { Queue } from '../base/queue.ts'
+import type { Task } from '../vector/task.ts'
 
 const SLICE_MS = 1
 /** The longest time that a stream of messages can keep suspended tasks from running. */
 const STARVATION_MS = 3
-/** Only this many of the oldest tasks take turns, which bounds the memory of their intermediate results. */
+/** A task counts as long after this many slices. One is too few: a garbage collection or preemption can use it up. */
+const SHORT_SLICES_MAX = 8
+/** Only this many of the oldest long tasks take turns, which bounds the memory of their intermediate results. */
 const RUNNING_MAX = 8
 
+type Suspended = { readonly task: Task<void>; slices: number }
+
 export class TaskScheduler {
-  readonly #suspended: Task<void>[] = []
+  /** Round-robin order. */
+  readonly #runnable = new Queue<Suspended>()
+  /** Long tasks beyond `RUNNING_MAX`, oldest first. */
+  readonly #waiting = new Queue<Suspended>()
   readonly #afterSlice: () => void
-  #turn = 0
+  #longCount = 0
   #resumedMs = 0
   #isScheduled = false
 
@@ -22,37 +30,45 @@ export class TaskScheduler {
   }
 
   get suspendedCount(): number {
-    return this.#suspended.length
+    return this.#runnable.length + this.#waiting.length
   }
 
   /** The task must handle its own errors. */
   start(task: Task<void>): void {
     if (runSlice(task)) return
-    if (this.#suspended.push(task) === 1) this.#resumedMs = performance.now()
+    if (this.suspendedCount === 0) this.#resumedMs = performance.now()
+    this.#runnable.push({ task, slices: 1 })
     this.#schedule()
   }
 
   /** Call after handling a message, because a port delivers many in one iteration of the event loop. */
   resumeIfStarved(): void {
-    if (this.#suspended.length > 0 && performance.now() - this.#resumedMs >= STARVATION_MS) this.#resume()
+    if (this.suspendedCount > 0 && performance.now() - this.#resumedMs >= STARVATION_MS) this.#resume()
   }
 
   finishAll(): void {
-    for (const task of this.#suspended.splice(0)) finish(task)
+    while (this.suspendedCount > 0) this.#resume()
   }
 
   #resume(): void {
-    if (this.#turn >= Math.min(RUNNING_MAX, this.#suspended.length)) this.#turn = 0
-    const task = this.#suspended[this.#turn]
-    if (task === undefined) return
-    if (runSlice(task)) this.#suspended.splice(this.#turn, 1)
-    else this.#turn += 1
+    const next = this.#runnable.shift()
+    if (next === undefined) return
+    if (!runSlice(next.task)) {
+      next.slices += 1
+      const mustWait = next.slices === SHORT_SLICES_MAX && ++this.#longCount > RUNNING_MAX
+      if (mustWait) this.#waiting.push(next)
+      else this.#runnable.push(next)
+    } else if (next.slices >= SHORT_SLICES_MAX) {
+      this.#longCount -= 1
+      const admitted = this.#waiting.shift()
+      if (admitted !== undefined) this.#runnable.push(admitted)
+    }
     this.#resumedMs = performance.now()
     this.#afterSlice()
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#suspended.length === 0) return
+    if (this.#isScheduled || this.suspendedCount === 0) return
     this.#isScheduled = true
     setImmediate(() => {
       this.#isScheduled = false
