@@ -124,6 +124,15 @@ export function isBelow(keys: IndexKeys, entry: number, bound: string): boolean 
   return length < bound.length
 }
 
+/** Whether the entry of a JSON path has a number beyond the safe integers. */
+export function isRoundedNumber(keys: IndexKeys, entry: number): boolean {
+  const isWithin = (max: number): boolean =>
+    numberRange(-max, max, tagged(JsonTag.number)).some(
+      ({ low, high }) => !isBelow(keys, entry, low) && isBelow(keys, entry, high),
+    )
+  return isWithin(Infinity) && !isWithin(Number.MAX_SAFE_INTEGER)
+}
+
 function textRange({ operator, text }: Of<'textOrder'>, prefix: string): KeyRange {
   const key = prefix + charactersOf(text)
   return {

@@ -1,7 +1,9 @@
 /** Visits the rows of a shard in the order of a scalar index, by merging the sorted runs of all segments. */
 import { hasBit } from '../bitmap.ts'
-import type { KeyRange } from '../scalar-index/key-ranges.ts'
+import { isRoundedNumber, type KeyRange } from '../scalar-index/key-ranges.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'
+import { bisect, gallop } from '../scalar-index/sort-entries.ts'
+import { type IndexLookup, lookupOf } from './index-lookup.ts'
 import { placeOf } from './row-places.ts'
 import type { SegmentSnapshot } from './segment.ts'
 
@@ -37,21 +39,38 @@ export class IndexCursor {
     this.#direction = isDescending ? -1 : 1
   }
 
-  /** The positions of up to `count` further live rows. `isTiedOnly`: only rows with the same key as the last one. */
-  take(count: number, isTiedOnly: boolean): Uint32Array {
+  /** The positions of up to `count` further live rows. */
+  take(count: number): Uint32Array {
     const places: number[] = []
     while (places.length < count) {
       const run = this.#firstRun()
       if (run === null) break
       const { keys } = run.part
       const entry = run.entries[run.at] as number
-      if (isTiedOnly && this.#lastPart?.keys.compare(this.#lastEntry, keys, entry) !== 0) break
       places.push(placeOf(run.segment, keys.rowOf(entry)))
       this.#lastPart = run.part
       this.#lastEntry = entry
       if (!this.#advance(run)) this.#runs = this.#runs.filter((other) => other !== run)
     }
     return new Uint32Array(places)
+  }
+
+  /** The unvisited entries with the same key as the last row. Each span is in row order. */
+  ties(): IndexLookup {
+    const spans = this.#runs.flatMap(({ segment, part, entries, at }) => {
+      const isTied = (entry: number): boolean =>
+        this.#lastPart?.keys.compare(this.#lastEntry, part.keys, entry) === 0
+      if (!isTied(entries[at] as number)) return []
+      const from = this.#direction > 0 ? at : bisect(entries, 0, at, (entry) => !isTied(entry))
+      const to = this.#direction > 0 ? gallop(entries, at, isTied) : at + 1
+      return { segment, part, entries: entries.subarray(from, to) }
+    })
+    return lookupOf(spans, [])
+  }
+
+  /** For the index of a JSON path: whether the last row's key can stand for several integers. */
+  get isKeyRounded(): boolean {
+    return this.#lastPart !== null && isRoundedNumber(this.#lastPart.keys, this.#lastEntry)
   }
 
   #firstRun(): Run | null {

@@ -4,6 +4,7 @@
  */
 import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'
+import { bisect } from '../scalar-index/sort-entries.ts'
 import type { Task } from '../task.ts'
 import type { AccessPath } from './access-paths.ts'
 import { partsOf } from './row-places.ts'
@@ -59,7 +60,7 @@ export function* lookUp(
   )
 }
 
-function lookupOf(spans: readonly Span[], indexNames: readonly string[]): IndexLookup {
+export function lookupOf(spans: readonly Span[], indexNames: readonly string[]): IndexLookup {
   return { spans, count: spans.reduce((sum, { entries }) => sum + entries.length, 0), indexNames }
 }
 
@@ -69,6 +70,16 @@ export function lookupIn({ spans, indexNames }: IndexLookup, number: number): In
     spans.filter(({ segment }) => segment === number),
     indexNames,
   )
+}
+
+/** Each span of the lookup must be in row order. */
+export function hasRow({ spans }: IndexLookup, number: number, row: number): boolean {
+  return spans.some(({ segment, part, entries }) => {
+    if (segment !== number) return false
+    const rowOf = (entry: number): number => part?.keys.rowOf(entry) ?? entry
+    const entry = entries[bisect(entries, 0, entries.length, (other) => rowOf(other) < row)]
+    return entry !== undefined && rowOf(entry) === row
+  })
 }
 
 /** The live rows of a lookup in one segment, ascending and distinct. */

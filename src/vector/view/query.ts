@@ -14,7 +14,7 @@ import type { Task } from '../task.ts'
 import { rangesOn } from './access-paths.ts'
 import type { Choice } from './choice.ts'
 import { IndexCursor } from './index-cursor.ts'
-import type { IndexLookup } from './index-lookup.ts'
+import { hasRow, type IndexLookup, liveRowsOf, lookupIn } from './index-lookup.ts'
 import { lowestKeys } from './key-order.ts'
 import { bytesPerRow, checkResultSize } from './result-size.ts'
 import { firstRows, type OrderKey, rowComparator, withKeyOrder } from './row-order.ts'
@@ -31,16 +31,30 @@ export type QueryRequest = Choice & {
 
 /** The share of the rows that a walk may visit before it gives way to a scan, which costs less per row. */
 const WALKED_SHARE_MAX = 1 / 32
+/** The rows that a walk may visit to avoid sorting a set of ties, as a share of those ties. */
+const TIE_WALK_SHARE_MAX = 1 / 4
+
+type Walk = {
+  readonly index: ScalarIndex
+  /** `index` serves the first key. */
+  readonly order: readonly OrderKey[]
+  /** The number of rows that the walk may visit to reach the limit. */
+  readonly budget: number
+  /** The number of rows that the caller examines if the walk is abandoned. */
+  readonly fallbackRows: number
+  /** The ties in each earlier ordering field. The walk keeps only rows that are in all of them. */
+  readonly within: readonly IndexLookup[]
+}
 
 export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
   const order = withKeyOrder(request.orderBy ?? [], read.keyField.id)
-  const leading = order[0] as OrderKey
-  const index = read.indexOn({ field: leading.field, path: compilePath(leading.path) })
+  const index = leadingIndex(read, order)
   const lookup = yield* read.selectiveLookup()
   const budget = index === null ? 0 : walkBudget(read, index, lookup, request.limit)
   if (index !== null && budget > 0) {
-    const walked = new TopRows(read, request, order)
-    if (yield* walk(read, index, leading, walked, budget)) return walked.finish()
+    const fallbackRows = lookup?.count ?? read.rowCount
+    const walked = yield* walk(read, request, { index, order, budget, fallbackRows, within: [] })
+    if (walked !== null) return walked.finish()
   }
   const top = new TopRows(read, request, order)
   for (const [number, snapshot] of read.snapshots.entries()) {
@@ -56,6 +70,10 @@ export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
     }
   }
   return top.finish()
+}
+
+function leadingIndex(read: ShardRead, [key]: readonly OrderKey[]): ScalarIndex | null {
+  return key === undefined ? null : read.indexOn({ field: key.field, path: compilePath(key.path) })
 }
 
 function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
@@ -86,34 +104,74 @@ function cachedMatches({ choice: { filter }, segments }: ShardRead): number {
   }, 0)
 }
 
-/** Offers rows in index order until no later row can be in the result. False if that exceeds the budget. */
-function* walk(
-  read: ShardRead,
-  index: ScalarIndex,
-  key: OrderKey,
-  top: TopRows,
-  budget: number,
-): Task<boolean> {
+/** Collects rows in index order until no later row can be in the result. Null if the walk is abandoned. */
+function* walk(read: ShardRead, request: QueryRequest, plan: Walk): Task<TopRows | null> {
+  const { index, order, budget, within } = plan
   const { path, snapshots, trace } = read
   const parts = yield* index.partsFor(snapshots)
-  if (parts === null) return false
+  if (parts === null) return null
+  const key = order[0] as OrderKey
   const ranges = rangesOn(path, index)
   const isMatched = read.choice.filter === null || (ranges !== null && path?.isExact === true)
   const cursor = new IndexCursor(parts, snapshots, inWalkOrder(ranges, index, key), key.isDescending)
+  const top = new TopRows(read, request, order)
+  const offer = (segment: number, rows: Uint32Array): void => {
+    const kept = within.reduce((rest, ties) => rest.filter((row) => hasRow(ties, segment, row)), rows)
+    top.offer(segment, read.select(segment, kept, isMatched))
+  }
   let visited = 0
-  while (visited <= budget) {
-    const places = cursor.take(
-      Math.min(BLOCK_ROWS, Math.max(top.missing, visited >>> 1, 1)),
-      top.missing === 0,
-    )
+  while (top.missing > 0 && visited <= budget) {
+    if (visited > 0) yield
+    const places = cursor.take(Math.min(BLOCK_ROWS, Math.max(top.missing, visited >>> 1)))
     if (places.length === 0) break
     visited += places.length
-    for (const { segment, rows } of partsOf(places)) top.offer(segment, read.select(segment, rows, isMatched))
-    yield
+    for (const { segment, rows } of partsOf(places)) offer(segment, rows)
   }
   trace.rowsExamined += visited + cursor.skipped
-  if (visited <= budget) trace.indexes.push(index.name)
-  return visited <= budget
+  if (top.missing > 0 && visited > budget) return null
+  const ties = cursor.ties()
+  if (ties.count > 0) {
+    const areEqual = index.keyType !== 'json' || !cursor.isKeyRounded
+    const firstTies = areEqual ? yield* walkTies(read, request, plan, ties) : null
+    if (firstTies !== null) top.merge(firstTies)
+    else if (ties.count > plan.fallbackRows) return null
+    else yield* visitAll(read, ties, offer)
+  }
+  trace.indexes.push(index.name)
+  return top
+}
+
+/** Finds the first of `ties` through the index of the next ordering field. Null if sorting them all costs less. */
+function* walkTies(
+  read: ShardRead,
+  request: QueryRequest,
+  outer: Walk,
+  ties: IndexLookup,
+): Task<TopRows | null> {
+  const fallbackRows = Math.min(ties.count, outer.fallbackRows)
+  const budget = fallbackRows * TIE_WALK_SHARE_MAX
+  if ((request.limit * read.rowCount) / fallbackRows >= budget) return null
+  const order = outer.order.slice(1)
+  const index = leadingIndex(read, order)
+  return (
+    index &&
+    (yield* walk(read, request, { index, order, budget, fallbackRows, within: [...outer.within, ties] }))
+  )
+}
+
+function* visitAll(
+  read: ShardRead,
+  lookup: IndexLookup,
+  visit: (segment: number, rows: Uint32Array) => void,
+): Task<void> {
+  read.trace.rowsExamined += lookup.count
+  for (const [number, snapshot] of read.snapshots.entries()) {
+    const rows = liveRowsOf(lookupIn(lookup, number), snapshot)
+    for (let from = 0; from < rows.length; from += BLOCK_ROWS) {
+      if (from > 0) yield
+      visit(number, rows.subarray(from, from + BLOCK_ROWS))
+    }
+  }
 }
 
 function inWalkOrder(
@@ -147,6 +205,10 @@ class TopRows {
     for (const row of rows) this.#places.push(placeOf(segment, row))
     if (this.#places.length >= Math.max(BLOCK_ROWS, 8 * this.#request.limit))
       this.#places = [...this.#first()]
+  }
+
+  merge(other: TopRows): void {
+    this.#places = this.#places.concat(other.#places)
   }
 
   finish(): Rows {

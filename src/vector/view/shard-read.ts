@@ -80,11 +80,9 @@ export class ShardRead {
   }
 
   /** The smallest lookup that contains all matches. Null if there is none that costs less than a scan. */
-  *selectiveLookup(): Task<IndexLookup | null> {
+  *selectiveLookup(shareMax: number = SELECTIVE_SHARE_MAX): Task<IndexLookup | null> {
     const lookup = this.path && (yield* lookUp(this.path, this.snapshots, this.keyField.name))
-    return lookup !== null && lookup.count <= Math.max(FEW_ROWS, this.rowCount * SELECTIVE_SHARE_MAX)
-      ? lookup
-      : null
+    return lookup !== null && lookup.count <= Math.max(FEW_ROWS, this.rowCount * shareMax) ? lookup : null
   }
 
   /** The chosen rows of a segment, ascending. Reads only the rows of the lookup. */
@@ -143,7 +141,11 @@ export class ShardRead {
   }
 
   *count(): Task<number> {
-    const lookup = yield* this.selectiveLookup()
+    const { path } = this
+    // Counting an index entry costs less than comparing a string or parsing JSON, however many rows match.
+    const isScanCostlier =
+      path?.kind === 'values' && path.isExact && ['texts', 'json'].includes(path.index.keyType)
+    const lookup = yield* this.selectiveLookup(isScanCostlier ? 1 : SELECTIVE_SHARE_MAX)
     let total = 0
     for (const [number, snapshot] of this.snapshots.entries()) {
       if (lookup !== null) total += (yield* this.listRows(lookup, number)).length

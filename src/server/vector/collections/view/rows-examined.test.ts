@@ -127,6 +127,52 @@ for (const rowCount of [2_000, 20_000])
       })
   })
 
+test('an order with many ties continues on the index of the next ordering field', () => {
+  const byText = { field: TEXT.id, path: [], isDescending: false, isNullFirst: false }
+  const byAbsentKey = { field: 106, path: ['absent'], isDescending: true, isNullFirst: true }
+  const shard = load(20_000, ['created', 'text', 'meta["absent"]'])
+  for (const [orderBy, ids] of [
+    [[byText], ['k00000', 'k00007', 'k00014']],
+    [[{ ...byText, isDescending: true }], ['k00006', 'k00013', 'k00020']],
+    [
+      [byText, ...NEWEST],
+      ['k19999', 'k19992', 'k19985'],
+    ],
+    [
+      [byAbsentKey, byText],
+      ['k00000', 'k00007', 'k00014'],
+    ],
+  ] as const) {
+    const reply = shard.ask({ ...query('', 3), orderBy, explain: true })
+    assert(reply.kind === 'rows' && reply.plan !== undefined)
+    assert.deepEqual(tableOf(reply.rows)[KEY.id], ids)
+    assert(reply.plan.rowsExamined < 100, `${reply.plan.rowsExamined} rows examined`)
+  }
+})
+
+test('JSON integers that round to the same index key are not ties', () => {
+  const meta = makeField(106, 'meta', DataType.json)
+  for (const sign of [1n, -1n]) {
+    const shard = new HostedShard(definitionOf({ fields: [KEY, meta] }, ['meta["n"]']))
+    const rows = Array.from({ length: 200 }, (_, row) => ({
+      id: `k${row}`,
+      meta: `{"n":${sign * (2n ** 53n + BigInt(row === 77))}}`,
+    }))
+    shard.apply({ kind: 'rows', partition: 1, rows: rowsOf([KEY, meta], rows) }, 1)
+    const orderBy = [{ field: meta.id, path: ['n'], isDescending: sign > 0n, isNullFirst: false }]
+    const reply = shard.ask({ ...query('', 1), orderBy })
+    assert(reply.kind === 'rows')
+    assert.deepEqual(tableOf(reply.rows)[KEY.id], ['k77'])
+  }
+})
+
+test('a count of a common string reads only its index entries', () => {
+  const count = { kind: 'count', choice: where('meta["source"] like "s1%"') } as const
+  const shard = load(2_000)
+  assert.deepEqual(shard.ask(count), { kind: 'count', count: 1_110 })
+  assert.equal(planOf(shard, count).rowsExamined, 1_110)
+})
+
 test('the deleted versions of a replaced document do not accumulate in its index', () => {
   const shard = load(5_000)
   for (let version = 0; version < 200; version++) {
