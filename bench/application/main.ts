@@ -184,8 +184,7 @@ try {
     for (const store of await startStores(size, 128 + Math.ceil(size / 25))) {
       console.error(`${store.name}: creating ${size} collections`)
       await callEach(store.client.createTenant, DOCUMENT_ROWS, 0, size)
-      // PostgreSQL plans a prepared statement five times before it caches the plan.
-      for (let pass = 0; pass < Math.max(6, WARM_UP_CALLS / size); pass++)
+      for (let pass = 0; pass < Math.max(2, WARM_UP_CALLS / size); pass++)
         await callEach(store.client.searchTenant, HITS, 0, size)
       tenants.push(store)
     }

@@ -50,6 +50,8 @@ const PREWARM = "SELECT pg_prewarm(oid) FROM pg_class WHERE relname ~ '^(chunks|
 export async function postgresClient(url: string, callers: number): Promise<StoreClient> {
   const clients = Array.from({ length: callers }, () => new pg.Client(url))
   await Promise.all(clients.map((client) => client.connect()))
+  // Otherwise PostgreSQL plans the key range again for each call.
+  await Promise.all(clients.map((client) => client.query('SET plan_cache_mode = force_generic_plan')))
   const first = clients[0] as Client
   await first.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
   const names = new Map<string, string>()

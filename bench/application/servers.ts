@@ -47,6 +47,8 @@ export async function postgresServer(buffersMib: number): Promise<MeasuredServer
     shared_buffers: `${buffersMib}MB`,
     maintenance_work_mem: '512MB',
     max_connections: '150',
+    // With the default of 1,000, a backend keeps reopening the files of the tenants' tables.
+    max_files_per_process: '16384',
   }
   const { address, pid, stop } = await startPostgres(temporaryDirectory(), settings)
   return processTree(`postgres://bench@${address}/postgres`, pid, stop)
