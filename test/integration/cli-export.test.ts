@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { DataType } from '@zilliz/milvus2-sdk-node'
 import { type Table, tableFromIPC } from 'apache-arrow'
 import type { ExportManifest } from '../../src/cli/export/manifest.ts'
+import { open } from '../../src/index.ts'
 import { runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 import { connectMilvus, startMilvusNode, succeeded } from './milvus-client.ts'
 
@@ -75,4 +76,31 @@ test('a collection is exported completely, and its files are readable without Ho
 
   const again = await runHoldfast(t, words, { environment })
   assert.match(again.err, /is not empty/)
+})
+
+test("an export and an import keep the library's indexes", async (t) => {
+  const directory = await temporaryDirectory(t)
+  const [dataDir, to] = [join(directory, 'data'), join(directory, 'export')]
+  const db = await open({ dataDir, listen: { redis: 0, milvus: 0, http: 0 }, onLog: () => {} })
+  try {
+    const indexes = ['tenant', 'meta["source"]', '$meta["a-b"]']
+    const notes = await db.collections.create('notes', { dimension: 2, indexes })
+    await notes.insert([{ id: 1, vector: [1, 0], tenant: 'a' }])
+    const exported = await runHoldfast(t, [
+      'export',
+      'collection',
+      'notes',
+      '--to',
+      to,
+      '--data-dir',
+      dataDir,
+    ])
+    assert.equal(exported.code, 0, exported.err)
+    await db.collections.drop('notes')
+    const imported = await runHoldfast(t, ['import', to, '--collection', 'notes', '--data-dir', dataDir])
+    assert.equal(imported.code, 0, imported.err)
+    assert.deepEqual(await notes.listIndexes(), indexes, imported.err)
+  } finally {
+    await db.close()
+  }
 })

@@ -46,10 +46,16 @@ function indexTarget(
   const field = fieldNamed(schema, name)
   if (field !== null) return { field, parameters }
   const dynamic = dynamicFieldOf(schema)
-  if (dynamic !== null && readParameters(pairsOf(parameters)).text('json_cast_type') !== null) {
-    const hasPath = jsonPathOf(parameters).length > 0
-    return { field: dynamic, parameters: hasPath ? parameters : { ...parameters, json_path: name } }
-  }
+  const [root] = jsonPathOf(parameters)
+  // The library's indexes have a path and no cast type, and an import recreates them from their description.
+  if (
+    dynamic !== null &&
+    (root === name || readParameters(pairsOf(parameters)).text('json_cast_type') !== null)
+  )
+    return {
+      field: dynamic,
+      parameters: root === undefined ? { ...parameters, json_path: name } : parameters,
+    }
   const hint = dynamic === null ? '' : '; an index on a dynamic key needs json_cast_type'
   throw new MilvusError(
     'requestInvalid',
