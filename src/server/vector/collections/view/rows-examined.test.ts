@@ -116,7 +116,7 @@ for (const rowCount of [2_000, 20_000])
       await t.test(`paging through ${filter} is linear`, () => {
         let [found, examined] = [0, 0]
         for (let after: unknown = ''; after !== undefined; ) {
-          const reply = shard.ask({ ...query(`(${filter}) and id > "${after}"`), explain: true })
+          const reply = shard.ask({ ...query(`(${filter}) and id > "${after as string}"`), explain: true })
           assert(reply.kind === 'rows' && reply.plan !== undefined)
           found += reply.rows.count
           examined += reply.plan.rowsExamined
