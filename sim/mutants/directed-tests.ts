@@ -64,6 +64,22 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/server/moves/moving-slots.test.ts',
     title: 'a client that increments a counter during moves',
   },
+  'library-drain-drops-reply': {
+    file: 'src/redis/redis-connection.test.ts',
+    title: 'is not quiescent while a reply awaits its flush',
+  },
+  'library-overtaken-write-applied': {
+    file: 'sim/regressions/cluster/call-order.test.ts',
+    title: 'that timed out is not applied after a later write',
+  },
+  'library-read-overtakes-retried-read': {
+    file: 'src/server/redis/command-order.test.ts',
+    title: 'a read that was answered early is repeated',
+  },
+  'library-recorded-pop-abandoned': {
+    file: 'sim/regressions/cluster/call-order.test.ts',
+    title: 'a pop that commits after an outage',
+  },
   'log-failure-taken-for-a-refusal': {
     file: 'src/replica/group-host.test.ts',
     title: 'a sole replica with a failed WAL fails writes at once, serves reads and recovers',

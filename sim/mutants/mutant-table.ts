@@ -10,6 +10,7 @@
  *   splits, merges  a read before the split served after it (tikv#1682)
  *   hibernation     an idle group that loses its leader and does not notice (tikv#14547)
  */
+
 import { ACCESS_MUTANTS } from './access.ts'
 import { ATOMIC_MUTANTS } from './atomic.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
@@ -19,6 +20,7 @@ import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
 import { HOST_MUTANTS } from './hosts.ts'
 import { KV_MUTANTS } from './kv.ts'
+import { LIBRARY_MUTANTS } from './library.ts'
 import { MOVE_MUTANTS } from './moves.ts'
 import type { Mutant } from './mutant.ts'
 import { ELECTION_MUTANTS } from './raft-election.ts'
@@ -55,4 +57,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOST_MUTANTS,
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
+  ...LIBRARY_MUTANTS,
 ]

@@ -1,0 +1,67 @@
+/** Bugs in call order, blocking pops and job queues, which the `connect()` workloads must find. */
+import { type Edit, edit, type Mutant } from './mutant.ts'
+
+function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
+  return { name: `library-${name}`, source, edits, extra: 'library' }
+}
+
+export const LIBRARY_MUTANTS: readonly Mutant[] = [
+  bug(
+    'overtaken-write-applied',
+    'a resent write is refused once a later write of its handle has been applied',
+    edit('src/kv/session.ts', 'if (isOvertaken) return', 'if (false) return'),
+  ),
+  bug(
+    'recorded-pop-abandoned',
+    'a pop with an unknown outcome is resent even if a later write has succeeded',
+    edit(
+      'src/library/remote/key-pipeline.ts',
+      'entry.id === null || !this.#options.isOrderEnforced()',
+      'true',
+    ),
+  ),
+  bug(
+    'blocking-pop-expires',
+    'a blocking command without a timeout outlasts the deadline',
+    edit('src/library/blocking-commands.ts', 'transport.attempt === undefined', 'true'),
+  ),
+  bug(
+    'revision-newer-than-value',
+    'the reads that follow a revision are repeated if it must go through the log',
+    edit('src/server/redis/read-order.ts', '    this.repeatFrom(read.serial)\n', ''),
+  ),
+  bug(
+    'read-overtakes-long-read',
+    'a replica executes the reads of one connection in order',
+    edit('src/replica/read/read-lanes.ts', 'if (readLane === undefined) return', 'return'),
+  ),
+  bug(
+    'read-overtakes-retried-read',
+    'the reads that follow a retried read are repeated',
+    edit('src/server/redis/read-order.ts', 'if (last.serial >= oldest)', 'if (false)'),
+  ),
+  bug(
+    'resent-read-sees-later-write',
+    'a write waits for the reads that a failover would repeat',
+    edit(
+      'src/library/remote/key-pipeline.ts',
+      'if (this.#sentPlainReads > 0) return false',
+      'if (this.#sentPlainReads > 0) return (entry.id ??= this.#options.ids.next()) !== null',
+    ),
+  ),
+  bug(
+    'drain-drops-reply',
+    'a graceful stop closes no connection whose reply awaits its flush',
+    edit('src/redis/redis-connection.ts', ' && !this.#isProceedScheduled', ''),
+  ),
+  bug(
+    'lease-token-unchecked',
+    'only the latest lease of a job can complete it',
+    edit('src/kv/types/queue/leases.ts', ' && job.token === identifier(token)', ''),
+  ),
+  bug(
+    'cron-tick-fires-twice',
+    'a tick advances its schedule in the entry that adds its job',
+    edit('src/kv/types/queue/schedules.ts', 'link(queue, { ...schedule, nextMs })', 'link(queue, schedule)'),
+  ),
+]
