@@ -29,7 +29,7 @@ export function checkRequirements(page: string, files: readonly SourceFile[]): r
 
 /** The name must appear verbatim in the file as the name of a test or suite. */
 function testExists(citation: string, files: readonly SourceFile[]): boolean {
-  const [, path, test] = /^`([^`#\s]+[.]test[.]ts)#([^`]+)`$/.exec(citation) ?? []
+  const [, path, test] = /^`([^`#\s]+[.]test[.](?:ts|mjs))#([^`]+)`$/.exec(citation) ?? []
   const text = files.find((file) => file.path === path)?.text
   if (text === undefined) return false
   return [...text.matchAll(/\b(?:describe|it|test|suite)\(\s*(['"`])(.*?)\1\s*,/g)].some(

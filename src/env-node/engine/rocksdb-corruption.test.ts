@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
-import { cp, mkdtemp, readdir, readFile, rename, rm, truncate, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, readdir, readFile, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
@@ -330,11 +330,16 @@ function failureTests(): void {
     withFolder(async (directory, store) => {
       const engine = await store.open('g')
       for (let number = 1; number <= 30; number++) await engine.write(batchOf(number))
-      await rename(join(directory, 'g'), join(directory, 'away'))
+      // RocksDB cannot create its next log file through a dangling link.
+      const present = await readdir(join(directory, 'g'))
+      const links = Array.from({ length: 50 }, (_, number) => `${String(number).padStart(6, '0')}.log`)
+        .filter((name) => !present.includes(name))
+        .map((name) => join(directory, 'g', name))
+      for (const link of links) await symlink(join(directory, 'missing/file'), link)
       const isGone = (error: unknown) =>
         error instanceof EngineFault && error.kind === 'io' && error.errno === 'ENOENT'
       await assert.rejects(engine.persist(), isGone)
-      await rename(join(directory, 'away'), join(directory, 'g'))
+      for (const link of links) await rm(link, { force: true })
       await assert.rejects(engine.write(batchOf(31)), isGone)
       await assert.rejects(engine.persist(), isGone)
       assert.equal(await assertIsPrefix(engine), 30)

@@ -29,7 +29,8 @@ export function batchAdds(transport: Transport): BatchingTransport {
   return {
     env: transport.env,
     call: (operation, ...args) => flushed().call(operation, ...args),
-    attempt: (args, keepsWaiting) => flushed().attempt?.(args, keepsWaiting) ?? transport.call('command', args),
+    attempt: (args, keepsWaiting) =>
+      flushed().attempt?.(args, keepsWaiting) ?? transport.call('command', args),
     wait: (args, signal) => transport.wait(args, signal),
     subscribe: (request, signal) => transport.subscribe(request, signal),
     close: () => flushed().close(),

@@ -5,7 +5,7 @@ import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { type NewJob, openQueue } from './queue.ts'
-import { bounded, refusalOfData, checkJobCount, checkedName, identifier } from './queue-arguments.ts'
+import { bounded, checkedName, checkJobCount, identifier, refusalOfData } from './queue-arguments.ts'
 import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import { positionAt, Section } from './queue-records.ts'
 

@@ -7,7 +7,7 @@ import { fail, loaded, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { itemAt, packOne } from '../aggregate/packing.ts'
 import { type JobQueue, openQueue } from './queue.ts'
-import { bounded, refusalOfData, checkedName, identifier } from './queue-arguments.ts'
+import { bounded, checkedName, identifier, refusalOfData } from './queue-arguments.ts'
 import { SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import {
   encodeSchedule,
@@ -28,8 +28,8 @@ export function qschedule(transaction: KvTransaction, args: Args): Reply {
   const [cron, timeZone] = [checkedName('the pattern', args[3]), checkedName('the time zone', args[4])]
   const nextMs = bounded('the next time', args[5], 1, TIME_MS_MAX)
   const data = args[6] as ByteString
- const refusal = refusalOfData(transaction, data)
- if (refusal !== null) return refusal
+  const refusal = refusalOfData(transaction, data)
+  if (refusal !== null) return refusal
   const queue = openQueue(transaction, args[1])
   const before = findSchedule(queue, name)
   // Keep the next time if only the data changes, so that a due tick is neither lost nor repeated.
