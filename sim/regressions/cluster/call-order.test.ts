@@ -72,6 +72,24 @@ for (const outageMs of [11_000, 40_000])
     assert.deepEqual(await scenario.settle('the rest', keys.command('LRANGE', 'q', 0, -1)), ['b'])
   })
 
+test('a pop whose reply was lost is returned although a disk error refuses its retries', async () => {
+  const scenario = await startScenario({ seed: 2, nodes: 1 })
+  const { disk } = leaderOf(scenario)
+  let losses = 0
+  const { keys } = await connect(scenario, () => {
+    if (losses-- <= 0) return false
+    disk.setFaults(({ operation }) => (operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+    return true
+  })
+  await scenario.settle('the push', keys.command('RPUSH', 'q', 'a', 'b'))
+  losses = 1
+  const pop = orCode(keys.command('BLPOP', 'q', 0))
+  await scenario.cluster.run(20_000)
+  disk.setFaults(null)
+  assert.deepEqual(await scenario.settle('the pop', pop), ['q', 'a'])
+  assert.deepEqual(await scenario.settle('the rest', keys.command('LRANGE', 'q', 0, -1)), ['b'])
+})
+
 test('BLPOP 0 keeps waiting through a 17 s outage of all nodes, while other calls reach their deadline', async () => {
   const scenario = await startScenario({ seed: 3, nodes: 3 })
   const { keys } = await connect(scenario)

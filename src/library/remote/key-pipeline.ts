@@ -17,6 +17,7 @@ import type { Outcome } from '../../api/wire/protocol.ts'
 import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/queue.ts'
+import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { FailoverPolicy } from '../../client/policy.ts'
@@ -207,7 +208,7 @@ export class KeyPipeline {
     else if (!isRespError(result)) this.#succeed(entry, result)
     else {
       const { text } = result as RespError
-      const verdict = classifyErrorReply(text)
+      const verdict = classifyReply(entry, text)
       if (text === SESSION_OVERTAKEN.text) this.#rejectOvertaken(entry)
       else if (verdict === 'rejected' && isRecordedRead(entry) && STORAGE_ERROR.test(text))
         this.#retryAsPlainRead(entry, text)
@@ -390,4 +391,11 @@ function isPlainRead({ request, id }: Entry): boolean {
 
 function isRecordedRead({ request, id }: Entry): boolean {
   return request.retry === 'read' && id !== null
+}
+
+/** A blocking command that may have taken an element is retried through storage errors, because a rejection would lose it. */
+function classifyReply({ request, mayHaveExecuted }: Entry, text: string): Verdict {
+  const verdict = classifyErrorReply(text)
+  const needsResult = mayHaveExecuted && request.keepsWaiting !== undefined
+  return verdict === 'rejected' && needsResult && STORAGE_ERROR.test(text) ? 'unavailable' : verdict
 }
