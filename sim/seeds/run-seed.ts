@@ -13,7 +13,6 @@
  */
 
 import assert from 'node:assert/strict'
-import type { DiskOperation } from '../../src/env/disk.ts'
 import type { Address } from '../../src/env/network.ts'
 import { compareRecords, compareViews, type ShardRows } from '../checkers/collection-rows.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
@@ -61,13 +60,13 @@ import { TenantClients } from '../workloads/tenant-clients.ts'
 import { TYPE_STEP_KEY, TYPES_SHARE, TypeClients } from '../workloads/type-clients.ts'
 import { ValueLimitClient } from '../workloads/value-limit-client.ts'
 import { createSimClock } from '../world/clock.ts'
-import { createSimRandom, type SimRandom } from '../world/random.ts'
+import { createSimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { describeNode } from './describe-node.ts'
 import { runFullDiskSeed } from './full-disk-seed.ts'
 import { NodeTimelines } from './node-timelines.ts'
-import { drawSeedPlan, type PlanLimits, type SeedPlan } from './seed-plan.ts'
+import { diskLatencyMs, drawSeedPlan, type PlanLimits, type SeedPlan } from './seed-plan.ts'
 import { MOVES_MS, pollUntil, SETTLE_MS, settle } from './settle.ts'
 
 export type SeedResult = {
@@ -197,12 +196,6 @@ function fillDisks(seed: number, options: SeedOptions): Promise<void> {
   return runFullDiskSeed(seed, { ...options, documents }).catch((cause: unknown) => {
     throw new Error('the full-disk run of this seed failed; --trace shows its log', { cause })
   })
-}
-
-function diskLatencyMs(plan: SeedPlan, random: SimRandom, operation: DiskOperation, host: string): number {
-  const usualMs = 0.05 + random.next() * plan.diskLatencyMsMax
-  if (operation !== 'datasync') return usualMs
-  return usualMs + (plan.syncLatencyMs[Number(host.slice(1)) - 1] ?? 0)
 }
 
 class SeedRun {

@@ -1,4 +1,5 @@
 /** Everything a seed decides before the first event: cluster, limits, timeouts, workload, faults. */
+import type { DiskOperation } from '../../src/env/disk.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/group-options.ts'
 import type { MachineClock } from '../cluster/sim-node.ts'
 import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
@@ -166,6 +167,17 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     },
     faults: { ...faults, faultsMax: limits.strikes ?? faults.faultsMax },
   }
+}
+
+export function diskLatencyMs(
+  plan: SeedPlan,
+  random: SimRandom,
+  operation: DiskOperation,
+  host: string,
+): number {
+  const usualMs = 0.05 + random.next() * plan.diskLatencyMsMax
+  if (operation !== 'datasync') return usualMs
+  return usualMs + (plan.syncLatencyMs[Number(host.slice(1)) - 1] ?? 0)
 }
 
 function drawFaults(random: SimRandom, { upgrades, leaps, losses, hosts, wipes }: PlanLimits): FaultPlan {
