@@ -27,6 +27,8 @@ import type { Graph, ShardDefinition } from './view-messages.ts'
 
 const POLL_MS = 100
 const CORRUPTION_POLL_MS = 500
+/** A restart reconciles every collection, which must not block the event loop. */
+const COLLECTIONS_PER_TURN = 128
 
 export type FeedSources = Omit<FeedWorld, 'loads'> & {
   readonly clusterCatalog: () => Catalog | null
@@ -48,6 +50,9 @@ export class ShardFeeds {
   readonly #listeners: ((shard: ByteString) => void)[] = []
   /** The cluster catalog, the local replicas and their roles when all shards were last reconciled. */
   #placement: readonly unknown[] = []
+  /** The IDs of the collections that are still to be reconciled. */
+  readonly #pending = new Set<number>()
+  #nextTurn: Timer | null = null
   #timers: readonly Timer[] = []
   #isStopped = false
   #held: ByteString | null = null
@@ -76,6 +81,7 @@ export class ShardFeeds {
 
   /** Null if this node neither has the shard in memory nor is loading it. */
   feedOf(shard: ByteString): ShardFeed | null {
+    if (this.#pending.size > 0) this.#reconcileIfPending(parseShardId(shard).collection)
     return this.#feeds.get(shard) ?? null
   }
 
@@ -108,15 +114,20 @@ export class ShardFeeds {
     if (this.#isStopped) return
     const catalog = this.#sources.collections()
     const all = this.#hasPlacementChanged() ? catalog.collections.map(({ id }) => id) : []
-    for (const id of new Set([...ids, ...all])) {
-      const collection = collectionWithId(catalog, id)
-      for (let number = 0; number < (collection?.shardCount ?? SHARDS_MAX); number++)
-        this.#reconcile(shardId({ collection: id, number }), number, collection)
+    for (const id of [...ids, ...all]) this.#pending.add(id)
+    this.#nextTurn?.cancel()
+    let count = 0
+    for (const id of this.#pending) {
+      if (++count > COLLECTIONS_PER_TURN) break
+      this.#reconcileIfPending(id)
     }
+    this.#nextTurn = this.#pending.size === 0 ? null : this.#sources.clock.setTimer(0, () => this.update([]))
   }
 
   stop(): void {
     this.#isStopped = true
+    this.#pending.clear()
+    this.#nextTurn?.cancel()
     for (const timer of this.#timers) timer.cancel()
     for (const feed of this.#feeds.values()) feed.stop()
     this.#feeds.clear()
@@ -137,6 +148,13 @@ export class ShardFeeds {
     // The term reveals a leadership that was lost and regained between two polls.
     this.#placement = [catalog, ...replicas, ...replicas.map((group) => group?.isLeader && group.raft.term)]
     return this.#placement.some((part, at) => part !== before[at])
+  }
+
+  #reconcileIfPending(id: number): void {
+    if (!this.#pending.delete(id)) return
+    const collection = collectionWithId(this.#sources.collections(), id)
+    for (let number = 0; number < (collection?.shardCount ?? SHARDS_MAX); number++)
+      this.#reconcile(shardId({ collection: id, number }), number, collection)
   }
 
   #reconcile(shard: ByteString, number: number, collection: Collection | null): void {
