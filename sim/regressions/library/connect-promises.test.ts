@@ -135,3 +135,15 @@ test('a subscription throws overloaded after 32 MiB of unread messages, which it
     await assert.rejects(messages.next(), { code: 'overloaded' })
     assert.equal(await db.publish('news', 'unsubscribed'), 0)
   }))
+
+test("writes resume after the application's clock is stepped by days", () =>
+  runConnected({ seed: 'stepped clock', nodes: 1, node }, async ({ connect, skewClock, wait }) => {
+    const db = await connect()
+    for (const [at, days] of [3, -3, 0].entries()) {
+      skewClock(days * 86_400_000)
+      // This write detects the step, and may be refused.
+      await Promise.allSettled([db.keys.set('first', days)])
+      await wait(100)
+      assert.equal(await db.keys.increment('count'), at + 1)
+    }
+  }))

@@ -18,6 +18,8 @@ export type ConnectScenario = {
   readonly loseNextReply: () => void
   /** Delays the next request or reply that contains `text`, and the data behind it on its connection. */
   readonly delayNext: (...delay: Delay) => void
+  /** Sets the error of the application's wall clock. */
+  readonly skewClock: (skewMs: number) => void
 }
 
 type Delay = readonly [direction: 'request' | 'reply', text: string, delayMs: number]
@@ -32,9 +34,18 @@ export async function runConnected(
   const clock = createSimClock(cluster.scheduler)
   const losses: true[] = []
   const delays: Delay[] = []
+  let skewMs = 0
   const scenario: ConnectScenario = {
     cluster,
-    connect: attachApplication(cluster, () => losses.pop() ?? false, delays),
+    connect: attachApplication(
+      cluster,
+      () => losses.pop() ?? false,
+      delays,
+      () => skewMs,
+    ),
+    skewClock: (ms) => {
+      skewMs = ms
+    },
     wait: (delayMs) => sleep(clock, delayMs),
     delayNext: (...delay) => void delays.push(delay),
     loseNextReply: () => void losses.push(true),
@@ -47,8 +58,11 @@ export function attachApplication(
   { scheduler, network, random, nodes }: SimCluster,
   losesData: () => boolean,
   delays: Delay[] = [],
+  skewMs: () => number = () => 0,
 ): ConnectScenario['connect'] {
   const clock = createSimClock(scheduler)
+  const wallMs = clock.wallMs.bind(clock)
+  Object.assign(clock, { wallMs: () => wallMs() + skewMs() })
   const sockets = { clock, network: network.attach('application', clock), losesData }
   const env = { clock, random: () => random.next(), uniqueId: () => randomHex(random, 16) }
   return (hosts = nodes.map(({ host }) => host).join(), options = {}) =>

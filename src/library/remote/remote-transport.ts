@@ -42,6 +42,8 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 const WAITS_MAX = 10_000
 /** How often a handle in use asks whether a rolling upgrade has finished. */
 const VERSION_POLL_MS = 5_000
+/** A step of this host's wall clock beyond this makes the handle ask for the nodes' time again. */
+const CLOCK_STEP_MS = 60_000
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
 
 export class RemoteTransport implements Transport {
@@ -52,7 +54,16 @@ export class RemoteTransport implements Transport {
   readonly #keys: KeyPipeline
   /** The nodes' wall clock minus that of this host. */
   #clockOffsetMs = 0
-  readonly #wallMs = (): number => this.env.clock.wallMs() + this.#clockOffsetMs
+  /** This host's wall clock minus its monotonic clock, when the offset was last requested. */
+  #clockOriginMs = 0
+  readonly #wallMs = (): number => {
+    const { clock } = this.env
+    const wallMs = clock.wallMs()
+    const isStepped = Math.abs(wallMs - clock.monotonicMs() - this.#clockOriginMs) > CLOCK_STEP_MS
+    // If the request fails, the next write repeats it.
+    if (isStepped && this.#operations.size > 0) void this.start().catch(() => (this.#clockOriginMs = 0))
+    return wallMs + this.#clockOffsetMs
+  }
   readonly #ids: RequestIds
   readonly #admit = createRequestWindow(WINDOW_CALLS)
   readonly #calls = new Set<Promise<unknown>>()
@@ -93,8 +104,9 @@ export class RemoteTransport implements Transport {
     return this.#isOrderEnforced
   }
 
-  /** Resolves when one node has accepted the login. */
+  /** Resolves when one node has accepted the login and reported its time and operations. */
   async start(): Promise<void> {
+    this.#clockOriginMs = this.env.clock.wallMs() - this.env.clock.monotonicMs()
     const untrusted = new Set<RemoteHost>()
     const send = (host: RemoteHost): Promise<Outcome> =>
       host.call(controlCall('hello'), null).catch((error: unknown) => {
@@ -108,7 +120,7 @@ export class RemoteTransport implements Transport {
       classify: classifyOutcome,
     })) as Hello
     this.#clockOffsetMs = hello.timeMs - this.env.clock.wallMs()
-    this.#isOrderEnforced = (hello.clusterVersion ?? 0) >= ORDERED_SESSIONS_VERSION
+    this.#isOrderEnforced ||= (hello.clusterVersion ?? 0) >= ORDERED_SESSIONS_VERSION
     this.#operations = new Map(Object.entries(hello.operations))
     this.#commands = new Map(Object.entries(hello.commands))
   }
