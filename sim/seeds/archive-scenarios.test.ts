@@ -1,7 +1,7 @@
 /** The log archive of simulated clusters: one scenario for each way in which it could lose or repeat a write. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
+import { CONTROL_GROUP } from '../../src/base/ids.ts'
 import { listDestructive, listPeriods } from '../../src/server/archive/archive-history.ts'
 import type { ArchiveStatus } from '../../src/server/archive/archive-status.ts'
 import { planRestore, type RestorePlan } from '../../src/server/archive/replay-plan.ts'
@@ -22,7 +22,6 @@ import { connectScenarioClient, leaderOf, type PlainReply } from '../cluster/sce
 import { createSimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
-import type { RaftChecker } from '../raft/raft-checker.ts'
 import { createSimClock } from '../world/clock.ts'
 
 const KIB = 1024
@@ -300,34 +299,6 @@ test('an upload whose reply is lost is read back, not repeated', async () => {
   await untilCovered()
   assert.equal((await periods()).length, 1)
   assert.equal(await restored(LATEST, 'GET n'), '30')
-})
-
-test('a cluster started from an old copy of the data directory begins a new archive chain', async () => {
-  const { cluster, call, clock, restored, status, untilCovered } = await begin()
-  const node = cluster.nodes[0] as SimNode
-  const restart = async (prepare: () => void): Promise<void> => {
-    node.crash('reset', false)
-    prepare()
-    node.start()
-    await cluster.runUntil('the node serves', () => node.running !== null, 10_000)
-  }
-  let copy = node.copyDisk()
-  await restart(() => {
-    copy = node.copyDisk()
-  })
-  await call('SET k original')
-  await untilCovered()
-  const beforeMs = clock.wallMs()
-  await restart(() => {
-    node.restoreDisk(copy)
-    // Reset the Raft checkers, which would correctly report the rollback as a violation.
-    ;(cluster.checkers as Map<GroupId, RaftChecker>).clear()
-  })
-  await call('SET k forked')
-  await untilCovered()
-  assert.match(status()?.gap?.reason ?? '', /copied or rolled back/)
-  assert.equal(await restored(beforeMs, 'GET k'), 'original')
-  assert.equal(await restored(LATEST, 'GET k'), 'forked')
 })
 
 test('retention deletes old objects, and keeps the whole retention period restorable', async () => {

@@ -179,7 +179,8 @@ test('a backup of a newer state machine version is refused before anything is wr
   await backUp(newer, node)
   const [manifest = assert.fail()] = await manifests(newer, bucket)
   const next = machines(bucket, 'older', 1)
-  nodeAt(next, 0).start(restoring(bucket, manifest))
+  // The backup raised the version of the control group too. A newer data group alone must suffice.
+  nodeAt(next, 0).start(restoring(bucket, { ...manifest, groups: manifest.groups.slice(1) }))
   await next.runUntil('it refuses', () => nodeAt(next, 0).startFailure !== null, SERVING_MS)
   assert.match(String(nodeAt(next, 0).startFailure), /^newerFormat: .* group 1$/)
   assert.deepEqual(nodeAt(next, 0).disk.paths(), [])

@@ -115,8 +115,13 @@ export class ArchiveWorkload {
     this.#isChecking = true
     return driveUntilSettled(this.#cluster.scheduler, async () => {
       const source = { store: this.#bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
-      const [clusterId] = await listArchivedClusters(source.store)
+      const [clusterId, ...others] = await listArchivedClusters(source.store)
       assert(clusterId !== undefined, 'nothing was archived')
+      assert.deepEqual(
+        others,
+        [],
+        'the cluster left its history, although it was neither copied nor rolled back',
+      )
       const archive = new Archive(source, clusterId)
       const backups = manifestsOf(await listBackups(source.store), clusterId)
       const periods = await listPeriods(archive, backups)

@@ -21,6 +21,7 @@
  *   5  Ordered sessions, job queues, catalog format 2, one-slot scans in the log and the guard `reportsReservation`.
  *      One catalog record per collection, and more than 4,096 collections.
  *      Job queues.
+ *      The record of the backup history.
  */
 export const CLUSTER_VERSION_MAX = 5
 /** The oldest cluster version that this release can run. */

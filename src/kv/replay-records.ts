@@ -33,13 +33,14 @@ import {
   scoreIndexBounds,
 } from './record-keys.ts'
 import { type Command, expireField, replayAggregate } from './replay-trees.ts'
+import { slotOf } from './slot.ts'
 import type { Scope } from './slots/scope.ts'
 import { scoreOf } from './types/sorted-set/scores.ts'
 
 const NONE: readonly Command[] = []
 
 export class RecordReplay {
-  readonly #prefix: ByteString
+  readonly #prefix: ByteString | null
   readonly #scope: Scope | null
   /** Key records by member prefix. A list, stream or queue leaves this map when its commands are produced. */
   readonly #collections = new Map<ByteString, KeyValue>()
@@ -49,11 +50,16 @@ export class RecordReplay {
   /** The member prefix of the records in `#pages`. */
   #paged: ByteString | null = null
   #keys = 0
+  readonly #tags = new Map<number, number>()
+  #nextTag = 0
   /** The database that is selected after the commands produced so far. */
   #selected = 0
 
-  /** `scope`: the scope of the records' group. Records of slots that it does not serve are skipped. */
-  constructor(prefix: ByteString, scope: Scope | null) {
+  /**
+   * A null `prefix` restores only absent keys, under their own names. Each then ends with a SET NX or a RENAMENX, so that it
+   * appears complete or not at all. `scope`: the scope of the records' group. Records of slots that it does not serve are skipped.
+   */
+  constructor(prefix: ByteString | null, scope: Scope | null) {
     this.#prefix = prefix
     this.#scope = scope
   }
@@ -64,8 +70,8 @@ export class RecordReplay {
   }
 
   /**
-   * Returns the commands for one record. Execute them in order, on a connection that starts in database 0. They replace any
-   * existing key with the same name.
+   * Returns the commands for one record. Execute them in order, on a connection that starts in database 0. With a prefix,
+   * they replace any existing key with the same name.
    */
   commandsFor(record: KeyValue): readonly Command[] {
     if (isKeyRecord(record.key)) return this.#replayKey(record)
@@ -94,7 +100,10 @@ export class RecordReplay {
     this.#keys += 1
     if (recordType(record) === ValueType.string) {
       const expireMs = recordExpireMs(record)
-      const set: Command = ['SET', this.#nameOf(owner), stringValue(record)]
+      const set: Command =
+        this.#prefix === null
+          ? ['SET', keyOfKeyRecord(owner.key), stringValue(record), 'NX']
+          : ['SET', this.#nameOf(owner), stringValue(record)]
       return this.#select(owner, [expireMs === NO_EXPIRY ? set : [...set, 'PXAT', String(expireMs)]])
     }
     if (memberVersion(record) === NO_MEMBERS) return this.#replayWhole(owner, new Map())
@@ -115,7 +124,7 @@ export class RecordReplay {
     const remaining = (before ?? parseAggregate(owner.value).count) - 1
     this.#remaining.set(prefix, remaining)
     // Set the expiry after the last member. An expiry in the past deletes the key, and a later member would recreate it.
-    const expire = remaining === 0 ? this.#expire(owner) : NONE
+    const expire = remaining === 0 ? this.#complete(owner) : NONE
     const clear = before === undefined ? [['DEL', name]] : NONE
     return this.#select(owner, [...clear, add, ...expireField(name, field, memberExpireMs(value)), ...expire])
   }
@@ -132,7 +141,13 @@ export class RecordReplay {
     const stored = { name: keyOfKeyRecord(owner.key), database: databaseOfKeyRecord(owner.key) }
     const name = this.#nameOf(owner)
     const commands = replayAggregate(pages.set(owner.key, owner.value), stored, name)
-    return this.#select(owner, [['DEL', name], ...commands, ...this.#expire(owner)])
+    return this.#select(owner, [['DEL', name], ...commands, ...this.#complete(owner)])
+  }
+
+  #complete(owner: KeyValue): readonly Command[] {
+    if (this.#prefix !== null) return this.#expire(owner)
+    const name = this.#nameOf(owner)
+    return [...this.#expire(owner), ['RENAMENX', name, keyOfKeyRecord(owner.key)], ['DEL', name]]
   }
 
   #expire(owner: KeyValue): readonly Command[] {
@@ -148,7 +163,17 @@ export class RecordReplay {
   }
 
   #nameOf(owner: KeyValue): ByteString {
-    return this.#prefix + keyOfKeyRecord(owner.key)
+    const prefix = this.#prefix ?? `holdfast-restore:{${this.#tagOf(partitionOf(owner.key))}}`
+    return prefix + keyOfKeyRecord(owner.key)
+  }
+
+  /** A hash tag in the slot, because a key can be renamed only within its group. */
+  #tagOf(slot: number): number {
+    for (; !this.#tags.has(slot); this.#nextTag++) {
+      const found = slotOf(String(this.#nextTag))
+      if (!this.#tags.has(found)) this.#tags.set(found, this.#nextTag)
+    }
+    return this.#tags.get(slot) as number
   }
 }
 

@@ -52,7 +52,8 @@ export async function loadGroup(
 export type RecordChange = {
   readonly key: ByteString
   readonly partition: number
-  readonly change: (value: ByteString) => ByteString
+  /** `value` is null if the record does not exist. */
+  readonly change: (value: ByteString | null) => ByteString
 }
 
 /** Durable on return. Returns the first records of the group's log, which continues after the applied index. */
@@ -60,14 +61,14 @@ export async function adoptGroup(
   engine: Engine,
   group: GroupId,
   members: Membership,
-  record: RecordChange | null,
+  record: RecordChange,
 ): Promise<readonly LogRecord[]> {
   const applied = await readApplied(engine)
   assert(applied !== null, 'the restored engine has no applied record')
   const membership = encodeMembership(members)
   // The new log has a different entry after the applied index.
   const value = encodeApplied({ ...applied, commandsAhead: 0, membership })
-  const changes = record === null ? [] : await changeRecord(engine, applied, record)
+  const changes = await changeRecord(engine, applied, record)
   await engine.write([...changes, { kind: 'put', key: APPLIED_KEY, value }])
   await engine.persist()
   const { position } = applied
@@ -84,11 +85,10 @@ async function changeRecord(
   { key, partition, change }: RecordChange,
 ): Promise<readonly EngineOperation[]> {
   const engineKey = makeEngineKeys(epochs).of(key)
-  const [before] = await engine.getMany([engineKey])
-  if (typeof before !== 'string') return []
+  const [before = null] = await engine.getMany([engineKey])
   const value = change(before)
   const hash = await StoredHash.read(engine)
-  hash.subtract(partition, key, before)
+  if (before !== null) hash.subtract(partition, key, before)
   hash.add(partition, key, value)
   return [...hash.takeChanges(), { kind: 'put', key: engineKey, value }]
 }

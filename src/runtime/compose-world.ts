@@ -5,6 +5,7 @@ import type { Logger } from '../env/logger.ts'
 import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createRocksEngineStore } from '../env-node/engine/rocksdb-store.ts'
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import { fileIdsOf } from '../env-node/file-ids.ts'
 import { createHttpClient } from '../env-node/http-client.ts'
 import { createNodeKeepalive } from '../env-node/keepalive/node-keepalive.ts'
 import { NodeLua } from '../env-node/lua/node-lua.ts'
@@ -18,9 +19,11 @@ import type { GuardEvent } from '../env-node/object-store/endpoint-guard.ts'
 import { createObjectStores } from '../env-node/object-store/open-object-store.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import type { Watchdog } from '../env-node/watchdog.ts'
+import type { BackupWorld } from '../server/backup/backup-options.ts'
 import type { Measurements } from '../server/monitoring/measurements.ts'
 import { timedDisk, timedEngines } from '../server/monitoring/timed-world.ts'
 import type { World } from '../server/node-options.ts'
+import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 import { ThreadViews } from './collections-thread.ts'
 import type { ListenerLimits } from './listener-limits.ts'
 import { createPeerNetwork, loadPeerCertificates } from './peer-network.ts'
@@ -105,7 +108,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     passwordHasher: createNodePasswordHasher(),
     http: createHttpClient(),
     measurements,
-    backups: { stores, compression: createNodeCompression() },
+    backups: composeBackups(stores, directory),
     views,
     lua,
   }
@@ -117,4 +120,10 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
       await disk.close()
     },
   }
+}
+
+function composeBackups(stores: BackupWorld['stores'], directory: string): BackupWorld {
+  // The data directory itself may be the root of a volume, whose inode number is the same on every volume.
+  const fileIds = (): Promise<readonly string[]> => fileIdsOf(join(directory, LOG_DIRECTORY))
+  return { stores, compression: createNodeCompression(), fileIds }
 }

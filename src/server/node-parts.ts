@@ -132,7 +132,7 @@ export class NodeParts implements RunningNode {
       ],
     )
     this.#frozen = wireFrozenStates(node)
-    this.#backups = wireBackups(node, this.#frozen)
+    this.#backups = wireBackups(node, this.#frozen, () => this.#logSource)
     this.#logSource = wireArchive(node, this.#space, this.#backups)
     this.eraft = wireEraft(node)
     this.#collections = wireCollections(node, this.#space)
@@ -386,6 +386,7 @@ export class NodeParts implements RunningNode {
     this.#collections.stop()
     await this.#node.snapshots?.stop()
     this.#logSource.stop()
+    this.#backups?.history.stop()
     await this.#node.archiver?.stop()
     await this.#backups?.stop()
     await this.#frozen.stop()

@@ -1,10 +1,9 @@
 /** `holdfast backup history`, and the log archive checks of `backup verify`. */
 import { storageError } from '../../base/errors/errors.ts'
 import { listDestructive, listPeriods, type Period } from '../../server/archive/archive-history.ts'
-import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
+import { Archive, CHECKED_OBJECTS_MAX, listArchivedClusters } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { byCluster, manifestsOf } from '../../storage/backup/retention.ts'
+import { byCluster, manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -12,11 +11,16 @@ import { createProgressBar } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { counted, showBytes } from '../status/render-status.ts'
 import type { HistoryFlags } from './backup-flags.ts'
+import { describeLineage, type Lineage, lineageOf } from './lineage.ts'
 import { withBackups } from './open-backups.ts'
 import { showExactTime } from './restore-time.ts'
 
-type ClusterHistory = {
+type ClusterHistory = Lineage & {
   readonly clusterId: string
+  /** The sequence numbers of the archive objects that are missing or truncated. */
+  readonly damagedObjects: readonly number[]
+  /** The number of older archive objects that were not checked. */
+  readonly uncheckedObjects: number
   readonly periods: readonly { readonly from: string; readonly until: string; readonly reason: string }[]
   /** The times of the backups outside every restorable period of the log archive. Each can be restored only to its own time. */
   readonly backups: readonly string[]
@@ -31,17 +35,17 @@ type ClusterHistory = {
 
 export async function showHistory(flags: HistoryFlags, context: CommandContext): Promise<number> {
   try {
-    await withBackups(flags, context, async (source) => {
+    return await withBackups(flags, context, async (source) => {
       const stored = await listBackups(source.store)
       const all = new Set([...byCluster(stored).keys(), ...(await listArchivedClusters(source.store))])
       const histories: ClusterHistory[] = []
       for (const id of [...all].filter((one) => one === (flags.cluster ?? one)))
-        histories.push(await historyOf(new Archive(source, id), manifestsOf(stored, id), flags.limit))
+        histories.push(await historyOf(new Archive(source, id), stored, flags.limit))
       if (flags.json === true) context.write(`${JSON.stringify(histories, null, 2)}\n`)
       else if (histories.length === 0) context.write(`nothing to restore in ${source.store.location}\n`)
       else context.write(histories.map((history) => render(history, flags.limit)).join('\n'))
+      return histories.some(({ damagedObjects }) => damagedObjects.length > 0) ? EXIT_FAILED : EXIT_OK
     })
-    return EXIT_OK
   } catch (thrown) {
     reportError(context, 'cannot read the history', thrown)
     return EXIT_FAILED
@@ -50,15 +54,24 @@ export async function showHistory(flags: HistoryFlags, context: CommandContext):
 
 async function historyOf(
   archive: Archive,
-  backups: readonly Manifest[],
+  stored: readonly StoredBackup[],
   limit: number,
 ): Promise<ClusterHistory> {
-  const periods = await listPeriods(archive, backups)
+  const backups = manifestsOf(stored, archive.clusterId)
+  const bounds = await archive.bounds()
+  const found = bounds === null ? [] : await archive.findDamaged(bounds)
+  // Retention may have deleted the oldest objects meanwhile.
+  const oldest = found.length === 0 ? 0 : ((await archive.bounds())?.first ?? 0)
+  const damaged = found.filter((sequence) => sequence >= oldest)
+  const periods = await listPeriods(archive, backups, damaged)
   const isInPeriod = (atMs: number): boolean =>
     periods.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs)
-  const commands = await listDestructive(archive, limit)
+  const commands = await listDestructive(archive, limit, bounds ?? undefined, damaged)
   return {
     clusterId: archive.clusterId,
+    ...lineageOf(stored, archive.clusterId),
+    damagedObjects: damaged,
+    uncheckedObjects: bounds === null ? 0 : Math.max(0, bounds.last - bounds.first + 1 - CHECKED_OBJECTS_MAX),
     periods: periods.map(({ fromMs, untilMs, reason }) => ({
       from: showExactTime(fromMs),
       until: showExactTime(untilMs),
@@ -80,14 +93,23 @@ function isReplayedOn({ base, untilMs }: Period, madeMs: number): boolean {
   return madeMs === base.madeMs || (madeMs > base.madeMs && madeMs <= untilMs)
 }
 
-function render({ clusterId, periods, backups, commands }: ClusterHistory, limit: number): string {
-  const parts = [`cluster ${clusterId}\n`]
+function render(history: ClusterHistory, limit: number): string {
+  const { clusterId, periods, backups, commands, damagedObjects, uncheckedObjects } = history
+  const parts = [`${[`cluster ${clusterId}`, ...describeLineage(history)].join('\n  ')}\n`]
   const rows = periods.map(({ from, until, reason }) => [from, until, reason])
   parts.push(
     rows.length === 0
       ? 'no restorable period: set archive-interval, or wait for the next backup\n'
       : renderColumns(['RESTORABLE FROM', 'UNTIL', 'BEGINS BECAUSE'], rows),
   )
+  if (damagedObjects.length > 0)
+    parts.push(
+      `DAMAGED: ${counted(damagedObjects.length, 'archive object')} missing or corrupt, beginning with ${damagedObjects[0]}\n`,
+    )
+  if (uncheckedObjects > 0)
+    parts.push(
+      `${counted(uncheckedObjects, 'older archive object')} not checked; holdfast backup verify reads them all\n`,
+    )
   if (backups.length > 0)
     parts.push(
       `${counted(backups.length, 'other backup')} can be restored alone; holdfast backup list shows them\n`,
@@ -118,7 +140,9 @@ export async function verifyArchive(
   let [storedBytes, undecoded] = [0, 0]
   try {
     for await (const object of archive.read(bounds)) {
-      if (archive.canDecode(object.header)) await archive.decode(object)
+      // Older objects may predate a key change, but a given key must fit the newest.
+      const needsKey = source.codec.key !== null && object.header.sequence === bounds.last
+      if (needsKey || archive.canDecode(object.header)) await archive.decode(object)
       else undecoded += 1
       storedBytes += object.chunks.reduce((sum, chunk) => sum + chunk.length, object.header.frame.length)
       bar.update(

@@ -11,6 +11,7 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { CommandContext } from '../command-context.ts'
 import { createProgressBar } from '../progress-bar.ts'
 import type { RestoreFlags } from './backup-flags.ts'
+import { successorWarnings } from './lineage.ts'
 import { chooseCluster, openBackup } from './open-backups.ts'
 import { showExactTime } from './restore-time.ts'
 
@@ -56,17 +57,34 @@ export function describeReached({ replay, reachedMs }: RestorePlan, atMs: number
   return `${reached}, ${what} before ${showExactTime(atMs)}\n`
 }
 
-/** Warns if the plan replays a destructive command, which may be the reason for the restore. */
-export async function warnOfDestructive(
+/** Warns of everything that could make the result differ from what the operator expects. */
+export async function warnOfPlan(
   source: RunSource,
-  { manifest, replay }: RestorePlan,
+  plan: RestorePlan,
+  atMs: number,
   context: CommandContext,
 ): Promise<void> {
+  const { manifest, replay, reachedMs } = plan
+  context.writeError(successorWarnings(await listBackups(source.store), manifest.clusterId))
   if (replay === null) return
-  const [newest] = (await listDestructive(new Archive(source, manifest.clusterId), 1, replay)) ?? []
+  const archive = new Archive(source, manifest.clusterId)
+  const end = reachedMs < atMs ? (await archive.bounds(replay.last - 1))?.last : undefined
+  if (end !== undefined && (await archive.intactHeader(end)) === null)
+    context.writeError(
+      `warning: the last archive object, ${end}, is corrupt; its writes cannot be restored\n`,
+    )
+  // The objects after the restore point are replayed only in part.
+  const rest = await listDestructive(archive, Number.POSITIVE_INFINITY, {
+    first: replay.point + 1,
+    last: replay.last,
+  })
+  const newest =
+    rest?.findLast(({ timeMs }) => timeMs <= atMs) ??
+    (await listDestructive(archive, 1, { first: replay.first, last: replay.point }))?.[0]
   if (newest === undefined) return
+  const extent = atMs === Number.POSITIVE_INFINITY ? 'the whole archive, including ' : ''
   context.writeError(
-    `warning: this restore replays the whole archive, including ${newest.text} at ${showExactTime(newest.timeMs)}\n` +
+    `warning: this restore replays ${extent}${newest.text} at ${showExactTime(newest.timeMs)}\n` +
       '  To undo that, restore with the --at time that holdfast backup history shows. --name restores a backup alone.\n',
   )
 }

@@ -16,6 +16,8 @@ import { prepareDestination } from '../target/store-location.ts'
 import type { CreateFlags } from './backup-flags.ts'
 import { showExactTime } from './restore-time.ts'
 
+/** The threshold of the alert HoldfastArchiveLagging. */
+const LAG_MS_MAX = 60_000
 const POLL_MS = 250
 /** The interval between progress lines when the output is not a terminal. */
 const LINE_MS = 10_000
@@ -40,7 +42,8 @@ export async function showBackupStatus(flags: NodeFlags, context: CommandContext
   try {
     const status = await askStatus(await findNode(flags, context))
     context.write(renderBackupStatus(status))
-    return status?.failure === null ? EXIT_OK : EXIT_FAILED
+    const { lagMs = 0, problem = null } = status?.archive ?? {}
+    return status?.failure === null && (problem === null || lagMs <= LAG_MS_MAX) ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
     reportError(context, 'cannot get the backup status', thrown)
     return EXIT_FAILED
@@ -80,9 +83,12 @@ async function askStatus(target: NodeTarget): Promise<BackupStatus | null> {
 
 export function renderBackupStatus(status: BackupStatus | null): string {
   if (status === null) return 'backups are disabled on this node\n'
-  const { running, last, failure, schedule, archive } = status
+  const { running, last, failure, schedule, archive, history } = status
   const lines = [
     schedule === null ? 'no schedule' : `every ${showDuration(schedule.intervalMs)} to ${schedule.location}`,
+    ...(history?.parent
+      ? [`history: ${history.id}, branched from ${history.parent.id} because ${history.parent.reason}`]
+      : []),
     ...(running === null ? [] : [`running: ${renderRunning(running)}`]),
     ...(last === null ? [] : [`last: ${renderFinished(last).trimEnd()}`]),
     ...(failure === null

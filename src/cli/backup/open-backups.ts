@@ -13,6 +13,7 @@ import type { CommandContext } from '../command-context.ts'
 import { loadSettings } from '../target/settings.ts'
 import { storeUrl } from '../target/store-location.ts'
 import type { StoreFlags } from './backup-flags.ts'
+import { describeLineage, lineageOf } from './lineage.ts'
 
 /** Runs `work` on the store, and always closes it afterwards. */
 export async function withBackups<Result>(
@@ -61,10 +62,13 @@ export function chooseCluster(
     })
   }
   if (others.length === 0) return only
-  const newest = [...clusters.values()].map((own) => own.at(-1)?.name)
+  const choices = [...clusters].map(([id, own]) => {
+    const origin = describeLineage({ ...lineageOf(backups, id), successors: [] })
+    return `--cluster ${id} (${[`newest backup ${own.at(-1)?.name}`, ...origin].join('; ')})`
+  })
   throw storageError('invalidConfiguration', {
-    message: `several clusters have backups in ${store.location}; their newest ones are ${newest.join(' and ')}`,
-    hint: 'holdfast backup list shows the cluster of each backup. Choose one with --name, or a cluster with --cluster.',
+    message: `several clusters have backups in ${store.location}; choose ${choices.join(' or ')}`,
+    hint: 'holdfast backup history shows what each can restore. --name restores one backup alone.',
   })
 }
 

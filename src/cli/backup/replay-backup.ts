@@ -1,4 +1,4 @@
-/** Replays the keys of a backup into a running node as ordinary commands, under new names. */
+/** Replays the keys of a backup into a running node as ordinary commands. */
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -14,7 +14,7 @@ import { authCommandOf, isPasswordRequired, type NodeTarget } from '../ask-node.
 
 const ANSWER_TIMEOUT_MS = 60_000
 
-/** Returns the number of keys written. */
+/** Returns the number of keys written. An empty prefix restores only absent keys. */
 export async function replayBackup(
   source: RunSource,
   manifest: Manifest,
@@ -24,12 +24,23 @@ export async function replayBackup(
   refuseNewerBackup(manifest)
   const { host, port } = target.address
   const connection = new RespConnection(openSocket({ host, port }, target.tls)).setTimeout(ANSWER_TIMEOUT_MS)
+  let skipped = 0
+  const callUnlessPresent = async (words: readonly string[]): Promise<void> => {
+    const reply = await connection.call(words).catch((error: Error) => {
+      // The key has expired since the backup.
+      if (words[0] === 'RENAMENX' && error.message.includes('no such key')) return 0
+      throw error
+    })
+    if ((words[0] === 'SET' && reply === null) || (words[0] === 'RENAMENX' && reply === 0)) skipped += 1
+  }
   const send = (commands: readonly (readonly string[])[]): Promise<unknown> =>
-    Promise.all(commands.map((words) => connection.call(words))).catch((cause: Error) => {
+    Promise.all(
+      commands.map((words) => (prefix === '' ? callUnlessPresent(words) : connection.call(words))),
+    ).catch((cause: Error) => {
       throw storageError('connectionLost', {
         message: `writing to the node at ${showAddress(target.address)} failed: ${cause.message}`,
         cause,
-        hint: 'Run the command again: it overwrites the keys already restored.',
+        hint: 'Run the command again: it completes the restore.',
       })
     })
   let keys = 0
@@ -40,14 +51,14 @@ export async function replayBackup(
     for (const backup of manifest.groups) {
       if (backup.group === CONTROL_GROUP) continue
       const { scope } = appliedOf(backup)
-      const replay = new RecordReplay(utf8ToBytes(prefix), scopeOf(scope))
+      const replay = new RecordReplay(prefix === '' ? null : utf8ToBytes(prefix), scopeOf(scope))
       for await (const batch of readState(source, backup.runs)) {
         await send(batch.flatMap((record) => replay.commandsFor(record)))
       }
       await send([...replay.finish(), ['SELECT', '0']])
       keys += replay.keys
     }
-    return keys
+    return keys - skipped
   } finally {
     connection.close()
   }

@@ -1,4 +1,6 @@
 /** `holdfast backup restore`: restores into an empty data directory, or its keys or one collection into a running cluster. */
+
+import { resolve } from 'node:path'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
@@ -18,13 +20,7 @@ import { inDataDirectory } from '../start/in-data-directory.ts'
 import { counted } from '../status/render-status.ts'
 import { isSet, loadSettings, startAdvice } from '../target/settings.ts'
 import type { RestoreFlags } from './backup-flags.ts'
-import {
-  chooseRestore,
-  describeReached,
-  findRestore,
-  warnOfDestructive,
-  withProgress,
-} from './choose-restore.ts'
+import { chooseRestore, describeReached, findRestore, warnOfPlan, withProgress } from './choose-restore.ts'
 import { chooseCluster, openBackup, withBackups } from './open-backups.ts'
 import { parseTime, showExactTime } from './restore-time.ts'
 
@@ -33,14 +29,14 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
     validateOptions(flags)
     const atMs = readTime(flags.at, context)
     await withBackups(flags, context, async (source, url) => {
-      if (flags.follow === true) return context.write(await followUntilPromoted(source, flags, context))
+      if (flags.follow === true) return context.write(await followUntilPromoted(source, url, flags, context))
       // A restore into a running cluster replays the archive only with --at: replaying to the end would restore what the cluster
       // already has.
       const usesArchive = flags.at !== undefined || (flags.prefix ?? flags.collection) === undefined
       if (flags.collection !== undefined)
         return restoreCollection({ source, url, atMs, usesArchive }, flags.collection, flags, context)
       const plan = await chooseRestore(source, flags, atMs, usesArchive)
-      if (flags.at === undefined) await warnOfDestructive(source, plan, context)
+      if (flags.name === undefined) await warnOfPlan(source, plan, atMs, context)
       const restore = flags.prefix === undefined ? fillDirectory : writeKeys
       context.write(await restore(source, plan, describeReached(plan, atMs), flags, context))
     })
@@ -70,7 +66,6 @@ function validateOptions(flags: RestoreFlags): void {
     refuse('--follow cannot be combined with --name, --at, --prefix or --collection')
   if ((address ?? http ?? redis) !== undefined && (prefix ?? collection) === undefined)
     refuse('restoring into a running cluster requires --prefix or --collection')
-  if (prefix === '') refuse('--prefix is empty: the restore would overwrite live keys')
 }
 
 type Selection = {
@@ -83,11 +78,15 @@ type Selection = {
 /** The cluster reads the backup itself, with its own credentials and key. */
 async function restoreCollection(
   { source, url, atMs, usesArchive }: Selection,
-  collection: string,
+  name: string,
   flags: RestoreFlags,
   context: CommandContext,
 ): Promise<void> {
-  const { database = DEFAULT_DATABASE, to = collection, toDatabase = database } = flags
+  // `backup history` prints DATABASE.COLLECTION. Neither name can contain a dot.
+  const [, qualifier, collection = name] = /^([^.]+)[.]([^.]+)$/.exec(name) ?? []
+  if (qualifier !== undefined && qualifier !== (flags.database ?? qualifier))
+    refuse(`--collection ${name} and --database ${flags.database} name different databases`)
+  const { database = qualifier ?? DEFAULT_DATABASE, to = collection, toDatabase = database } = flags
   const session = new SnapshotSession(flags, context)
   const restore = async (from: string, backup: string): Promise<void> =>
     session.followRestore(
@@ -95,6 +94,7 @@ async function restoreCollection(
     )
   if (flags.name !== undefined) return restore(url, flags.name)
   const plan = await findRestore(source, flags.cluster, atMs, usesArchive)
+  await warnOfPlan(source, plan, atMs, context)
   const { replay } = plan
   if (replay === null) await restore(url, plan.manifest.name)
   else {
@@ -143,7 +143,9 @@ async function writeKeys(
           write,
         )
   const origin = replay === null ? manifest.name : `${manifest.name} and the archive`
-  return `restored ${counted(keys, 'key')} from ${origin} to ${showAddress(target.address)} with prefix ${flags.prefix}\n${reached}`
+  const naming =
+    flags.prefix === '' ? 'under their own names; existing keys are unchanged' : `with prefix ${flags.prefix}`
+  return `restored ${counted(keys, 'key')} from ${origin} to ${showAddress(target.address)} ${naming}\n${reached}`
 }
 
 async function fillDirectory(
@@ -167,6 +169,7 @@ async function fillDirectory(
 
 async function followUntilPromoted(
   source: RunSource,
+  url: string,
   flags: RestoreFlags,
   context: CommandContext,
 ): Promise<string> {
@@ -178,7 +181,8 @@ async function followUntilPromoted(
     Number.POSITIVE_INFINITY,
     flags.cluster,
   )
-  const reachedMs = await followArchive({ source, clusterId, dataDir, nodeId }, context)
+  const keyFile = flags.keyFile === undefined ? null : resolve(flags.keyFile)
+  const reachedMs = await followArchive({ source, url, keyFile, clusterId, dataDir, nodeId }, context)
   return `promoted: restored cluster ${clusterId} ${where}\nreached ${showExactTime(reachedMs)}\n${advice}`
 }
 
@@ -208,5 +212,7 @@ function readTime(text: string | undefined, context: CommandContext): number {
   const { atMs, assumedZone } = parseTime(text)
   if (assumedZone !== null)
     context.writeError(`--at names no time zone; assuming ${assumedZone}: ${showExactTime(atMs)}\n`)
+  if (atMs > Date.now())
+    context.writeError(`warning: ${showExactTime(atMs)} is in the future; restoring the latest state\n`)
   return atMs
 }

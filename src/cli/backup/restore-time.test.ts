@@ -13,6 +13,12 @@ test('--at accepts common variants of ISO 8601, and reports the time zone that i
     ['Thu, 17 Dec 2026 18:00:00 GMT', '2026-12-17T18:00:00.000Z', null],
     ['2026-12-17 18:00', '2026-12-17T17:00:00.000Z', 'Europe/Berlin'],
     ['2026-07-17T18:00:00', '2026-07-17T16:00:00.000Z', 'Europe/Berlin'],
+    ['2026-12-17 18:02:11 (UTC)', '2026-12-17T18:02:11.000Z', null],
+    ['Thu Dec 17 2026 18:00:00 GMT+0800 (China Standard Time)', '2026-12-17T10:00:00.000Z', null],
+    ['Thu Dec  3 06:00:05 PM EST 2026', '2026-12-03T23:00:05.000Z', null],
+    ['Thu Dec  3 18:00:05 +08 2026', '2026-12-03T10:00:05.000Z', null],
+    ['12/17/2026 18:00', '2026-12-17T17:00:00.000Z', 'Europe/Berlin'],
+    ['2026/12/01', '2026-11-30T23:00:00.000Z', 'Europe/Berlin'],
     ['2026-12-17', '2026-12-17T00:00:00.000Z', 'UTC'],
   ] as const
   for (const [text, expected, zone] of cases) {
@@ -24,4 +30,17 @@ test('--at accepts common variants of ISO 8601, and reports the time zone that i
 test('--at rejects text that is not a valid time', () => {
   for (const text of ['', 'yesterday', '5', '18:00', '2026-02-30T10:00Z', '2026-13-01', '2026-12-17T25:00Z'])
     assert.throws(() => parseTime(text), /is not a timestamp/, text)
+})
+
+test('--at refuses text that could mean two times', (t) => {
+  t.after(() => Object.assign(process.env, { TZ: 'Europe/Berlin' }))
+  for (const text of ['01.12.2026', '1/12/2026 18:00 UTC', '2026-10-25 02:30', '2026-03-29 02:30'])
+    assert.throws(() => parseTime(text), /is ambiguous/, text)
+  for (const text of ['2026-12-17 18:00 (JST)', 'JST Dec 17 2026 18:00'])
+    assert.throws(() => parseTime(text), /is not a timestamp/, text)
+  const date = 'Thu Dec 17 18:00:00 CST 2026'
+  process.env['TZ'] = 'Asia/Shanghai'
+  assert.throws(() => parseTime(date), /several time zones are called CST/)
+  process.env['TZ'] = 'America/Chicago'
+  assert.equal(showExactTime(parseTime(date).atMs), '2026-12-18T00:00:00.000Z')
 })

@@ -4,32 +4,71 @@ import { storageError } from '../../base/errors/errors.ts'
 const ISO_8601 =
   /^(\d{4}-\d{2}-\d{2})(?:[T ](\d{2}):(\d{2})(?::(\d{2})(?:[.,](\d+))?)?)? ?(Z|UTC|[+-]\d{2}(?::?\d{2})?)?$/i
 
+const WORD =
+  /^(mon|tue|wed|thu|fri|sat|sun|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)|^([ap]m|t|z|gmt|utc?|[ecmp][sd]t)$/i
+const ZONE = /(?<![a-z])(GMT|UTC?|Z|[ECMP][SD]T)\b|:\d\d(\.\d+)?( ?[AP]M)? ?[+-]\d| [+-]\d\d:?\d\d$/i
+/** `Date.parse` assumes North America, but China, Cuba and the Philippines use these too. */
+const SHARED_ZONE = /\b(CST|CDT|PST)\b/i
+const DAY_MS = 86_400_000
+
 export type ParsedTime = {
   readonly atMs: number
   /** The time zone that was assumed because the text names none. */
   readonly assumedZone: string | null
 }
 
-/** Follows `Date.parse`: without a zone, a date alone is UTC and a date with a time is local. */
-export function parseTime(text: string): ParsedTime {
-  const [, date, hours, minutes = '00', seconds = '00', fraction = '', zone] =
-    ISO_8601.exec(text.trim()) ?? []
-  const hasZone =
-    date === undefined ? /\b(GMT|UTC?|[ECMP][SD]T)\b|Z$|[+-]\d{4}$/i.test(text) : zone !== undefined
+/** Without a zone, a date alone is UTC and a date with a time is local. Refuses text that could mean two times. */
+export function parseTime(given: string): ParsedTime {
+  // `Date.parse` ignores text in parentheses, which is harmless only after an offset.
+  const text = given
+    .trim()
+    .replace(/(?<=[+-]\d\d:?\d\d) \(.*\)$/, '')
+    .replace(/ ?\((UTC|GMT)\)/i, ' UTC')
+  const [, date, hours, minutes = '00', seconds = '00', fraction = '', zone] = ISO_8601.exec(text) ?? []
+  const hasZone = date === undefined ? ZONE.test(text) : zone !== undefined
   const isUtcDate = date !== undefined && hours === undefined && zone === undefined
   const time = `${hours ?? '00'}:${minutes}:${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}`
   const atMs = Date.parse(date === undefined ? text : `${date}T${time}${isUtcDate ? 'Z' : offsetOf(zone)}`)
   // Validate the date, because `Date.parse` reads "5" as a month of 2001, and February 30 as March 2.
   const isPlausible =
-    date === undefined ? /\d{4}/.test(text) : new Date(`${date}T00:00Z`).toJSON()?.startsWith(date)
-  if (Number.isNaN(atMs) || !isPlausible) {
-    throw storageError('invalidConfiguration', {
-      message: `--at ${text} is not a timestamp; use the form 2026-12-17T18:00:00Z`,
-      hint: 'An offset such as +01:00 may replace the Z. Without either, the time is local.',
-    })
-  }
+    date === undefined ? isPlausibleText(text) : new Date(`${date}T00:00Z`).toJSON()?.startsWith(date)
+  if (Number.isNaN(atMs) || !isPlausible) refuse(given, 'is not a timestamp')
+  const [, month = 0, day = 0] =
+    /(?<![\d:./-])(\d\d?)[./ -]+(\d\d?)[./ -]+\d{4}/.exec(text)?.map(Number) ?? []
+  if (month !== day && day <= 12) refuse(given, 'is ambiguous: the day and the month could be swapped')
+  const shared = SHARED_ZONE.exec(text)?.[0].toUpperCase()
+  if (
+    shared !== undefined &&
+    !new Date(atMs).toLocaleString('en-US', { timeZoneName: 'short' }).endsWith(shared)
+  )
+    refuse(given, `is ambiguous: several time zones are called ${shared}`)
+  if (hasZone || isUtcDate) return { atMs, assumedZone: hasZone ? null : 'UTC' }
   const localZone = Intl.DateTimeFormat().resolvedOptions().timeZone
-  return { atMs, assumedZone: hasZone ? null : isUtcDate ? 'UTC' : localZone }
+  if (!occursOnce(Date.parse(date === undefined ? `${text} UTC` : `${date}T${time}Z`)))
+    refuse(given, `is ambiguous: the clocks in ${localZone} skip or repeat that time`)
+  return { atMs, assumedZone: localZone }
+}
+
+function refuse(text: string, problem: string): never {
+  throw storageError('invalidConfiguration', {
+    message: `--at ${text} ${problem}; use the form 2026-12-17T18:00:00Z`,
+    hint: 'An offset such as +01:00 may replace the Z. Without either, the time is local.',
+  })
+}
+
+function isPlausibleText(text: string): boolean {
+  return (
+    /\d{4}/.test(text) &&
+    !text.includes('(') &&
+    (text.match(/\p{L}+/gu) ?? []).every((word) => WORD.test(word))
+  )
+}
+
+/** `readingMs`: a reading of the local clock, parsed as if it were UTC. */
+function occursOnce(readingMs: number): boolean {
+  const offsetAt = (atMs: number): number => new Date(atMs).getTimezoneOffset() * 60_000
+  const offsets = new Set([offsetAt(readingMs - DAY_MS), offsetAt(readingMs + DAY_MS)])
+  return [...offsets].filter((offsetMs) => offsetAt(readingMs + offsetMs) === offsetMs).length === 1
 }
 
 function offsetOf(zone: string | undefined): string {

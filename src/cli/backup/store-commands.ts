@@ -142,7 +142,7 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
   const { groups, keyCheck } = found.manifest
   const runs = groups.flatMap((group) => group.runs)
   const storedBytes = runs.reduce((sum, run) => sum + run.storedBytes, 0)
-  if (keyCheck !== null && source.codec.key?.check !== keyCheck) {
+  if (keyCheck !== null && source.codec.key === null) {
     await verifyRuns(source, runs, async () => undefined)
     return `checksums of ${showBytes(storedBytes)} match; verifying the contents requires the encryption key`
   }

@@ -53,8 +53,11 @@ export function addBackupCommand(
     .option('--follow', 'keep the directory current from the archive until holdfast backup promote')
     .option('--node-id <ID>', 'ID of the new node (default: the node-id option, here or at the first start)')
 
-    .option('--prefix <TEXT>', 'restore into a running cluster, adding this prefix to every key')
-    .option('--collection <NAME>', 'restore this collection into a running cluster')
+    .option(
+      '--prefix <TEXT>',
+      'restore into a running cluster, adding this prefix to every key; if empty, restore only absent keys',
+    )
+    .option('--collection <NAME>', 'restore this collection, or DATABASE.NAME, into a running cluster')
     .option('--database <NAME>', 'database of that collection in the backup')
   withRestoreTarget(restore)
   withConfigFlag(backup.command('promote').summary('finish a restore that runs with --follow'))

@@ -16,6 +16,7 @@ import { createObjectStores } from '../../env-node/object-store/open-object-stor
 import { loadBackupKey } from '../../runtime/options/load-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import { planReplay, type RestorePlan } from '../../server/archive/replay-plan.ts'
+import { readHistoryId } from '../../server/backup/history-owner.ts'
 import { type RestoreWorld, restoreNode } from '../../server/backup/restore-node.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
 import { isSoleMember } from '../../server/backup/sole-corruption.ts'
@@ -86,7 +87,10 @@ async function identify(world: RestoreWorld): Promise<Owner> {
   const earlier = await readAdvice(world.disk, LINEAGE_FILE)
   return {
     identity,
-    clusterIds: [identity.clusterId, ...(Array.isArray(earlier) ? (earlier as unknown[]) : [])],
+    clusterIds: [
+      identity.clusterId && (await readHistoryId(world.disk, identity.clusterId)),
+      ...(Array.isArray(earlier) ? (earlier as unknown[]) : []),
+    ],
   }
 }
 
@@ -138,7 +142,7 @@ async function restoreNewest(
     return { backup: name, lostFrom, lostUntil }
   }
   throw storageError('backupNotFound', {
-    message: `there is no intact, verified backup of cluster ${identity.clusterId} in ${source.store.location}`,
+    message: `there is no intact, verified backup of cluster ${String(clusterIds[0])} in ${source.store.location}`,
   })
 }
 

@@ -33,7 +33,7 @@ import { readBody } from './read-body.ts'
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** The number of cached continuation tokens. The service cannot start a listing after a given name. */
+/** The number of cached continuation tokens. Emulators and older service versions ignore `startFrom`. */
 const BOOKMARKS_MAX = 16
 const PAGE_MAX = 5_000
 
@@ -47,6 +47,7 @@ class AzureDriver implements ObjectDriver {
   readonly #location: string
   readonly #container: ContainerClient
   readonly #bookmarks = new Map<string, string>()
+  #honoursStartFrom = true
 
   constructor(place: RemotePlace, container: ContainerClient) {
     this.#location = place.location
@@ -100,13 +101,25 @@ class AzureDriver implements ObjectDriver {
     limit: number,
     abortSignal: AbortSignal,
   ): Promise<readonly ObjectInfo[]> {
-    const continuationToken = this.#bookmarks.get(`${prefix}\n${after}`)
-    const pages = this.#container.listBlobsFlat({ prefix, abortSignal }).byPage({
-      maxPageSize: after === '' || continuationToken !== undefined ? limit : PAGE_MAX,
+    if (after > prefix && !after.startsWith(prefix)) return []
+    const continuationToken = this.#honoursStartFrom ? undefined : this.#bookmarks.get(`${prefix}\n${after}`)
+    const startFrom = continuationToken === undefined && after > prefix ? { startFrom: after } : {}
+    const pages = this.#container.listBlobsFlat({ prefix, abortSignal, ...startFrom }).byPage({
+      // `startFrom` is inclusive.
+      maxPageSize:
+        after === '' || continuationToken !== undefined
+          ? limit
+          : this.#honoursStartFrom
+            ? limit + 1
+            : PAGE_MAX,
       ...(continuationToken === undefined ? {} : { continuationToken }),
     })
     const found: ObjectInfo[] = []
     for await (const page of pages) {
+      if (this.#honoursStartFrom && page.segment.blobItems.some(({ name }) => name < after)) {
+        this.#honoursStartFrom = false
+        return this.list(prefix, after, limit, abortSignal)
+      }
       for (const { name, properties } of page.segment.blobItems) {
         if (name <= after || found.length === limit) continue
         found.push(describeTagged(name, properties.contentLength, properties.etag, properties.lastModified))

@@ -22,12 +22,14 @@ async function* walkFolder(
   prefix: string,
   after: string,
 ): AsyncGenerator<string> {
-  for (const key of await readSorted(directory, folder)) {
-    if (!key.endsWith('/')) {
-      if (key.startsWith(prefix) && key > after) yield key
-    } else if (mayHold(key, prefix) && (key > after || after.startsWith(key))) {
-      yield* walkFolder(directory, key, prefix, after)
-    }
+  const keys = (await readKeys(directory, folder)).filter((key) =>
+    key.endsWith('/')
+      ? mayHold(key, prefix) && (key > after || after.startsWith(key))
+      : key > after && key.startsWith(prefix),
+  )
+  for (const key of keys.sort()) {
+    if (key.endsWith('/')) yield* walkFolder(directory, key, prefix, after)
+    else yield key
   }
 }
 
@@ -35,12 +37,11 @@ function mayHold(folder: string, prefix: string): boolean {
   return folder.startsWith(prefix) || prefix.startsWith(folder)
 }
 
-async function readSorted(directory: string, folder: string): Promise<readonly string[]> {
+async function readKeys(directory: string, folder: string): Promise<readonly string[]> {
   const entries = await readFolder(join(directory, folder), folder === '')
   return entries
     .filter((entry) => OBJECT_NAME_PART.test(entry.name) && (entry.isFile() || entry.isDirectory()))
     .map((entry) => `${folder}${entry.name}${entry.isDirectory() ? '/' : ''}`)
-    .sort()
 }
 
 async function readFolder(path: string, isTop: boolean): Promise<readonly Dirent[]> {

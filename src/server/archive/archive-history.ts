@@ -24,10 +24,11 @@ export type Period = {
   readonly objects: Bounds
 }
 
-/** Oldest first. `backups`: those of the archive's cluster, oldest first. */
+/** Oldest first. `backups`: those of the archive's cluster, oldest first. No period spans a `damaged` object (ascending). */
 export async function listPeriods(
   archive: Archive,
   backups: readonly Manifest[],
+  damaged: readonly number[] = [],
 ): Promise<readonly Period[]> {
   const bounds = await archive.bounds()
   if (bounds === null) return []
@@ -35,14 +36,18 @@ export async function listPeriods(
   for (let last = bounds.last; last >= bounds.first; ) {
     const end = await archive.findLast({ ...bounds, last }, () => true)
     if (end === null) break
-    const first = Math.max(bounds.first, end.chain.sequence)
+    const hole = damaged.findLast((sequence) => sequence <= end.sequence) ?? 0
+    const first = Math.max(bounds.first, end.chain.sequence, hole + 1)
+    const reason =
+      hole < end.chain.sequence ? end.chain.reason : `archive object ${hole} is missing or corrupt`
     const point = end.restorePoint < first ? null : await archive.intactHeader(end.restorePoint)
     const period =
       point === null
         ? null
         : await periodOf(archive, first, point, await basesOf(archive, bounds, point, backups))
-    if (period !== null) periods.unshift(period)
+    if (period !== null) periods.unshift({ ...period, reason })
     last = first - 1
+    while (damaged.includes(last)) last -= 1
   }
   return periods
 }
@@ -52,7 +57,7 @@ async function periodOf(
   oldest: number,
   end: StoredHeader,
   bases: readonly Manifest[],
-): Promise<Period | null> {
+): Promise<Omit<Period, 'reason'> | null> {
   const chain = { first: oldest, last: end.sequence }
   for (const backup of bases) {
     const first = await firstNeeded(archive, chain, backup)
@@ -66,7 +71,6 @@ async function periodOf(
     return {
       fromMs: Math.max(start.latestMs, backup.madeMs),
       untilMs: Math.max(end.latestMs, backup.madeMs),
-      reason: end.chain.reason,
       base: backup,
       firstPoint: start.sequence,
       objects,
@@ -78,12 +82,13 @@ async function periodOf(
 /**
  * Returns the newest `limit` destructive commands, oldest first, or null if the encryption key for them is missing. Each
  * header links to the previous object with a destructive command, so no other objects are read. `within` defaults to the
- * whole archive.
+ * whole archive. The commands in `damaged` objects are left out.
  */
 export async function listDestructive(
   archive: Archive,
   limit: number,
   within?: Bounds,
+  damaged: readonly number[] = [],
 ): Promise<readonly DestructiveCommand[] | null> {
   const bounds = within ?? (await archive.bounds())
   const head = bounds === null ? null : await archive.findLast(bounds, () => true)
@@ -91,6 +96,11 @@ export async function listDestructive(
   const found: DestructiveCommand[] = []
   let sequence = head.hasDestructive ? head.sequence : head.previousDestructive
   while (sequence >= bounds.first && mergeTargets(found).length <= limit) {
+    if (damaged.includes(sequence)) {
+      const before = await archive.findLast({ ...bounds, last: sequence - 1 }, () => true)
+      sequence = before?.hasDestructive === true ? before.sequence : (before?.previousDestructive ?? 0)
+      continue
+    }
     const object = await archive.fetch(sequence)
     // Objects from before a key change are left out.
     if (!archive.canDecode(object.header))

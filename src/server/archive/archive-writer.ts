@@ -104,5 +104,6 @@ export class ArchiveWriter {
     await this.store.put(archiveObject(clusterId, sequence), bytes, { kind: 'ifAbsent' })
     this.#head = { sequence, header, isTruncated: false }
     this.#knownSequence = sequence
+    this.archive.noteSize(sequence, bytes.length)
   }
 }

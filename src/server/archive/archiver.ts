@@ -2,17 +2,19 @@
  * Archives the cluster's Raft entries while this node leads the control group (docs/internals/design/log-archive.md).
  *
  * Failure model: a failed round changes nothing and is repeated after the interval. Writes never wait for the archiver.
- * If entries are compacted before they are archived, or the newest object is lost, it records a gap, begins a new
+ * If entries are compacted before they are archived, or the store loses an object, it records a gap, begins a new
  * chain and starts a backup.
  */
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import type { ObjectStore } from '../../env/object-store.ts'
 import { entryTimeMs } from '../../replica/entry-payload.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { ArchiveOptions, BackupOptions, BackupWorld } from '../backup/backup-options.ts'
 import { assertFit } from '../backup/backup-service.ts'
+import type { HistoryOwner } from '../backup/history-owner.ts'
 import type { ArchiveStatus } from './archive-status.ts'
 import { ArchiveWriter, type Head } from './archive-writer.ts'
 import { type BackupRunner, ChainBase } from './chain-base.ts'
@@ -29,6 +31,7 @@ const CLOCK_SKEW_MS_MAX = 30_000
 const RECENT_GAP_MS = 3_600_000
 /** How often an idle archiver checks that its newest object still exists. A busy one checks before every upload. */
 const HEAD_CHECK_MS = 60_000
+const AUDIT_MS = 60_000
 const FLUSH_POLL_MS = 20
 const NO_BASE = 'the archive is waiting for a backup to replay on'
 const HEAD_LOST = 'the newest archive object was lost'
@@ -42,7 +45,7 @@ export type ArchiverParts = {
   readonly hold: LogHold
   readonly backups: BackupRunner
   readonly control: () => AnyGroup | null
-  readonly clusterId: () => string
+  readonly history: HistoryOwner
   /** Why no round can run now, or null. */
   readonly blocker: () => string | null
 }
@@ -50,8 +53,14 @@ export type ArchiverParts = {
 /** The archiver's state during one term as the control leader. */
 type Tenure = {
   readonly term: number
-  readonly base: ChainBase
+  base: ChainBase
+  store: ObjectStore | null
   writer: ArchiveWriter | null
+  /** `HistoryOwner.currentId` as of the last claim; undefined if the next round must claim the history again. */
+  claimedId: string | null | undefined
+  auditDueMs: number
+  /** Why the chain that begins at object `chain` can no longer be replayed. */
+  damage: { readonly chain: number; readonly reason: string } | null
   isStoreChecked: boolean
   headCheckDueMs: number
   /** The object that begins a chain after a gap, until its upload is known to have succeeded. */
@@ -190,9 +199,10 @@ export class Archiver {
     const writer = await this.#openWriter(tenure)
     const head = await writer.head()
     this.#reportGap(tenure, head.header)
+    await this.#audit(tenure, writer, head.header)
     const timeMs = clock.wallMs()
     const onPacked = options.archive.onRound?.()
-    const { round, chainReason } = await this.#collect(head, control)
+    const { round, chainReason } = await this.#collect(tenure, head, control)
     const isNewPoint = round.obstacle === null && head.header?.restorePoint !== head.sequence
     let header = head.header as StoredHeader
     const isUploading = chainReason !== null || round.logs.length > 0 || isNewPoint
@@ -215,6 +225,7 @@ export class Archiver {
     source.release(new Map(header.groups.map(({ group, last }) => [group, last])))
     if (round.hasMore) this.#dueMs = Number.NEGATIVE_INFINITY
     const hasBase = await tenure.base.covers(writer, header)
+    if (tenure.base.isMissing) tenure.restorableUntilMs = null
     if (round.obstacle !== null || !hasBase) return round.obstacle ?? NO_BASE
     tenure.restorableUntilMs = timeMs
     tenure.uncoveredSinceMs = null
@@ -234,7 +245,19 @@ export class Archiver {
     return false
   }
 
+  /** Checks that the store still has what a restore of the present needs. */
+  async #audit(tenure: Tenure, writer: ArchiveWriter, head: StoredHeader | null): Promise<void> {
+    const nowMs = this.#parts.clock.monotonicMs()
+    if (head === null || nowMs < tenure.auditDueMs) return
+    const damaged = await tenure.base.audit(writer, head)
+    tenure.auditDueMs = nowMs + AUDIT_MS
+    if (damaged === null) return
+    tenure.damage = { chain: head.chain.sequence, reason: `archive object ${damaged} is missing or corrupt` }
+    tenure.restorableUntilMs = null
+  }
+
   async #collect(
+    tenure: Tenure,
     { sequence, header, isTruncated }: Head,
     control: AnyGroup,
   ): Promise<{ readonly round: Collected; readonly chainReason: string | null }> {
@@ -245,10 +268,12 @@ export class Archiver {
     if (isTruncated) chainReason = HEAD_LOST
     else if (header === null)
       chainReason = sequence === 0 ? 'archiving began' : 'the last archive object is corrupt'
+    else if (header.chain.sequence === tenure.damage?.chain) chainReason = tenure.damage.reason
     else if (header.keyCheck !== (options.key?.check ?? null)) chainReason = 'the encryption key changed'
     // Begin a new chain if the current one starts in the future, because no new backup would count as taken after its start.
     else if (header.chain.startMs > clock.wallMs() + CLOCK_SKEW_MS_MAX) chainReason = 'the clock was set back'
     let round = await collect(chainReason === null ? header : null)
+    if (round.kind === 'diverged') tenure.claimedId = undefined
     if (round.kind === 'gap') {
       chainReason = round.reason
       round = await collect(null)
@@ -274,23 +299,31 @@ export class Archiver {
   }
 
   async #openWriter(tenure: Tenure): Promise<ArchiveWriter> {
-    const { world, options, clusterId } = this.#parts
-    if (tenure.writer === null) {
-      const store = await world.stores.open(options.to)
-      tenure.writer = new ArchiveWriter(
-        { store, codec: { compression: world.compression, key: options.key } },
-        clusterId(),
-      )
+    const { clock, world, options, history, backups } = this.#parts
+    if (tenure.store === null) {
+      tenure.store = await world.stores.open(options.to)
       // `stop` ran while the store was being opened and could not close it, so close it here.
-      if (this.#isStopped) await store.close()
+      if (this.#isStopped) await tenure.store.close()
     }
-    if (!tenure.isStoreChecked) await assertFit(tenure.writer.store)
+    if (!tenure.isStoreChecked) await assertFit(tenure.store)
     tenure.isStoreChecked = true
+    const currentId = await history.currentId()
+    if (tenure.writer !== null && tenure.claimedId === currentId) return tenure.writer
+    const source = { store: tenure.store, codec: { compression: world.compression, key: options.key } }
+    const { id } = await history.claim(source, false)
+    tenure.claimedId = currentId === null ? null : id
+    if (tenure.writer?.archive.clusterId !== id) {
+      tenure.writer = new ArchiveWriter(source, id)
+      tenure.base = new ChainBase(clock, backups)
+      tenure.restorableUntilMs = null
+      tenure.idleUntilMs = 0
+      tenure.damage = null
+    }
     return tenure.writer
   }
 
   async #endTenure(): Promise<void> {
-    const store = this.#tenure?.writer?.store
+    const store = this.#tenure?.store
     this.#tenure = null
     await store?.close()
   }
@@ -298,8 +331,20 @@ export class Archiver {
 
 /** Until its first round succeeds, a new archiver must assume that some writes have no restore point. */
 function newTenure(term: number, base: ChainBase, nowMs: number): Tenure {
-  const unknown = { writer: null, isStoreChecked: false, idleUntilMs: 0, restorableUntilMs: null }
-  const checks = { headCheckDueMs: Number.NEGATIVE_INFINITY, afterGap: null }
+  const unknown = {
+    store: null,
+    claimedId: undefined,
+    writer: null,
+    isStoreChecked: false,
+    idleUntilMs: 0,
+    restorableUntilMs: null,
+  }
+  const checks = {
+    headCheckDueMs: Number.NEGATIVE_INFINITY,
+    auditDueMs: Number.NEGATIVE_INFINITY,
+    damage: null,
+    afterGap: null,
+  }
   return { term, base, ...unknown, ...checks, uncoveredSinceMs: nowMs, problem: null, hasFailed: false }
 }
 

@@ -3,7 +3,7 @@ import { backoff } from '../../base/backoff.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Archive } from '../../storage/archive/archive.ts'
 import type { ArchiveHeader } from '../../storage/archive/archive-object.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
+import { listBackups, manifestObject } from '../../storage/backup/backup-objects.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import type { BackupService } from '../backup/backup-service.ts'
@@ -32,6 +32,26 @@ export class ChainBase {
   /** A backup has completed on this node since the last call of `covers`. */
   get isOutdated(): boolean {
     return this.#listedAfter !== undefined && this.#listedAfter !== this.#lastBackup
+  }
+
+  get isMissing(): boolean {
+    return this.#manifests.length === 0
+  }
+
+  /**
+   * Returns a damaged object between the newest backup and `head`, or null. If that backup was deleted, the next call of
+   * `covers` finds or starts another.
+   */
+  async audit({ store, archive }: ArchiveWriter, head: ArchiveHeader): Promise<number | null> {
+    const backup = this.#manifests.find((one) => isBaseOf(one, head))
+    // `ArchiveWriter.confirmHead` deals with a lost head.
+    if (backup === undefined || (await archive.intactHeader(head.sequence)) === null) return null
+    const oldest = (await archive.bounds(head.sequence - 1))?.first ?? head.sequence
+    const first = await firstNeeded(archive, { first: oldest, last: head.sequence }, backup)
+    if (first !== null && (await store.head(manifestObject(backup.name))) !== null)
+      return (await archive.findDamaged({ first, last: head.sequence }))[0] ?? null
+    this.#listedAfter = undefined
+    return null
   }
 
   get #lastBackup(): string | null {

@@ -33,7 +33,7 @@ export type Collected = {
   readonly hasMore: boolean
 }
 
-export type Round = Collected | { readonly kind: 'gap' | 'unavailable'; readonly reason: string }
+export type Round = Collected | { readonly kind: 'gap' | 'diverged' | 'unavailable'; readonly reason: string }
 
 type ControlState = { readonly catalog: Catalog; readonly publishedRestores: number }
 
@@ -81,12 +81,14 @@ function assemble(
   const ranges: ArchivedRange[] = []
   const logs: GroupLog[] = []
   let obstacle: string | null = null
+  const hasDiverged = [...outcomes.values()].some(({ kind }) => kind === 'diverged')
   for (const [group, outcome] of [...outcomes].sort(([left], [right]) => left - right)) {
+    if (outcome.kind === 'compacted' && hasDiverged) continue
     if (outcome.kind === 'compacted')
       return { kind: 'gap', reason: `group ${group} compacted its log before the entries were archived` }
     if (outcome.kind === 'diverged')
       return {
-        kind: 'gap',
+        kind: 'diverged',
         reason: `the log of group ${group} differs from the archive: the data directory was copied or rolled back`,
       }
     if (outcome.kind === 'entries') {

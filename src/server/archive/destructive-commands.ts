@@ -60,7 +60,10 @@ export function findDestructive({ group, entries }: GroupLog): readonly Destruct
 export function areIndependent(entries: readonly Entry[]): boolean {
   return entries
     .flatMap(controlCommands)
-    .every((command) => isAccessCommand(command) || MEMBERSHIP_KINDS.has(command.kind))
+    .every(
+      (command) =>
+        isAccessCommand(command) || command.kind === 'changeHistory' || MEMBERSHIP_KINDS.has(command.kind),
+    )
 }
 
 function controlCommands({ kind, payload }: Entry): readonly ControlCommand[] {

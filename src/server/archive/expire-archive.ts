@@ -35,7 +35,9 @@ export async function expireArchive(
   if (first === null) return
   // Also keep the object before the first needed one: it shows where the backup lies in the chain, and may be the backup's
   // restore point.
-  const { sequence, restorePoint } = await archive.header(first - 1)
+  const before = await archive.intactHeader(first - 1)
+  if (before === null) return
+  const { sequence, restorePoint } = before
   await deleteArchive(source.store, base.clusterId, restorePoint === 0 ? sequence : restorePoint)
 }
 

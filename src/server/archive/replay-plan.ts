@@ -56,7 +56,16 @@ export async function planReplay(
     for (const manifest of bases.toReversed()) {
       const first = point && (await firstNeeded(archive, { ...bounds, last: point.sequence }, manifest))
       if (point === null || first === null) continue
-      const { last: end, reachedMs } = await extend(archive, point, bounds.last, atMs)
+      // A period that ends at a damaged object must be restorable up to its advertised end.
+      const next = { first: point.sequence + 1, last: Math.min(bounds.last, point.sequence + 1) }
+      const endsPeriod =
+        atMs <= Math.max(point.latestMs, manifest.madeMs) && (await archive.findDamaged(next)).length > 0
+      const { last: end, reachedMs } = await extend(
+        archive,
+        point,
+        endsPeriod ? point.sequence : bounds.last,
+        atMs,
+      )
       const groups = point.groups.map(({ group }) => group)
       return {
         manifest,
@@ -126,10 +135,10 @@ function isBefore({ groups }: ArchiveHeader, backup: Manifest): boolean {
   })
 }
 
-/** Whether the archive up to the header has an entry that the backup lacks. */
-function isAfter({ groups }: ArchiveHeader, backup: Manifest): boolean {
+/** Whether the archive has an entry that the backup lacks, up to the start (`after`) or the end (`last`) of the object. */
+function isAfter({ groups }: ArchiveHeader, backup: Manifest, edge: 'after' | 'last'): boolean {
   return backup.groups.some((saved) => {
-    const last = groups.find(({ group }) => group === saved.group)?.last ?? 0
+    const last = groups.find(({ group }) => group === saved.group)?.[edge] ?? 0
     return last > appliedOf(saved).position.index
   })
 }
@@ -145,6 +154,6 @@ export async function firstNeeded(
 ): Promise<number | null> {
   const { chain } = await archive.header(bounds.last)
   const first = Math.max(bounds.first, chain.sequence)
-  const contained = await archive.findLast({ ...bounds, first }, (header) => !isAfter(header, backup))
-  return contained === null ? null : contained.sequence + 1
+  const start = await archive.findLast({ ...bounds, first }, (header) => !isAfter(header, backup, 'after'))
+  return start === null ? null : start.sequence + (isAfter(start, backup, 'last') ? 0 : 1)
 }

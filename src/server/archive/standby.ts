@@ -3,21 +3,28 @@
  *
  * Failure model: a failed `catchUp` can be repeated. If it left an object partly applied, the next one starts from a backup.
  */
+
+import { StorageError } from '../../base/errors/errors.ts'
 import { Archive } from '../../storage/archive/archive.ts'
-import type { StoredHeader } from '../../storage/archive/archive-object.ts'
+import { type StoredHeader, sequenceOf } from '../../storage/archive/archive-object.ts'
 import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
 import { checkKey } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
+import { verifyRuns } from '../../storage/backup/verify-backup.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
-import { planReplay } from './replay-plan.ts'
+import { listPeriods } from './archive-history.ts'
+import { firstNeeded, isBaseOf, planReplay } from './replay-plan.ts'
 
 /**
  * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about
  * ten times more for a listing than for such a check.
  */
 const PROBES_MAX = 4
+/** Only a listing sees past a missing object, so every so many polls include one. */
+const POLLS_PER_LISTING = 10
 const NOW = Number.POSITIVE_INFINITY
 
 export class Standby {
@@ -26,6 +33,11 @@ export class Standby {
   readonly #state: RestoredState
   /** The restore point that the state has reached, or has since moved past. */
   #point: StoredHeader | null = null
+  /** The loaded backup, if the state is that backup alone. */
+  #backup: Manifest | null = null
+  /** The error of a damaged object that no backup lets the standby skip yet. */
+  #damage: StorageError | null = null
+  #polls = 0
 
   constructor(source: RunSource, clusterId: string, state: RestoredState) {
     this.#source = source
@@ -35,13 +47,33 @@ export class Standby {
 
   /** The time that a promotion would restore. Null while the state is not at a restore point. */
   get reachedMs(): number | null {
+    if (this.#backup !== null) return this.#backup.madeMs
     const point = this.#point
     const sequence = this.#state.replayed?.sequence ?? point?.sequence
     return point !== null && this.#state.isIntact && sequence === point.sequence ? point.timeMs : null
   }
 
-  /** Advances to the archive's latest restore point. */
-  async catchUp(): Promise<void> {
+  /**
+   * Advances to the latest restorable state. Fails with `backupDamaged` if that is before the end of the archive. The
+   * `isFinal` call before a promotion skips no check.
+   */
+  async catchUp(isFinal = false): Promise<void> {
+    const lists = this.#polls++ % POLLS_PER_LISTING === 0 || isFinal
+    if (this.#damage !== null && !lists) throw this.#damage
+    try {
+      if (this.#damage === null) await this.#advance(lists)
+      if (this.#damage !== null && !(await this.#skipDamage(this.#damage))) throw this.#damage
+    } catch (error) {
+      if (!(error instanceof StorageError) || error.name !== 'backupDamaged') throw error
+      if (error === this.#damage) throw error
+      this.#damage = error
+      if (!(await this.#skipDamage(error))) throw error
+    }
+    this.#damage = null
+    if (isFinal) await this.#loadNewerBackup()
+  }
+
+  async #advance(lists: boolean): Promise<void> {
     const known = this.#state.isIntact ? this.#point : null
     if (known === null) return this.#reload(null)
     // Reload unless the last replayed object is still in the store, unchanged. If it is, no later object has expired, because
@@ -49,23 +81,17 @@ export class Standby {
     if ((await this.#archive.intactHeader(known.sequence))?.hash !== known.hash) return this.#reload(null)
     let last = known.sequence
     while (last - known.sequence < PROBES_MAX && (await this.#archive.has(last + 1))) last += 1
-    if (last === known.sequence) return
-    if (last - known.sequence === PROBES_MAX) last = (await this.#archive.bounds(last - 1))?.last ?? last
+    if (lists || last - known.sequence === PROBES_MAX)
+      last = (await this.#archive.bounds(last - 1))?.last ?? last
+    if (last <= known.sequence) return
     const since = { first: known.sequence + 1, last }
     const end = await this.#archive.findLast(since, ({ chain }) => chain.sequence === known.chain.sequence)
-    if (end !== null && end.restorePoint > known.sequence) {
-      const point = await this.#archive.header(end.restorePoint)
-      const groups = point.groups.map(({ group }) => group)
-      await this.#state.replay({
-        first: since.first,
-        point: point.sequence,
-        last: point.sequence,
-        untilMs: NOW,
-        groups,
-      })
-      this.#point = point
-    }
-    if (end?.sequence !== last) await this.#reload(known.chain.sequence)
+    if (end !== null && end.restorePoint > known.sequence)
+      await this.#replay(since.first, await this.#archive.header(end.restorePoint))
+    if (end?.sequence === last) return
+    // Throws if the chain ends because its next object is damaged.
+    await this.#archive.header((end ?? known).sequence + 1)
+    await this.#reload(known.chain.sequence)
   }
 
   /**
@@ -73,18 +99,93 @@ export class Standby {
    * restorable until it has a backup.
    */
   async #reload(current: number | null): Promise<void> {
-    const { store, codec } = this.#source
-    const backups = manifestsOf(await listBackups(store), this.#archive.clusterId)
-    const plan = await planReplay(this.#archive, backups, NOW)
+    const plan = await planReplay(this.#archive, await this.#backups(), NOW)
     if (plan === null) return
     const point = await this.#archive.header(plan.replay.point)
-    if (point.chain.sequence === current) return
-    const { manifest, bytes } = await readManifest(store, plan.manifest.name)
-    checkKey(manifest, bytes, codec.key)
+    if (point.chain.sequence === current || this.#isAhead(point)) return
+    // Keep the current state unless its replacement can be restored.
+    const [damaged] = this.reachedMs === null ? [] : await this.#archive.findDamaged(plan.replay)
+    if (damaged !== undefined) throw this.#archive.corrupt(damaged, 'it is missing or truncated')
+    await this.#load(plan.manifest)
+    await this.#replay(plan.replay.first, point)
+  }
+
+  /** Moves to the end of the newest undamaged period. Returns whether that leaves all damage behind. */
+  async #skipDamage(damage: StorageError): Promise<boolean> {
+    const bounds = await this.#archive.bounds()
+    const damaged = bounds === null ? [] : [...(await this.#archive.findDamaged(bounds))]
+    // `findDamaged` reads no contents, so read the object that failed again: it may have been repaired.
+    const { object } = damage.context
+    const failed = typeof object === 'string' ? sequenceOf(object) : 0
+    if (failed > 0 && !(await this.#isReadable(failed))) damaged.push(failed)
+    damaged.sort((left, right) => left - right)
+    const backups = await this.#backups()
+    const period = (await listPeriods(this.#archive, backups, damaged)).at(-1)
+    const point = period && (await this.#archive.header(period.objects.last))
+    if (
+      period &&
+      point &&
+      !this.#isAhead(point) &&
+      (this.reachedMs === null || point.hash !== this.#point?.hash)
+    ) {
+      const base =
+        backups.findLast((one) => one.madeMs <= period.untilMs && isBaseOf(one, point)) ?? period.base
+      const first = await firstNeeded(this.#archive, period.objects, base)
+      await this.#load(first === null ? period.base : base)
+      await this.#replay(first ?? period.objects.first + 1, point)
+    }
+    if (point !== undefined && damaged.every((sequence) => sequence < point.sequence)) return true
+    await this.#loadNewerBackup()
+    return false
+  }
+
+  async #isReadable(sequence: number): Promise<boolean> {
+    try {
+      await this.#archive.fetch(sequence)
+      return true
+    } catch (error) {
+      if (error instanceof StorageError && error.name === 'backupDamaged') return false
+      throw error
+    }
+  }
+
+  /** Loads the newest backup if it has writes that the archive could not supply. */
+  async #loadNewerBackup(): Promise<void> {
+    const newest = (await this.#backups()).at(-1)
+    if (newest === undefined || newest.madeMs <= (this.reachedMs ?? 0)) return
+    if (this.reachedMs !== null && this.#point !== null && isBaseOf(newest, this.#point)) return
+    await this.#load(newest)
+    this.#backup = newest
+  }
+
+  /** The standby may have replayed objects that the store has since lost. */
+  #isAhead(point: StoredHeader): boolean {
+    return (this.reachedMs ?? 0) > point.timeMs
+  }
+
+  async #backups(): Promise<readonly Manifest[]> {
+    return manifestsOf(await listBackups(this.#source.store), this.#archive.clusterId)
+  }
+
+  async #load({ name }: Manifest): Promise<void> {
+    const { manifest, bytes } = await readManifest(this.#source.store, name)
+    checkKey(manifest, bytes, this.#source.codec.key)
     refuseNewerBackup(manifest)
+    // Do not give up a usable state for a corrupt backup.
+    if (this.reachedMs !== null)
+      await verifyRuns(
+        this.#source,
+        manifest.groups.flatMap(({ runs }) => runs),
+        async () => undefined,
+      )
     this.#point = null
+    this.#backup = null
     await this.#state.load(manifest)
-    await this.#state.replay(plan.replay)
+  }
+
+  async #replay(first: number, point: StoredHeader): Promise<void> {
+    const groups = point.groups.map(({ group }) => group)
+    await this.#state.replay({ first, point: point.sequence, last: point.sequence, untilMs: NOW, groups })
     this.#point = point
   }
 }

@@ -7,7 +7,12 @@ import type { Verification } from '../../storage/backup/manifest.ts'
 import type { BackupKey } from '../../storage/objects/backup-key.ts'
 
 /** The dependencies of backups, in addition to a node's `World`. */
-export type BackupWorld = { readonly stores: ObjectStores; readonly compression: Compression }
+export type BackupWorld = {
+  readonly stores: ObjectStores
+  readonly compression: Compression
+  /** Identifiers of the data directory that a rename keeps and a copy of its files does not. */
+  readonly fileIds?: () => Promise<readonly string[]>
+}
 
 export type BackupOptions = {
   /** The destination of scheduled backups; null disables them. */

@@ -18,7 +18,7 @@ import type { ObjectStore } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import { type BackupOutcome, createBackup } from '../../storage/backup/create-backup.ts'
-import { byCluster, manifestsOf } from '../../storage/backup/retention.ts'
+import { manifestsOf } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 import { expireArchive, expireStagedRestores } from '../archive/expire-archive.ts'
@@ -27,6 +27,7 @@ import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from './backup-status.ts'
 import { type FrozenGroups, freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
+import type { HistoryOwner } from './history-owner.ts'
 
 /** How long a backup works between pauses. Pages come from another thread, so the event loop also runs between pages. */
 const WORK_MS = 3
@@ -45,6 +46,7 @@ export type BackupServiceOptions = {
   readonly logger: Logger
   readonly world: BackupWorld
   readonly options: BackupOptions
+  readonly history: HistoryOwner
   readonly machines: Machines
   readonly nodeId: string
   readonly directoryId: string
@@ -74,15 +76,21 @@ export class BackupService {
     this.#parts = parts
   }
 
+  get history(): HistoryOwner {
+    return this.#parts.history
+  }
+
   status(): BackupStatus {
     const { to, intervalMs } = this.#parts.options
     const schedule = to === null ? null : { location: withoutParameters(to), intervalMs }
     const archive = this.#parts.archiveStatus()
+    const history = this.history.latest
     return {
       running: this.#running,
       last: this.#last,
       failure: this.#failure,
       schedule,
+      ...(history?.parent && { history }),
       ...(archive && { archive }),
     }
   }
@@ -173,7 +181,8 @@ export class BackupService {
 
   async #make(url: string, isFull: boolean): Promise<BackupOutcome> {
     const { clock, random, disk, world, options, nodeId, directoryId } = this.#parts
-    const { clusterId } = this.#catalog()
+    // Throws unless the node is serving.
+    this.#catalog()
     let frozen: FrozenGroups | null = null
     const store = await world.stores.open(url)
     this.#store = store
@@ -181,10 +190,13 @@ export class BackupService {
       if (this.#isStopped) throw storageError('cancelled', { message: 'the node is stopping' })
       await assertFit(store)
       const codec = { compression: world.compression, key: options.key }
+      const { id: clusterId, isBranch, stamp } = await this.history.claim({ store, codec }, true)
       const outcome = await createBackup(
         { store, disk, clock, random, codec },
         {
-          holder: directoryId,
+          // A copy has the directory ID of its original, and must not take over that node's lease.
+          holder: isBranch ? `${directoryId}/${clusterId}` : directoryId,
+          history: stamp,
           clusterId,
           nodeId,
           version: HOLDFAST_VERSION,
@@ -260,6 +272,7 @@ export class BackupService {
         }
       },
       (thrown: unknown) => {
+        if (this.#isStopped) return
         const error = this.#fail(0, withoutParameters(url), thrown)
         this.#isScheduledFailure = true
         logger.error('checking the backup schedule failed', { error })
@@ -276,7 +289,9 @@ export class BackupService {
     const { world, clock, options } = this.#parts
     const store = await world.stores.open(url)
     try {
-      const own = byCluster(await listBackups(store)).get(this.#catalog().clusterId) ?? []
+      const codec = { compression: world.compression, key: options.key }
+      const { id } = await this.history.claim({ store, codec }, false)
+      const own = manifestsOf(await listBackups(store), id)
       const nowMs = clock.wallMs()
       const newest = own.filter(({ madeMs }) => madeMs < nowMs + options.intervalMs).at(-1)
       if (newest === undefined) return 0

@@ -1,4 +1,6 @@
 /** A node's backup status as plain data, for `/status`, HOLDFAST.BACKUP STATUS and the metrics. */
+
+import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 
 export type BackupStatus = {
@@ -9,8 +11,17 @@ export type BackupStatus = {
   readonly failure: FailedBackup | null
   /** Null if no backups are scheduled. */
   readonly schedule: BackupSchedule | null
+  /** Present once this node has found that the cluster's history has a parent. */
+  readonly history?: History
   /** Absent without `archive-interval`. */
   readonly archive?: ArchiveStatus
+}
+
+export type History = {
+  readonly id: string
+  /** Whether the cluster has left the history that bears its own ID. */
+  readonly isBranch: boolean
+  readonly parent: HistoryParent | null
 }
 
 export type RunningBackup = {

@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, makeReplicaId, type NodeId } from '../../base/ids.ts'
+import { META_PARTITION } from '../../base/machine.ts'
 import { decodeCatalog, encodeCatalog, type NodeRecord, rebootstrapCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -13,6 +14,7 @@ import type { Disk } from '../../env/disk.ts'
 import type { EngineStore } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
+import { readU64, u64Bytes, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
 import { adoptGroup, type RecordChange } from '../../replica/restore-group.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { Identity } from '../../storage/identity.ts'
@@ -26,6 +28,8 @@ import { RestoredState, type RestoreProgress } from './restored-state.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
 const BOOTSTRAP_REPLICA = makeReplicaId(1)
+/** Exceeds the sustained write rate of a group, and keeps revisions below 2^53 until the year 2255. */
+const REVISIONS_PER_MS = 1_000
 const MEMBERS = { voters: [BOOTSTRAP_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
 
 export type RestoreWorld = {
@@ -78,7 +82,7 @@ export async function finishRestore(
 ): Promise<void> {
   const records: LogRecord[] = []
   for (const [group, engine] of await state.flush()) {
-    const change = group === CONTROL_GROUP ? catalogChange(identity) : null
+    const change = group === CONTROL_GROUP ? catalogChange(identity) : revisionChange(world.clock.wallMs())
     records.push(...(await adoptGroup(engine, group, MEMBERS, change)))
   }
   await state.close()
@@ -92,6 +96,19 @@ export async function finishRestore(
     await log.close()
   }
   await finishRestoredIdentity(world.disk)
+}
+
+/**
+ * Skips every revision that the old cluster, or an earlier restore, may have assigned after the restored state. A client may
+ * still hold one, and its check must fail.
+ */
+function revisionChange(nowMs: number): RecordChange {
+  return {
+    key: VERSION_COUNTER_KEY,
+    partition: META_PARTITION,
+    change: (value) =>
+      u64Bytes(Math.max(value === null ? 0 : readU64(value, 0), Math.floor(nowMs) * REVISIONS_PER_MS)),
+  }
 }
 
 /** Rewrites the catalog without the nodes of the old cluster. */
@@ -112,7 +129,14 @@ function catalogChange({ clusterId, nodeId, directoryId }: Identity): RecordChan
   return {
     key: CATALOG_KEY,
     partition: partitionerOf(CONTROL_GROUP)(CATALOG_KEY),
-    change: (value) => encodeCatalog(rebootstrapCatalog(decodeCatalog(value), clusterId, bootstrapNode)),
+    change: (value) =>
+      encodeCatalog(
+        rebootstrapCatalog(
+          decodeCatalog(value ?? assert.fail('the backup has no catalog')),
+          clusterId,
+          bootstrapNode,
+        ),
+      ),
   }
 }
 

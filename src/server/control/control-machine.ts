@@ -32,6 +32,12 @@ import { readWorkingSet, referencesOf, writeWorkingSet } from '../../vector/cata
 import type { GroupRouter } from '../routing/group-router.ts'
 import { grantMappingOf } from './grant-mapping.ts'
 import {
+  executeHistoryCommand,
+  type HistoryCommand,
+  type HistoryReply,
+  isHistoryCommand,
+} from './history-machine.ts'
+import {
   type CollectionSnapshotCommand,
   type CollectionSnapshotReply,
   executeSnapshotCommand,
@@ -50,8 +56,18 @@ type ChangeCommand = {
 type CollectionsCommand = ChangeCommand | CatalogQuery
 type CollectionsReply = CatalogReply | ({ readonly kind: 'refusedChange' } & Refusal)
 
-export type ControlCommand = ClusterCommand | CollectionsCommand | CollectionSnapshotCommand | AccessCommand
-export type ControlReply = ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply
+export type ControlCommand =
+  | ClusterCommand
+  | CollectionsCommand
+  | CollectionSnapshotCommand
+  | AccessCommand
+  | HistoryCommand
+export type ControlReply =
+  | ClusterReply
+  | CollectionsReply
+  | CollectionSnapshotReply
+  | AccessReply
+  | HistoryReply
 
 const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const
 const MISDIRECTED = refused(refuse('invalid', 'a catalog read was sent as a write, or a write as a read'))
@@ -65,12 +81,14 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     execute: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccess(view, command, context)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
+      if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
       return command.kind === 'changeCollections' ? change(view, command, context) : MISDIRECTED
     },
     query: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
+      if (isHistoryCommand(command)) return executeHistoryCommand(view, { kind: 'readHistory' })
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       return command.kind === 'readCollections' ? readCatalog(view, command, context.scope) : MISDIRECTED
     },

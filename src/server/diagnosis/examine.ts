@@ -29,6 +29,7 @@ export type Examined = {
 }
 
 const CLOCK_SKEW_MS = 3_000
+const RECENT_BRANCH_MS = 86_400_000
 const VOTERS_WANTED = 3
 
 export function examine(
@@ -47,11 +48,25 @@ export function examine(
       nodes.flatMap(({ answer }) => answer?.status ?? []),
       limits,
     ),
+    ...nodes.flatMap(branchedHistory),
     ...nodes.flatMap(alertsOf),
     ...disagreements(nodes),
   ]
   // Critical findings first; otherwise in the order above.
   return [...found.filter(isCritical), ...found.filter((finding) => !isCritical(finding))]
+}
+
+function branchedHistory({ answer }: Examined): readonly Finding[] {
+  const { id, isBranch, parent } = answer?.status.backup?.history ?? {}
+  if (answer === null || !isBranch || !parent || answer.clockMs - parent.timeMs > RECENT_BRANCH_MS) return []
+  return [
+    {
+      severity: 'warning',
+      about: `node ${answer.status.nodeId}`,
+      what: `backups left history ${parent.id}, because ${parent.reason}`,
+      action: `Restore this cluster, and restart its standbys, with --cluster ${id}. Give a test copy its own backup-to.`,
+    },
+  ]
 }
 
 function isCritical({ severity }: Finding): boolean {

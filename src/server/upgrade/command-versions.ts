@@ -23,6 +23,7 @@ import { JSON_PATH_INDEXES_VERSION } from '../../vector/catalog/json-index-path.
 import { FULL_TEXT_VERSION, hasAnalyzer } from '../../vector/schema.ts'
 import type { ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
+import { HISTORY_VERSION } from '../control/history-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)
 type Table<Command extends { readonly kind: string }> = {
@@ -124,6 +125,8 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   },
   changeAccess: ACCESS_VERSION,
   readAccess: ACCESS_VERSION,
+  changeHistory: HISTORY_VERSION,
+  readHistory: HISTORY_VERSION,
   readSnapshots: 2,
   readSnapshotDescriptor: 2,
   changeCollections: ({ change, collectionId }) =>

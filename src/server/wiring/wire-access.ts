@@ -1,13 +1,12 @@
 /** Connects the access service to the control group: its router for reads and changes, its local replica for updates. */
-import { ACCESS_KEY, type AccessCommand, type AccessReply, decodeAccess } from '../../auth/access-machine.ts'
+import { ACCESS_KEY, type AccessReply, decodeAccess } from '../../auth/access-machine.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Logger } from '../../env/logger.ts'
 import { AccessService } from '../access/access-service.ts'
 import { RecordWatcher } from '../control/record-watcher.ts'
 import type { NodeOptions, World } from '../node-options.ts'
-import { failureError } from '../routing/failure-error.ts'
 import type { Routers } from '../routing/routers.ts'
+import { submitControl } from './submit-control.ts'
 
 type AccessNode = {
   readonly world: World
@@ -37,7 +36,8 @@ export function wireAccess(node: AccessNode): AccessService {
     leaseMs: accessLeaseMs(node.options.electionTimeoutMs),
     // Report no version limit until the node is serving, because the stored cluster version may not be loaded yet.
     clusterVersion: () => (node.isServing ? node.upgrade.clusterVersion : Number.POSITIVE_INFINITY),
-    submit: (command) => submit(node, command),
+    submit: (command) =>
+      submitControl(node.routers, command, command.kind === 'changeAccess') as Promise<AccessReply>,
   })
 }
 
@@ -48,15 +48,4 @@ export function watchAccess(access: AccessService, logger: Logger): RecordWatche
     (record) => access.learn(decodeAccess(record)),
     (error) => logger.error('reading the users from the local replica failed', { error }),
   )
-}
-
-function submit({ routers }: AccessNode, command: AccessCommand): Promise<AccessReply> {
-  if (routers === null) return Promise.reject(failureError({ kind: 'noLeader' }))
-  const isWrite = command.kind === 'changeAccess'
-  return new Promise((resolve, reject) => {
-    routers.cluster.submit(
-      { group: CONTROL_GROUP, isWrite, command, bytes: JSON.stringify(command).length, lane: null },
-      { reply: (reply) => resolve(reply as AccessReply), fail: (failure) => reject(failureError(failure)) },
-    )
-  })
 }

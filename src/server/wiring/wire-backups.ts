@@ -7,8 +7,11 @@ import { LogSource } from '../archive/log-source.ts'
 import { NO_SCHEDULE } from '../backup/backup-options.ts'
 import { BackupService } from '../backup/backup-service.ts'
 import { FrozenStates } from '../backup/frozen-states.ts'
+import { HistoryOwner } from '../backup/history-owner.ts'
+import { HISTORY_VERSION, type HistoryReply } from '../control/history-machine.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
+import { submitControl } from './submit-control.ts'
 
 export function wireFrozenStates(node: NodeContext): FrozenStates {
   return new FrozenStates({
@@ -21,7 +24,38 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
   })
 }
 
-export function wireBackups(node: NodeContext, frozen: FrozenStates): BackupService | null {
+function wireHistory(node: NodeContext, source: () => LogSource): HistoryOwner {
+  const { clock, random, disk, logger, backups } = node.world
+  const isSupported = (): boolean =>
+    Math.max(node.upgrade.clusterVersion, node.groupHere(CONTROL_GROUP)?.store.applied.machineVersion ?? 0) >=
+    HISTORY_VERSION
+  return new HistoryOwner({
+    clock,
+    random,
+    disk,
+    logger,
+    clusterId: () => node.clusterId as string,
+    isSupported: async () => {
+      // A node that is replaying its WAL may not know the cluster version yet, so wait for a linearizable read.
+      if (!isSupported()) await submitControl(node.routers, { kind: 'read' }, false)
+      return isSupported()
+    },
+    submit: async (command) =>
+      ((await submitControl(node.routers, command, command.kind === 'changeHistory')) as HistoryReply).record,
+    hasDiverged: async (request) =>
+      node.upgrade.clusterVersion >= ARCHIVE_VERSION && (await source().fetch(request)).kind === 'diverged',
+    directory: async () =>
+      node.cluster.members.length > 1 || backups?.fileIds === undefined
+        ? null
+        : { id: node.identity.directoryId, fileIds: await backups.fileIds() },
+  })
+}
+
+export function wireBackups(
+  node: NodeContext,
+  frozen: FrozenStates,
+  source: () => LogSource,
+): BackupService | null {
   const { clock, random, disk, logger, backups } = node.world
   if (backups === undefined) return null
   return new BackupService({
@@ -31,6 +65,7 @@ export function wireBackups(node: NodeContext, frozen: FrozenStates): BackupServ
     logger,
     world: backups,
     options: node.options.backup ?? NO_SCHEDULE,
+    history: wireHistory(node, source),
     machines: node.machines,
     nodeId: node.identity.nodeId,
     directoryId: node.identity.directoryId,
@@ -83,7 +118,7 @@ export function wireArchive(
     hold,
     backups,
     control: () => node.groupHere(CONTROL_GROUP),
-    clusterId: () => node.clusterId as string,
+    history: backups.history,
     blocker: () => {
       if (!isSupported()) return `log archiving needs cluster version ${ARCHIVE_VERSION}; finish the upgrade`
       return node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null

@@ -101,11 +101,30 @@ test('the end of a long archive is found with few requests', async () => {
       modifiedMs: 0,
     }))
   }
-  const store = Object.assign(createSimObjectStore().connect(), { list })
+  const head = async (name: string) => {
+    requests += 1
+    return names.includes(name) ? { name, sizeBytes: 0, version: '', modifiedMs: 0 } : null
+  }
+  const store = Object.assign(createSimObjectStore().connect(), { list, head })
   assert.deepEqual(await new Archive({ store, codec: { compression, key: null } }, CLUSTER).bounds(), {
     first: 500,
     last: 100_499,
   })
   assert.deepEqual(await listArchivedClusters(store), [CLUSTER])
   assert(requests < 40, `${requests} requests`)
+})
+
+test('finding the end of a long archive takes three listings, and sees past missing objects', async () => {
+  const { bucket, store, archive } = await archiveOf([])
+  for (let sequence = 1; sequence <= 2_500; sequence++)
+    await store.put(archiveObject(CLUSTER, sequence), Buffer.of())
+  const operations: string[] = []
+  bucket.setFaults(({ operation }) => {
+    operations.push(operation)
+    return null
+  })
+  assert.deepEqual(await archive.bounds(), { first: 1, last: 2_500 })
+  assert.equal(operations.filter((operation) => operation === 'list').length, 3)
+  for (let sequence = 1_500; sequence < 2_400; sequence++) bucket.lose(archiveObject(CLUSTER, sequence))
+  assert.deepEqual(await archive.bounds(), { first: 1, last: 2_500 })
 })

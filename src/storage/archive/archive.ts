@@ -20,6 +20,7 @@ import {
   decodeHeader,
   headerEnd,
   overflowObject,
+  PREAMBLE_BYTES,
   type StoredHeader,
   sequenceOf,
 } from './archive-object.ts'
@@ -28,6 +29,10 @@ import {
 const HEADER_READ_BYTES = 4_096
 /** The number of objects to prefetch. With objects of up to about 16 MiB, this bounds the memory of a sequential read. */
 const READ_AHEAD_OBJECTS = 6
+
+/** `findDamaged` checks this many objects at most: almost three hours at an interval of 5 s. */
+export const CHECKED_OBJECTS_MAX = 2_000
+const HEADER_READS_AT_ONCE = 16
 
 /** The first and last stored sequence number. */
 export type Bounds = { readonly first: number; readonly last: number }
@@ -38,6 +43,8 @@ export type FetchedObject = { readonly header: StoredHeader; readonly chunks: re
 export class Archive {
   readonly clusterId: string
   readonly #source: RunSource
+  /** The sizes of the latest objects that are known to be complete. */
+  readonly #sizes = new Map<number, number>()
 
   constructor(source: RunSource, clusterId: string) {
     this.#source = source
@@ -52,16 +59,68 @@ export class Archive {
     let low = page.at(-1)
     if (low === undefined) return known === 0 ? null : this.bounds()
     if (page.length < OBJECT_LIST_MAX) return { first, last: low }
-    // Binary search for the last object: object `low` exists, and no object follows `high`.
-    let high = 2 * low
-    while ((await this.#list(high, 1)).length > 0) high *= 2
-    while (low < high) {
-      const middle: number = Math.floor((low + high) / 2)
-      const [next]: readonly number[] = await this.#list(middle, 1)
-      if (next === undefined) high = middle
-      else low = next
+    // Existence checks are much cheaper than listings, but only a listing sees past a missing object.
+    for (;;) {
+      let step = OBJECT_LIST_MAX
+      for (; await this.has(low + step); step *= 2) low += step
+      while (step > 1) {
+        step = Math.ceil(step / 2)
+        if (await this.has(low + step)) low += step
+      }
+      const next: number | undefined = (await this.#list(low, OBJECT_LIST_MAX)).at(-1)
+      if (next === undefined) return { first, last: low }
+      low = next
     }
-    return { first, last: low }
+  }
+
+  /**
+   * The objects that are missing, truncated or have a corrupt header, in ascending order, among the newest
+   * `CHECKED_OBJECTS_MAX` in the range. A repeated call reads only the headers of new and resized objects.
+   */
+  async findDamaged({ first, last }: Bounds): Promise<readonly number[]> {
+    const from = Math.max(first, last - CHECKED_OBJECTS_MAX + 1)
+    const stored = new Map<number, number>()
+    for (let at = from; at <= last; at += OBJECT_LIST_MAX) {
+      const page = { after: archiveObject(this.clusterId, at - 1) }
+      for (const { name, sizeBytes } of await this.#source.store.list(archivePrefix(this.clusterId), page))
+        stored.set(sequenceOf(name), sizeBytes)
+    }
+    const damaged: number[] = []
+    for (let at = from; at <= last; at += HEADER_READS_AT_ONCE) {
+      const some = Array.from(
+        { length: Math.min(HEADER_READS_AT_ONCE, last - at + 1) },
+        (_, offset) => at + offset,
+      )
+      const areComplete = await Promise.all(
+        some.map((sequence) => this.#isComplete(sequence, stored.get(sequence))),
+      )
+      damaged.push(...some.filter((_, offset) => !areComplete[offset]))
+    }
+    return damaged
+  }
+
+  async #isComplete(sequence: number, listedBytes: number | undefined): Promise<boolean> {
+    // Unrelated objects under the prefix can push an object off its page.
+    const sizeBytes =
+      listedBytes ?? (await this.#source.store.head(archiveObject(this.clusterId, sequence)))?.sizeBytes
+    if (sizeBytes === undefined) return false
+    if (this.#sizes.get(sequence) === sizeBytes) return true
+    const header = await this.intactHeader(sequence)
+    if (header === null) return false
+    const inline = header.chunks.slice(0, header.inlineChunks)
+    const expected = inline.reduce(
+      (sum, { storedBytes }) => sum + storedBytes,
+      PREAMBLE_BYTES + header.frame.length,
+    )
+    this.noteSize(sequence, expected)
+    return sizeBytes === expected
+  }
+
+  /** Saves `findDamaged` from reading the header of this object. */
+  noteSize(sequence: number, sizeBytes: number): void {
+    this.#sizes.set(sequence, sizeBytes)
+    if (this.#sizes.size > 2 * CHECKED_OBJECTS_MAX)
+      this.#sizes.delete(this.#sizes.keys().next().value as number)
   }
 
   /** Whether the object exists. Cheaper than `bounds`, which sends list requests. */

@@ -35,7 +35,13 @@ import {
   removeOtherKeyFiles,
   writeLastBackup,
 } from './last-backup.ts'
-import { encodeManifest, type GroupBackup, type Manifest, type Verification } from './manifest.ts'
+import {
+  encodeManifest,
+  type GroupBackup,
+  type HistoryStamp,
+  type Manifest,
+  type Verification,
+} from './manifest.ts'
 import { chooseExpired, mayExtend, type StoredBackup } from './retention.ts'
 import { verifyRuns } from './verify-backup.ts'
 import { type StateSource, writeGroup } from './write-group.ts'
@@ -62,6 +68,7 @@ export type BackupRequest = {
   /** Identifies the lease holder. It is stable for the lifetime of the data directory. */
   readonly holder: string
   readonly clusterId: string
+  readonly history?: HistoryStamp | null
   readonly nodeId: string
   readonly version: string
   /** Forces a full backup even if an incremental one is possible. */
@@ -131,7 +138,7 @@ class Attempt {
 
   async make(): Promise<Manifest> {
     const { store, codec } = this.#world
-    const { freeze, clusterId, nodeId, version, verifies, assertSound } = this.#request
+    const { freeze, clusterId, history, nodeId, version, verifies, assertSound } = this.#request
     this.#backups = await listBackups(store)
     await this.#removeOldKeyFiles()
     const sources = await freeze()
@@ -148,7 +155,7 @@ class Attempt {
     await assertSound()
     const keyCheck = codec.key?.check ?? null
     const made = { name: this.#name, madeMs: this.#madeMs, fullMs, clusterId, nodeId, version }
-    const manifest: Manifest = { ...made, verified: verifies, keyCheck, groups }
+    const manifest: Manifest = { ...made, ...(history && { history }), verified: verifies, keyCheck, groups }
     // If the lease was lost, the new holder may have removed these runs.
     await this.#lease.renew()
     await this.#publish(manifest)
@@ -226,7 +233,7 @@ class Attempt {
     const isComplete =
       last.groups.length === sources.length &&
       last.groups.every(({ group }, at) => sources[at]?.group === group)
-    if (manifest === null || !isSame || !isComplete) return null
+    if (manifest?.clusterId !== this.#request.clusterId || !isSame || !isComplete) return null
     const runs = last.groups.map((group) => group.runs)
     return mayExtend(runs, this.#madeMs - last.fullMs) ? last : null
   }

@@ -45,12 +45,25 @@ export type GroupBackup = {
   readonly runs: readonly Run[]
 }
 
+/** The history that another one branched from, when the branch was first recorded, and why. */
+export type HistoryParent = { readonly id: string; readonly timeMs: number; readonly reason: string }
+
+/** Identifies the version of the cluster's history record under which a backup was taken. */
+export type HistoryStamp = {
+  readonly serial: number
+  readonly token: string
+  readonly parent: HistoryParent | null
+}
+
 export type Manifest = {
   readonly name: string
   readonly madeMs: number
   /** The time of the full backup that this backup builds on. */
   readonly fullMs: number
+  /** The ID of the history: that of the cluster, unless its data was copied or rolled back. */
   readonly clusterId: string
+  /** Absent below cluster version 5. */
+  readonly history?: HistoryStamp
   readonly nodeId: string
   readonly version: string
   readonly verified: Verification
@@ -99,6 +112,7 @@ function findWrongField(manifest: Manifest, object: string): string | null {
     madeMs: isCount,
     fullMs: isCount,
     clusterId: isString,
+    history: (history) => history === undefined || isStamp(history),
     nodeId: isString,
     version: isString,
     verified: oneOf(VERIFICATIONS),
@@ -106,6 +120,12 @@ function findWrongField(manifest: Manifest, object: string): string | null {
     groups: (groups) => listOf(isGroup)(groups) && manifest.groups.length > 0,
   })
 }
+
+const isStamp = objectWith({
+  serial: isCount,
+  token: isString,
+  parent: nullable(objectWith({ id: isString, timeMs: isCount, reason: isString })),
+})
 
 export const isRun: Shape = objectWith({
   id: matching(RUN_ID),

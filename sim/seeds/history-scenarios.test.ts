@@ -1,0 +1,217 @@
+/** Copies, rollbacks and restores that share one backup location, and archives that lose objects. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { toStorageError } from '../../src/base/errors/errors.ts'
+import { listPeriods } from '../../src/server/archive/archive-history.ts'
+import { Standby } from '../../src/server/archive/standby.ts'
+import { RestoredState } from '../../src/server/backup/restored-state.ts'
+import { Archive } from '../../src/storage/archive/archive.ts'
+import { archiveObject } from '../../src/storage/archive/archive-object.ts'
+import { createMemoryEngineStore } from '../../src/storage/memory-engine.ts'
+import { SharedStore, type Site, statusOf } from '../backup/shared-store.ts'
+import { createSimClock } from '../world/clock.ts'
+import { createSimRandom } from '../world/random.ts'
+
+const SEEDS = Number(process.env['HISTORY_SEEDS'] ?? 3)
+
+const COPIES = [
+  { name: 'a file copy of an idle node', nodes: 1, archives: true, isClone: false },
+  { name: 'a file copy without an archive', nodes: 1, archives: false, isClone: false },
+  { name: 'a volume clone without an archive', nodes: 1, archives: false, isClone: true },
+  { name: 'a volume clone of three nodes', nodes: 3, archives: true, isClone: true },
+]
+
+for (const { name, nodes, archives, isClone } of COPIES)
+  test(`${name} neither continues nor expires the original's history`, async () => {
+    const store = new SharedStore()
+    const original = await store.start({ nodes, archives })
+    const id = await store.backUp(original)
+    await store.write(original)
+    await store.backUp(original)
+    const disks = await store.restart(original)
+    if (isClone) await (archives ? store.write(original) : store.backUp(original))
+    const before = await store.backups(id)
+    const copy = await store.start({
+      disks,
+      archives,
+      keepMs: 1,
+      ...(isClone && { fileId: original.fileId }),
+    })
+    const copied = await store.write(copy)
+    const copyId = await store.backUp(copy)
+    assert.equal(statusOf(copy).history?.parent?.id, id)
+    await store.restart(copy)
+    assert.equal(await store.backUp(copy), copyId)
+    assert.deepEqual(await store.backups(id), before)
+    assert.equal(await store.restoredValue(await store.plan(id)), original.states.at(-1)?.value)
+    assert.equal(await store.restoredValue(await store.plan(copyId)), copied)
+    assert.equal(await store.backUp(original), id)
+  })
+
+test('of two indistinguishable volume clones, the second to write begins a new history', async () => {
+  const store = new SharedStore()
+  const first = await store.start()
+  const id = await store.backUp(first)
+  const disks = first.scenario.cluster.nodes.map((node) => node.copyDisk())
+  const second = await store.start({ disks, fileId: first.fileId })
+  const values = [await store.write(second), await store.write(first)]
+  await store.run(first, 2_000)
+  for (const [at, history] of [id, statusOf(first).history?.id ?? ''].entries())
+    assert.equal(await store.restoredValue(await store.plan(history)), values[at])
+})
+
+test('a rolled-back data directory begins a new history, and both can be restored', async () => {
+  const store = new SharedStore()
+  const site = await store.start()
+  const id = await store.backUp(site)
+  const disks = await store.restart(site)
+  const lost = await store.write(site)
+  await store.restart(site, disks)
+  const kept = await store.write(site)
+  assert.match(statusOf(site).history?.parent?.reason ?? '', /copied or rolled back/)
+  assert.equal(await store.restoredValue(await store.plan(id)), lost)
+  assert.equal(await store.restoredValue(await store.plan(statusOf(site).history?.id ?? '')), kept)
+})
+
+test('at cluster version 4 a diverged copy writes nothing, and an upgrade keeps the history', async () => {
+  const store = new SharedStore()
+  const original = await store.start({ holdClusterVersion: 4 })
+  const disks = await store.restart(original)
+  await store.write(original)
+  const id = await store.backUp(original)
+  const before = store.bucket.names()
+  const copy = await store.start({ disks, keepMs: 1, holdClusterVersion: 4 })
+  await assert.rejects(store.backUp(copy), /copied or rolled back/)
+  assert.deepEqual(store.bucket.names(), before)
+  for (const site of [original, copy]) {
+    for (const node of site.scenario.cluster.nodes) node.changes = { holdClusterVersion: 5 }
+    await store.restart(site)
+    await store.run(site, 3_000)
+  }
+  assert.equal(await store.backUp(original), id)
+  assert.notEqual(await store.backUp(copy), id)
+})
+
+const DAMAGES = ['missing', 'cut in its header', 'cut in its body'] as const
+
+async function damage(
+  { source: { store } }: SharedStore,
+  name: string,
+  how: (typeof DAMAGES)[number],
+): Promise<void> {
+  if (how === 'missing') await store.delete([name])
+  else await store.put(name, (await store.get(name)).subarray(0, how === 'cut in its body' ? -1 : 20))
+}
+
+for (const how of DAMAGES)
+  test(`history, a standby and the archiver notice an archive object that is ${how}`, async () => {
+    const store = new SharedStore()
+    const site = await store.start()
+    const id = await store.backUp(site)
+    const archive = new Archive(store.source, id)
+    const world = {
+      engines: createMemoryEngineStore(),
+      clock: createSimClock(site.scenario.cluster.scheduler),
+    }
+    const standby = new Standby(store.source, id, new RestoredState(world, store.source, () => undefined))
+    const poll = async (): Promise<string | null> => {
+      let problem: string | null = null
+      for (let count = 0; count < 10; count++)
+        problem = await site.scenario.settle(
+          'a poll',
+          standby.catchUp().then(
+            () => null,
+            (error) => toStorageError(error).name,
+          ),
+        )
+      return problem
+    }
+    assert.equal(await poll(), null)
+    const intact = await store.write(site)
+    const hole = ((await archive.bounds())?.last ?? 0) + 1
+    await store.write(site)
+    const latest = await store.write(site)
+    await damage(store, archiveObject(id, hole), how)
+
+    assert.deepEqual(await archive.findDamaged((await archive.bounds()) ?? assert.fail()), [hole])
+    const period = (await listPeriods(archive, await store.backups(id), [hole])).at(-1)
+    assert.equal(await store.restoredValue(await store.plan(id, period?.untilMs)), intact)
+    assert.equal(await poll(), 'backupDamaged')
+    assert.equal(standby.reachedMs, (await archive.header(hole - 1)).timeMs)
+
+    await store.run(site, 61_000)
+    assert.equal(statusOf(site).archive?.gap?.reason, `archive object ${hole} is missing or corrupt`)
+    assert.equal(await store.restoredValue(await store.plan(id)), latest)
+    assert.equal(await poll(), null)
+
+    // A newer backup in the same chain also gets the standby past the damage.
+    const next = ((await archive.bounds())?.last ?? 0) + 1
+    await store.write(site)
+    await store.backUp(site)
+    await store.write(site)
+    await damage(store, archiveObject(id, next), how)
+    assert.equal(await poll(), null)
+    assert.equal(standby.reachedMs, (await store.plan(id)).reachedMs)
+  })
+
+test('the archiver replaces a backup that the store has lost', async () => {
+  const store = new SharedStore()
+  const site = await store.start()
+  const id = await store.backUp(site)
+  const value = await store.write(site)
+  for (const { name } of await store.backups(id)) store.bucket.lose(`backups/${name}`)
+  await store.run(site, 62_000)
+  assert.equal(await store.restoredValue(await store.plan(id)), value)
+})
+
+/** The restored value must be one that the site had, no earlier than the time reached and no later than `atMs`. */
+async function checkRestore(store: SharedStore, id: string, { states }: Site, atMs: number): Promise<void> {
+  const plan = await store.plan(id, atMs)
+  const value = await store.restoredValue(plan)
+  const acknowledged = (untilMs: number): number => states.findLastIndex(({ timeMs }) => timeMs < untilMs)
+  // One more write may have been in flight.
+  const allowed = states.slice(acknowledged(plan.reachedMs), acknowledged(atMs) + 2)
+  assert(
+    allowed.some((state) => state.value === value),
+    `restored ${value}; allowed: ${JSON.stringify(allowed)}`,
+  )
+}
+
+for (let seed = 1; seed <= SEEDS; seed++)
+  test(`seed ${seed}: every restore equals a state of the chosen history, or names the damaged object`, async () => {
+    const random = createSimRandom(`histories-${seed}`)
+    const store = new SharedStore()
+    const sites = new Map<string, Site>()
+    const add = async (site: Site): Promise<void> => {
+      const id = await store.backUp(site)
+      assert(!sites.has(id), 'two clusters write one history')
+      sites.set(id, site)
+    }
+    await add(await store.start())
+    for (let step = 1; step <= 20; step++) {
+      const [id, site] = random.pick([...sites])
+      const keepMs = random.pick([1, 3_600_000])
+      await store.write(site)
+      if (random.chance(0.2)) assert.equal(await store.backUp(site), id)
+      if (step % 6 !== 0) continue
+      const kind = random.pick(['copy', 'clone', 'restore'])
+      const origin =
+        kind === 'restore' ? { plan: await store.plan(id) } : { disks: await store.restart(site) }
+      await add(await store.start({ ...origin, keepMs, ...(kind === 'clone' && { fileId: site.fileId }) }))
+    }
+    for (const [id, site] of sites)
+      assert.equal(await store.restoredValue(await store.plan(id)), site.states.at(-1)?.value)
+    const lost = store.bucket.names().filter((name) => name.startsWith('log/') && random.chance(0.15))
+    for (const name of lost) await damage(store, name, random.pick(DAMAGES))
+    for (const [id, site] of sites) {
+      const archive = new Archive(store.source, id)
+      const bounds = await archive.bounds()
+      const damaged = bounds === null ? [] : await archive.findDamaged(bounds)
+      for (const { fromMs, untilMs } of await listPeriods(archive, await store.backups(id), damaged))
+        for (const atMs of [fromMs + Math.floor(random.next() * (untilMs - fromMs)), untilMs])
+          await checkRestore(store, id, site, atMs)
+      await checkRestore(store, id, site, Number.POSITIVE_INFINITY).catch((error: unknown) => {
+        if (!lost.some((name) => name === toStorageError(error).context['object'])) throw error
+      })
+    }
+  })

@@ -1,0 +1,37 @@
+/** How the histories in a backup location descend from one another. */
+import type { HistoryParent } from '../../storage/backup/manifest.ts'
+import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
+import { showExactTime } from './restore-time.ts'
+
+type Relative = { readonly clusterId: string; readonly time: string; readonly reason: string }
+
+export type Lineage = { readonly parent: Relative | null; readonly successors: readonly Relative[] }
+
+export function lineageOf(backups: readonly StoredBackup[], clusterId: string): Lineage {
+  let parent: Relative | null = null
+  const successors: Relative[] = []
+  for (const [id, own] of byCluster(backups)) {
+    const link = own.at(-1)?.manifest?.history?.parent
+    if (link && id === clusterId) parent = relative(link.id, link)
+    if (link?.id === clusterId) successors.push(relative(id, link))
+  }
+  return { parent, successors }
+}
+
+function relative(clusterId: string, { timeMs, reason }: HistoryParent): Relative {
+  return { clusterId, time: showExactTime(timeMs), reason }
+}
+
+export function describeLineage({ parent, successors }: Lineage): readonly string[] {
+  const show = ({ clusterId, time, reason }: Relative): string => `${clusterId} at ${time}, because ${reason}`
+  return [
+    ...(parent === null ? [] : [`branched from ${show(parent)}`]),
+    ...successors.map((one) => `succeeded by ${show(one)}`),
+  ]
+}
+
+export function successorWarnings(backups: readonly StoredBackup[], clusterId: string): string {
+  return describeLineage({ ...lineageOf(backups, clusterId), parent: null })
+    .map((line) => `warning: cluster ${clusterId} was ${line}; --cluster selects that history\n`)
+    .join('')
+}

@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { test } from 'node:test'
+import { createAzureDriver } from './azure-store.ts'
+import { parseObjectUrl, type RemotePlace } from './object-url.ts'
+
+const PROPERTIES =
+  '<Properties><Last-Modified>Thu, 17 Dec 2026 18:00:00 GMT</Last-Modified><Etag>e</Etag><Content-Length>1</Content-Length></Properties>'
+
+for (const honoursStartFrom of [true, false])
+  test(`a listing starts after a name on a service that ${honoursStartFrom ? 'honours' : 'ignores'} startFrom`, async (t) => {
+    const names = Array.from({ length: honoursStartFrom ? 120_960 : 20 }, (_, at) => `log/${1_000_000 + at}`)
+    let requests = 0
+    const server = createServer((request, response) => {
+      requests += 1
+      const query = new URL(request.url ?? '', 'http://localhost').searchParams
+      const from = query.get('marker') ?? (honoursStartFrom ? query.get('startFrom') : null) ?? ''
+      const rest = names.filter((name) => name >= from)
+      const count = Number(query.get('maxresults'))
+      const blobs = rest.slice(0, count).map((name) => `<Blob><Name>${name}</Name>${PROPERTIES}</Blob>`)
+      response.setHeader('content-type', 'application/xml')
+      response.end(
+        `<EnumerationResults><Blobs>${blobs.join('')}</Blobs><NextMarker>${rest[count] ?? ''}</NextMarker></EnumerationResults>`,
+      )
+    }).listen(0, '127.0.0.1')
+    t.after(() => server.close().closeAllConnections())
+    await once(server, 'listening')
+    const url = `azure://backups?account=test&endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}/test`
+    const driver = createAzureDriver(parseObjectUrl(url) as RemotePlace, {
+      AZURE_STORAGE_SAS_TOKEN: 'sig=test',
+    })
+    const found = await driver.list('log/', names.at(-4) as string, 2, t.signal)
+    assert.deepEqual(
+      [found.map(({ name }) => name), requests],
+      [names.slice(-3, -1), honoursStartFrom ? 1 : 2],
+    )
+  })

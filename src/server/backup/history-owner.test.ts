@@ -1,0 +1,43 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { SYNC_COMPRESSION } from '../../../sim/backup/sync-compression.ts'
+import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Disk } from '../../env/disk.ts'
+import type { Logger } from '../../env/logger.ts'
+import { HistoryOwner } from './history-owner.ts'
+
+const SOURCE = {
+  store: createSimObjectStore().connect(),
+  codec: { compression: SYNC_COMPRESSION, key: null },
+}
+const DIRECTORY = { id: 'directory', fileIds: ['inode 1', 'created 1'] }
+const RECORD = { serial: 1, tokens: ['token'], clusterId: 'c', id: 'c', parent: null, directory: DIRECTORY }
+
+function ownerOf(fileIds: readonly string[], write: () => Promise<never>): HistoryOwner {
+  return new HistoryOwner({
+    clock: { wallMs: () => 0 } as Clock,
+    random: createSimRandom(1),
+    disk: {} as Disk,
+    logger: { info: () => undefined } as unknown as Logger,
+    clusterId: () => 'c',
+    isSupported: async () => true,
+    submit: async ({ kind }) => (kind === 'readHistory' ? RECORD : write()),
+    hasDiverged: async () => false,
+    directory: async () => ({ ...DIRECTORY, fileIds }),
+  })
+}
+
+test('while the control group rejects writes, a remounted original can take a backup and a copy cannot', async () => {
+  const write = () => Promise.reject(storageError('diskFull'))
+  const { id, stamp } = await ownerOf(['inode 2', 'created 1'], write).claim(SOURCE, true)
+  assert.deepEqual([id, stamp?.token], ['c', 'token'])
+  await assert.rejects(ownerOf(['inode 2', 'created 2'], write).claim(SOURCE, true), { name: 'diskFull' })
+})
+
+test('a stop cancels a claim that waits for the control group', async () => {
+  const owner: HistoryOwner = ownerOf(DIRECTORY.fileIds, () => new Promise(() => owner.stop()))
+  await assert.rejects(owner.claim(SOURCE, true), { name: 'nodeDraining' })
+})

@@ -1,0 +1,209 @@
+/**
+ * Decides which history this cluster may write in a backup location, and branches a new one if its data is a copy or was
+ * rolled back (docs/internals/design/backups.md#histories).
+ *
+ * Failure model: a branch is committed in the control group before anything is written under it. If the control group
+ * rejects writes, as it does on a full disk, a cluster that has not diverged still takes backups.
+ */
+import { storageError } from '../../base/errors/errors.ts'
+import { makeGroupId } from '../../base/ids.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Disk } from '../../env/disk.ts'
+import type { Logger } from '../../env/logger.ts'
+import { type Random, randomHex } from '../../env/random.ts'
+import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
+import { Archive } from '../../storage/archive/archive.ts'
+import { listBackups } from '../../storage/backup/backup-objects.ts'
+import type { HistoryStamp, Manifest } from '../../storage/backup/manifest.ts'
+import { manifestsOf } from '../../storage/backup/retention.ts'
+import { drawClusterId } from '../../storage/identity.ts'
+import type { RunSource } from '../../storage/objects/run-reader.ts'
+import type { FetchRequest } from '../archive/log-protocol.ts'
+import type { HistoryCommand, HistoryRecord } from '../control/history-machine.ts'
+import type { History } from './backup-status.ts'
+import { appliedOf } from './saved-state.ts'
+
+/** Names the history for `restore-on-corruption`, which cannot read the control group. */
+const HISTORY_FILE = 'history.json'
+const TOKENS_MAX = 32
+const ATTEMPTS_MAX = 8
+const COPIED = 'the data directory is a copy'
+const DIVERGED = 'the data directory was copied or rolled back, and the store has writes that it lacks'
+
+export type Claim = History & { readonly stamp: HistoryStamp | null }
+
+type OwnerParts = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly disk: Disk
+  readonly logger: Logger
+  readonly clusterId: () => string
+  /** Whether the cluster version allows the history record. */
+  readonly isSupported: () => Promise<boolean>
+  readonly submit: (command: HistoryCommand) => Promise<HistoryRecord | null>
+  /** Whether the group's log is known to lack the entry `after`, or to have another in its place. */
+  readonly hasDiverged: (request: FetchRequest) => Promise<boolean>
+  readonly directory: () => Promise<HistoryRecord['directory']>
+}
+
+export class HistoryOwner {
+  readonly #parts: OwnerParts
+  readonly #pending = new Set<(error: Error) => void>()
+  #latest: History | null = null
+  #isStopped = false
+
+  constructor(parts: OwnerParts) {
+    this.#parts = {
+      ...parts,
+      isSupported: () => this.#untilStopped(parts.isSupported),
+      submit: (command) => this.#untilStopped(() => parts.submit(command)),
+    }
+  }
+
+  /** Cancels the requests to the control group, so that a node without a quorum stops promptly. */
+  stop(): void {
+    this.#isStopped = true
+    for (const reject of this.#pending) reject(storageError('nodeDraining'))
+  }
+
+  #untilStopped<Result>(request: () => Promise<Result>): Promise<Result> {
+    if (this.#isStopped) return Promise.reject(storageError('nodeDraining'))
+    const { promise, resolve, reject } = Promise.withResolvers<Result>()
+    this.#pending.add(reject)
+    request().then(resolve, reject)
+    return promise.finally(() => this.#pending.delete(reject))
+  }
+
+  /** The result of this node's latest claim. */
+  get latest(): History | null {
+    return this.#latest
+  }
+
+  /** The ID of the current history, without checking any store. Null if the cluster version has no history record. */
+  async currentId(): Promise<string | null> {
+    const { isSupported, submit } = this.#parts
+    return (await isSupported()) ? this.#describe(await submit({ kind: 'readHistory' })).id : null
+  }
+
+  /** Call before writing to the store. A backup needs a new token, which no earlier copy of the data has. */
+  async claim(source: RunSource, needsToken: boolean): Promise<Claim> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const claim = await this.#tryClaim(source, needsToken)
+      if (claim === null) continue
+      await this.#remember(claim)
+      return claim
+    }
+    throw storageError('backupInProgress', { message: 'other nodes of this cluster keep starting backups' })
+  }
+
+  /** Null if a concurrent claim changed the record. */
+  async #tryClaim(source: RunSource, needsToken: boolean): Promise<Claim | null> {
+    const { clock, random, logger, submit, clusterId } = this.#parts
+    // List first, so that the record has the token of every listed backup that this cluster took.
+    const backups = await listBackups(source.store)
+    const isSupported = await this.#parts.isSupported()
+    const record = isSupported ? await submit({ kind: 'readHistory' }) : null
+    const current = this.#describe(record)
+    const directory = await this.#parts.directory()
+    let reason = current.stamp !== null && isCopy(record?.directory ?? null, directory) ? COPIED : null
+    if (
+      reason === null &&
+      (await this.#hasDiverged(new Archive(source, current.id), manifestsOf(backups, current.id), record))
+    )
+      reason = DIVERGED
+    if (!isSupported) {
+      if (reason === null) return current
+      throw storageError('clusterVersionTooLow', {
+        message: `cannot continue the backups in ${source.store.location}: ${reason}`,
+        hint: 'Finish the upgrade, so that the cluster can begin a new history, or use another location.',
+      })
+    }
+    const isRecorded = current.stamp !== null && record?.directory?.id === directory?.id
+    if (reason === null && isRecorded && !needsToken) return current
+    const token = randomHex(random, 6)
+    const next = {
+      serial: (record?.serial ?? 0) + 1,
+      tokens: [token, ...(record?.tokens ?? [])].slice(0, TOKENS_MAX),
+      clusterId: clusterId(),
+      id: reason === null ? current.id : drawClusterId(random),
+      parent: reason === null ? current.parent : { id: current.id, timeMs: clock.wallMs(), reason },
+      directory,
+    }
+    try {
+      if ((await submit({ kind: 'changeHistory', record: next }))?.tokens[0] !== token) return null
+    } catch (error) {
+      if (reason !== null || this.#isStopped) throw error
+      logger.info('updating the backup history failed; continuing with its previous token', { error })
+      return current
+    }
+    if (reason !== null)
+      logger.warning('beginning a new backup history', { history: next.id, parent: current.id, reason })
+    return this.#describe(next)
+  }
+
+  #describe(record: HistoryRecord | null): Claim {
+    const clusterId = this.#parts.clusterId()
+    if (record?.clusterId !== clusterId) {
+      const parent = record && {
+        id: record.id,
+        timeMs: this.#parts.clock.wallMs(),
+        reason: 'the cluster was restored',
+      }
+      return { id: clusterId, isBranch: false, parent, stamp: null }
+    }
+    const { id, parent, serial, tokens } = record
+    return { id, isBranch: id !== clusterId, parent, stamp: { serial, token: tokens[0] as string, parent } }
+  }
+
+  /** Whether the stored history has anything that this cluster did not write. */
+  async #hasDiverged(
+    archive: Archive,
+    backups: readonly Manifest[],
+    record: HistoryRecord | null,
+  ): Promise<boolean> {
+    if (backups.some(({ history }) => history !== undefined && isForeign(history, record))) return true
+    const bounds = await archive.bounds()
+    const head = bounds && (await archive.intactHeader(bounds.last))
+    const ends = (head?.groups ?? []).map(({ group, last, term, checksum }) => ({
+      group,
+      after: { index: last, term, checksum },
+    }))
+    const newest = backups.at(-1)
+    for (const saved of newest?.history === undefined ? (newest?.groups ?? []) : [])
+      ends.push({ group: saved.group, after: { ...appliedOf(saved).position, checksum: null } })
+    const checks = ends.map(({ group, after }) =>
+      this.#parts.hasDiverged({ kind: 'fetch', group: makeGroupId(group), after, bytesMax: 0 }),
+    )
+    return (await Promise.all(checks)).includes(true)
+  }
+
+  async #remember({ id, isBranch, parent }: History): Promise<void> {
+    const { disk, logger, clusterId } = this.#parts
+    const isNew = this.#latest?.id !== id
+    this.#latest = { id, isBranch, parent }
+    try {
+      if (isNew && isBranch && (await readHistoryId(disk, clusterId())) !== id)
+        await writeAdvice(disk, HISTORY_FILE, { [clusterId()]: id })
+    } catch (error) {
+      logger.warning(`writing ${HISTORY_FILE} failed`, { error })
+    }
+  }
+}
+
+/** The history that the node in this data directory last wrote. */
+export async function readHistoryId(disk: Disk, clusterId: string): Promise<string> {
+  const id = ((await readAdvice(disk, HISTORY_FILE)) as Record<string, unknown> | null)?.[clusterId]
+  return typeof id === 'string' ? id : clusterId
+}
+
+/** Some file systems do not keep every file ID across mounts, so one match suffices. */
+function isCopy(recorded: HistoryRecord['directory'], own: HistoryRecord['directory']): boolean {
+  return own !== null && recorded?.id === own.id && !own.fileIds.some((id) => recorded.fileIds.includes(id))
+}
+
+/** A stamp that is older than all retained tokens was checked by earlier claims. */
+function isForeign({ serial, token }: HistoryStamp, record: HistoryRecord | null): boolean {
+  return (
+    record === null || serial > record.serial || (record.tokens[record.serial - serial] ?? token) !== token
+  )
+}
