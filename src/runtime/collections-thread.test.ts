@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
+import { Worker } from 'node:worker_threads'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.ts'
@@ -147,4 +148,21 @@ test('end() lets the worker exit by itself, and pending reads fail with a tempor
   await Promise.all([assert.rejects(read, { name: 'groupUnavailable' }), views.end()])
   // A terminated worker exits with 1, or aborts the process if it was inside a usearch call.
   assert.equal(await exitCode, 0)
+})
+
+test('reads that start together reach an idle worker in one message', async ({ mock }) => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  try {
+    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
+    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
+    await views.settled()
+    const post = mock.method(Worker.prototype, 'postMessage')
+    const reads = Array.from({ length: 8 }, () => views.ask(SHARD, { kind: 'count', choice: where('') }, 0))
+    for (const reply of await Promise.all(reads)) assert.deepEqual(reply, { kind: 'count', count: 0 })
+    assert.equal(post.mock.callCount(), 1)
+  } finally {
+    await views.end()
+    await rm(directory, { recursive: true })
+  }
 })

@@ -1,7 +1,7 @@
 /**
  * Main-thread proxy for the worker that holds collection views, so that searches never block the event loop.
  * The worker starts when the first collection is loaded. Waking the other thread is a significant part of a
- * search's cost, so a request goes at once to an idle worker, and in one batch per event loop iteration to a busy one.
+ * search's cost, so requests go in batches: on the next tick to an idle worker, once per event loop iteration to a busy one.
  *
  * Failure model: if the worker dies, pending requests fail with a temporary error and the shard feeds reload
  * their views.
@@ -204,11 +204,14 @@ export class ThreadViews implements CollectionViews {
     })
   }
 
-  /** `isUrgent`: sends at once instead of at the end of the event loop iteration. */
+  /**
+   * `isUrgent`: sends on the next tick instead of at the end of the event loop iteration.
+   * The calls of one socket read then still share a message.
+   */
   #post(message: ToCollectionsThread, isUrgent = false): void {
     this.#worker ??= this.#start()
     this.#messages.push(message)
-    if (isUrgent) this.#send()
+    if (isUrgent) process.nextTick(() => this.#send())
     else if (this.#messages.length === 1) setImmediate(() => this.#send())
   }
 
