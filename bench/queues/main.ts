@@ -7,10 +7,11 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connect } from '../../src/index.ts'
+import { connect, type Queue } from '../../src/index.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { summarize } from '../rounds.ts'
 import { targetTable } from '../targets.ts'
 import {
   bullMq,
@@ -89,29 +90,39 @@ async function measure(driver: Driver, server: MeasuredServer, name: string): Pr
   }
 }
 
-/** Each handler adds a job, so the backlog keeps its size. */
-async function measureBacklogs(server: MeasuredServer): Promise<Backlog[]> {
-  const db = await connect(server.url)
-  const queue = db.queues.get<Payload>('backlog')
-  const backlogs: Backlog[] = []
-  for (const waiting of backlogSizes) {
-    console.error(`a backlog of ${waiting} jobs`)
-    for (let missing = waiting - (await queue.stats()).waiting; missing > 0; missing -= FILL_BATCH)
-      await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
-    let jobs = 0
-    const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
-    await sleep(measureMs / 2)
-    const [first, startUs] = [jobs, server.cpuUs()]
-    await sleep(2 * measureMs)
-    backlogs.push({
+/** Server CPU time per job. Each handler adds a job, so the backlog keeps its size. */
+async function cycleJobs(queue: Queue<Payload>, server: MeasuredServer): Promise<number> {
+  let jobs = 0
+  const startUs = server.cpuUs()
+  const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
+  await sleep(measureMs)
+  await worker.stop()
+  return (server.cpuUs() - startUs) / jobs
+}
+
+/** Each backlog has its own node, and the nodes take turns. Round 0 is a warm-up. */
+async function measureBacklogs(): Promise<Backlog[]> {
+  const nodes = []
+  try {
+    for (const waiting of backlogSizes) {
+      console.error(`a backlog of ${waiting} jobs`)
+      const server = await holdfastServer(values.profile)
+      const db = await connect(server.url)
+      const queue = db.queues.get<Payload>('backlog')
+      nodes.push({ waiting, server, db, queue, costs: [] as number[] })
+      for (let missing = waiting; missing > 0; missing -= FILL_BATCH)
+        await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
+    }
+    for (let round = 0; round <= roundCount; round++)
+      for (const { queue, server, costs } of nodes) costs.push(await cycleJobs(queue, server))
+    return nodes.map(({ waiting, server, costs }) => ({
       waiting,
-      serverUs: (server.cpuUs() - startUs) / (jobs - first),
+      serverUs: summarize(costs.slice(1)).median,
       memoryMib: server.memoryMib(),
-    })
-    await worker.stop()
+    }))
+  } finally {
+    for (const { db, server } of nodes) await db.close().then(() => server.stop())
   }
-  await db.close()
-  return backlogs
 }
 
 const record = startRun(['queues'])
@@ -140,7 +151,7 @@ try {
     }
     rounds.push(samples)
   }
-  const run: QueueRun = { ...record, measureMs, rounds, backlogs: await measureBacklogs(ours) }
+  const run: QueueRun = { ...record, measureMs, rounds, backlogs: await measureBacklogs() }
   const isSmoke = (values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 9_000
   console.log(`${renderQueues(run)}\n${targetTable(queueTargets(run))}`)
   console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'queues', run)}`)
