@@ -74,6 +74,24 @@ for (const [name, displace] of Object.entries(DISPLACEMENTS)) {
   })
 }
 
+test('an owner that was suspended after its check changes nothing in the successor', async (t) => {
+  const path = join(await temporaryDirectory(t), 'data')
+  const old = await occupy(path, 'old')
+  const check = t.mock.method(old.fence, 'verify', async () => {})
+  rmSync(path, { recursive })
+  await (await occupy(path, 'new')).close()
+  const before = listTree(path)
+  const gone = { errno: 'ENOENT' }
+  await assert.rejects(old.disk.open('late', 'create'), gone)
+  await assert.rejects(old.disk.remove('log/new'), gone)
+  await assert.rejects(old.disk.rename('log/new', 'log/late'), gone)
+  await assert.rejects(old.disk.makeDirectory('late/inner'), gone)
+  await old.disk.removeDirectory('log')
+  check.mock.restore()
+  await old.close()
+  assert.deepEqual(listTree(path), before)
+})
+
 test('a directory whose lock file was replaced stays locked until its owner has stopped', async (t) => {
   const path = await temporaryDirectory(t)
   const old = await occupy(path, 'old')

@@ -20,6 +20,7 @@ import {
   type OpenOptions,
 } from '../env/disk.ts'
 import type { DirectoryFence } from './directory-fence.ts'
+import { type PinnedDirectory, pinDirectory } from './file-identity.ts'
 import { tryLockFile } from './file-lock.ts'
 import { readFreeSpace } from './free-space.ts'
 import { createLogLane, type LogLane } from './log-lane.ts'
@@ -61,10 +62,14 @@ class DirectoryDisk implements NodeDisk {
   readonly #progress: DedicatedProgress | null
   readonly #fence: DirectoryFence | undefined
   #lane: LogLane | null = null
+  /** A process can be suspended between the fence's check and the system call, so accesses go through this path. */
+  #pinned: PinnedDirectory | null
+  readonly #accesses = new Set<Promise<unknown>>()
 
   constructor(directory: string, progress: DedicatedProgress | null, fence: DirectoryFence | undefined) {
     this.#directory = directory
     this.#fence = fence
+    this.#pinned = fence === undefined ? null : pinDirectory(directory)
     this.#progress = progress
   }
 
@@ -77,7 +82,7 @@ class DirectoryDisk implements NodeDisk {
         // The lock only shows a starting node that this WAL is in use (`directory-lock.ts`), so its result does not matter.
         tryLockFile(handle.fd, 'shared')
         // `rm -r DIRECTORY/*` deletes the WAL but not the lock file.
-        await this.#fence?.watch(dirname(target))
+        await this.#fence?.watch(dirname(`${this.#directory}/${path}`))
       })
     } catch (error) {
       await handle.close()
@@ -100,12 +105,13 @@ class DirectoryDisk implements NodeDisk {
 
   async makeDirectory(path: string): Promise<void> {
     const target = this.#resolve('makeDirectory', path)
-    await this.#attempt('makeDirectory', path, () => fs.mkdir(target, { recursive: true, mode: 0o700 }))
+    const root = this.#root
+    await this.#attempt('makeDirectory', path, () => makeDirectories(root, target))
   }
 
   async removeDirectory(path: string): Promise<void> {
     const target = this.#resolve('removeDirectory', path)
-    if (target === this.#directory) throw new DiskFault('removeDirectory', path, 'EINVAL')
+    if (target === this.#root) throw new DiskFault('removeDirectory', path, 'EINVAL')
     await this.#attempt('removeDirectory', path, () => fs.rm(target, { recursive: true, force: true }))
   }
 
@@ -149,23 +155,47 @@ class DirectoryDisk implements NodeDisk {
   async close(): Promise<void> {
     const lane = this.#lane
     this.#lane = null
+    const pinned = this.#pinned
+    this.#pinned = null
+    // The descriptor's number must not be reused while an access still has it in its path.
+    void Promise.allSettled(this.#accesses).then(() => pinned?.close())
     await lane?.close()
   }
 
+  get #root(): string {
+    return this.#pinned?.path ?? this.#directory
+  }
+
   #attempt<T>(operation: DiskOperation, path: string, act: () => Promise<T>): Promise<T> {
-    return attempt(operation, path, async () => {
+    const access = attempt(operation, path, async () => {
       await this.#fence?.verify()
       return act()
     })
+    this.#accesses.add(access)
+    return access.finally(() => this.#accesses.delete(access))
   }
 
   #resolve(operation: DiskOperation, path: string): string {
-    if (path === '' || path === '.') return this.#directory
+    if (path === '' || path === '.') return this.#root
     if (isAbsolute(path) || path.includes('\0')) throw new DiskFault(operation, path, 'EINVAL')
     for (const name of path.split('/')) {
       if (name === '' || name === '.' || name === '..') throw new DiskFault(operation, path, 'EINVAL')
     }
-    return `${this.#directory}/${path}`
+    return `${this.#root}/${path}`
+  }
+}
+
+/** Creates the directories from `root` down to `target`. A recursive `mkdir` retries forever below a deleted, pinned root. */
+async function makeDirectories(root: string, target: string): Promise<void> {
+  let path = root
+  for (const name of target.slice(root.length).split('/').slice(1)) {
+    path += `/${name}`
+    try {
+      await fs.mkdir(path, 0o700)
+    } catch (error) {
+      const exists = (error as NodeJS.ErrnoException).code === 'EEXIST'
+      if (!exists || (path === target && !(await fs.stat(path)).isDirectory())) throw error
+    }
   }
 }
 
