@@ -1,8 +1,9 @@
 /** The real access service and state machine on an in-memory store, for unit tests of the gateways. */
+
 import assert from 'node:assert/strict'
 import { type AccessCommand, type AccessReply, executeAccessCommand } from '../../src/auth/access-machine.ts'
-import { ACCESS_VERSION } from '../../src/auth/model.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../src/base/feature-versions.ts'
 import type { MachineView } from '../../src/base/machine.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
@@ -42,7 +43,7 @@ export function createMemoryAccess(overrides: Partial<AccessSources> = {}): Acce
     hasher: createSimHasher(random, () => Promise.resolve()),
     password: () => '',
     leaseMs: 10_000,
-    clusterVersion: () => ACCESS_VERSION,
+    clusterVersion: () => FEATURE_VERSIONS.access,
     submit: (command) => Promise.resolve(store.execute(command)),
     ...overrides,
   })

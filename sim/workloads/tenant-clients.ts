@@ -5,10 +5,12 @@
  *
  * Each round has its own names and ends at the first unknown outcome, so a change that applies late cannot affect a check.
  */
+
 import assert from 'node:assert/strict'
 import type { AccessEdit } from '../../src/auth/edits.ts'
-import { type AccessState, BOUND_GRANTS_VERSION, findNamed } from '../../src/auth/model.ts'
+import { type AccessState, findNamed } from '../../src/auth/model.ts'
 import { StorageError } from '../../src/base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../src/base/feature-versions.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { DENIED, type MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
@@ -57,7 +59,7 @@ export class TenantClients {
   async #administer(): Promise<void> {
     for (let round = 1; !this.#isStopping; round++) {
       const isBound = this.#nodes.some(
-        ({ running }) => (running?.status().upgrade?.clusterVersion ?? 0) >= BOUND_GRANTS_VERSION,
+        ({ running }) => (running?.status().upgrade?.clusterVersion ?? 0) >= FEATURE_VERSIONS.boundGrants,
       )
       if (isBound && (await this.#round(`tenant_${round}`))) this.completed += 1
       await sleep(this.#clock, this.#random.next() * ROUND_PAUSE_MS_MAX)

@@ -77,7 +77,7 @@ export function isAccessCommand(command: { readonly kind: string }): command is 
 
 /**
  * `catalogVersion` is the current version of the collection catalog. It is passed only from cluster version
- * `BOUND_GRANTS_VERSION` on.
+ * `FEATURE_VERSIONS.boundGrants` on.
  */
 export function executeAccessCommand(
   view: MachineView,

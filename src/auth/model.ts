@@ -1,14 +1,6 @@
 /** Users, roles and privilege groups: the one replicated record behind Redis ACL and Milvus RBAC. */
 import type { ByteString } from '../base/bytes.ts'
 
-/** The cluster version that introduced the replicated record of users and roles. */
-export const ACCESS_VERSION = 3
-/**
- * From this cluster version, a grant on a named object is updated when the object is renamed, and removed when the object is
- * dropped.
- */
-export const BOUND_GRANTS_VERSION = 4
-
 /** The two built-in users are never stored. They have the admin role, and their password is the node's `password` option. */
 export const DEFAULT_USER = 'default'
 export const ROOT_USER = 'root'
@@ -72,7 +64,7 @@ export type PrivilegeGroup = { readonly name: string; readonly privileges: reado
 export type AccessState = {
   /** Rises by one with each change; 0 until the first. */
   readonly revision: number
-  /** The version of the collection catalog that the object names in the grants refer to. Absent before `BOUND_GRANTS_VERSION`. */
+  /** The version of the collection catalog that the object names in the grants refer to. Absent before `FEATURE_VERSIONS.boundGrants`. */
   readonly catalogVersion?: number
   readonly users: readonly User[]
   /** Always includes the two built-in roles. */

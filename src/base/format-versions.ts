@@ -7,24 +7,9 @@
 
 /**
  * The cluster version selects the replicated commands and their results. A group's state machine version follows it.
- *
- *   1  The first release. Each replica applies writes under its own `max-value-size`.
- *   2  Writes carry the gateway's value size limit, joins are checked against the node's version range, and slot moves
- *      raise the target group's version. server/upgrade/command-versions.ts lists the commands that require it.
- *   3  Redis databases, collection types and scripts; sparse and full-text fields; replica placement by the control group.
- *   4  Transactions above 16,384 commands, and large commands in parts (kv/split-command.ts); grants that follow their
- *      object and end with it, and catalog changes that name a collection ID.
- *      Hash field expiry and geospatial commands.
- *      Atomic commits, and the placement of collections by hash tag.
- *      One index per path of a JSON field; key lookups in shards that are not loaded.
- *      The log archive, for which every node retains and serves its log.
- *   5  Ordered sessions, job queues, catalog format 2, one-slot scans in the log and the guard `reportsReservation`.
- *      One catalog record per collection, and more than 4,096 collections.
- *      Job queues.
- *      The record of the backup history.
- *      Analyzer revision 2.
+ * feature-versions.ts lists what each version adds, and server/upgrade/command-versions.ts the commands that require it.
  */
-export const CLUSTER_VERSION_MAX = 5
+export const CLUSTER_VERSION_MAX = 6
 /** The oldest cluster version that this release can run. */
 export const CLUSTER_VERSION_MIN = 1
 

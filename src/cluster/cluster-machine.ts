@@ -7,6 +7,7 @@
 
 import type { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Done, Machine, MachineView, Need } from '../base/machine.ts'
@@ -26,7 +27,6 @@ import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from '.
 import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
 import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
 import {
-  BALANCING_VERSION,
   moveReplica,
   pauseBalancing,
   type ReplicaMove,
@@ -154,11 +154,11 @@ export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
 }
 
 /**
- * Removes a node's zone and role from the command below `BALANCING_VERSION`. Replicas of older releases ignore these fields,
+ * Removes a node's zone and role from the command below `FEATURE_VERSIONS.balancing`. Replicas of older releases ignore these fields,
  * and all replicas must behave alike.
  */
 function atVersion(command: ClusterCommand, machineVersion: number): ClusterCommand {
-  if (machineVersion >= BALANCING_VERSION || !('node' in command)) return command
+  if (machineVersion >= FEATURE_VERSIONS.balancing || !('node' in command)) return command
   const { zone: _zone, isGatewayOnly: _role, ...node } = command.node
   return { ...command, node }
 }

@@ -9,9 +9,6 @@ import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import type { Catalog, Decision, GroupRecord, Retiring } from './catalog.ts'
 import { controlVoters, dataNodes, withReplicas } from './replicas.ts'
 
-/** The cluster version that introduced replica moves, zones and gateway-only nodes. */
-export const BALANCING_VERSION = 3
-
 export type ReplicaMove = { readonly group: GroupId; readonly from: ReplicaId; readonly to: ReplicaId }
 
 export function nextReplicaMove(catalog: Catalog): number {

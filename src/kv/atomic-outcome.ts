@@ -5,9 +5,6 @@
 import type { ByteString } from '../base/bytes.ts'
 import type { ErrorReply, Reply } from './reply.ts'
 
-/** The cluster version that introduced atomic commits. */
-export const ATOMIC_VERSION = 4
-
 /** In an atomic commit, a check with this revision requires that the key does not exist. Stored revisions start at 1. */
 export const ABSENT_REVISION = 0
 

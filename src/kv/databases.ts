@@ -1,12 +1,12 @@
 /** Redis' numbered databases. Before cluster version 3 only database 0 exists. */
+
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { NOT_AN_INTEGER } from './errors.ts'
 import { parseInteger } from './integers.ts'
 import { type ErrorReply, error } from './reply.ts'
 
 export const DATABASE_COUNT = 16
-/** The cluster version that introduced databases 1 to 15 and the expiry counters. */
-export const DATABASES_VERSION = 3
 
 export const NO_SUCH_DATABASE = error('ERR DB index is out of range')
 
@@ -17,10 +17,13 @@ const ALL: readonly number[] = Array.from({ length: DATABASE_COUNT }, (_, databa
 
 /** The databases that exist at a state machine version. */
 export function databasesAt(machineVersion: number): readonly number[] {
-  return machineVersion < DATABASES_VERSION ? [0] : ALL
+  return machineVersion < FEATURE_VERSIONS.databases ? [0] : ALL
 }
 
-export function parseDatabase(text: ByteString, machineVersion = DATABASES_VERSION): number | ErrorReply {
+export function parseDatabase(
+  text: ByteString,
+  machineVersion: number = FEATURE_VERSIONS.databases,
+): number | ErrorReply {
   const index = parseInteger(text)
   if (index === null) return NOT_AN_INTEGER
   if (index > INT32_MAX || index < INT32_MIN) return NOT_AN_INT32

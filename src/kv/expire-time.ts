@@ -5,8 +5,10 @@
  * Redis stores 64-bit times and Holdfast 53 bits (until the year 287,396). A later time that Redis accepts is
  * clamped from cluster version 3, and refused before it.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { invalidExpireTime, NOT_AN_INTEGER } from './errors.ts'
 import { parseInteger, type RedisInteger } from './integers.ts'
 import type { ErrorReply } from './reply.ts'
@@ -14,7 +16,6 @@ import type { ErrorReply } from './reply.ts'
 const TIME_MIN = -0x8000_0000_0000_0000n
 const FAR_PAST_MS = -Number.MAX_SAFE_INTEGER
 const FAR_FUTURE_MS = Number.MAX_SAFE_INTEGER
-const CLAMP_VERSION = 3
 
 export type Now = { readonly timeMs: number; readonly machineVersion: number }
 
@@ -74,5 +75,5 @@ function absoluteMs(value: RedisInteger, unit: ExpireUnit, { timeMs, machineVers
   const milliseconds = unit.isSeconds ? BigInt(value) * 1000n : BigInt(value)
   if (milliseconds < 0n) return milliseconds >= TIME_MIN ? FAR_PAST_MS : null
   const fits = milliseconds + (unit.isAbsolute ? 0n : BigInt(timeMs)) < -TIME_MIN
-  return fits && machineVersion >= CLAMP_VERSION ? FAR_FUTURE_MS : null
+  return fits && machineVersion >= FEATURE_VERSIONS.expiryClamp ? FAR_FUTURE_MS : null
 }

@@ -2,9 +2,11 @@
  * FLUSHALL and FLUSHDB. Dropping all data records takes constant time, so FLUSHDB does that when the other databases are
  * empty. Otherwise it deletes key by key, and refuses a database that is too large for one command.
  */
+
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { KeyValue } from '../base/machine.ts'
-import { DATABASES_VERSION, databasesAt } from './databases.ts'
+import { databasesAt } from './databases.ts'
 import { SYNTAX_ERROR } from './errors.ts'
 import { isTombstoneRecord, recordExpireMs } from './record.ts'
 import {
@@ -74,7 +76,7 @@ function clear(transaction: KvTransaction): Reply | undefined {
  * search is bounded, and a missed tombstone only aborts the watcher's EXEC.
  */
 function findTombstones(transaction: KvTransaction): readonly (KeyValue & { readonly database: number })[] {
-  if (transaction.machineVersion < DATABASES_VERSION) return []
+  if (transaction.machineVersion < FEATURE_VERSIONS.databases) return []
   return [...new Set([0, transaction.database])].flatMap((database) => {
     const range = keyRecordRange(0, SCAN_POSITION_END, TOMBSTONE_SEARCH.records, database)
     const found = transaction.part({ ...range, bytesMax: TOMBSTONE_SEARCH.bytes })?.records ?? []

@@ -4,8 +4,10 @@
  * Pure. A client mistake produces the same error reply on every replica. A condition that only corruption or
  * a bug can cause fails an assertion.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import {
   COMMAND_READ_BYTES_MAX,
@@ -39,7 +41,7 @@ import { scopeOf } from './slots/scope.ts'
 import { splitCommand } from './split-command.ts'
 import type { MissPolicy } from './staged-run.ts'
 import { type KvLimits, KvTransaction, type Walks } from './transaction.ts'
-import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION, valueLimitOf } from './value-limit.ts'
+import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
 export const KV_MACHINE_VERSION = CLUSTER_VERSION_MAX
 
@@ -85,7 +87,8 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   const expiryLimits = { ...defaultLimits, readBytesMax: Number.POSITIVE_INFINITY }
   const applyLimits = (command: KvCommand, { machineVersion }: Context): KvLimits => {
     if (command.kind === 'expireDue') return expiryLimits
-    const maxValueBytes = machineVersion < VALUE_LIMIT_VERSION ? v1MaxValueBytes() : valueLimitOf(command)
+    const maxValueBytes =
+      machineVersion < FEATURE_VERSIONS.valueLimit ? v1MaxValueBytes() : valueLimitOf(command)
     return maxValueBytes === undefined ? defaultLimits : { ...limits, maxValueBytes }
   }
   return {

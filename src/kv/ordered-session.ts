@@ -4,9 +4,6 @@
  */
 import { error } from './reply.ts'
 
-/** The cluster version from which groups enforce the order. Before it, an ordered session is an ordinary one. */
-export const ORDERED_SESSIONS_VERSION = 5
-
 /** The first bytes of an ordered session's ID, in hexadecimal. */
 export const ORDERED_SESSION_PREFIX = 'ff6f726401'
 

@@ -1,11 +1,12 @@
 /** The commands that recreate an aggregate from its key record and, for a list, stream or queue, its pages. Pure. */
+
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { formatDouble } from '../base/format-double.ts'
 import { COMMAND_READ_BYTES_MAX, type MachineView } from '../base/machine.ts'
 import { NO_EXPIRY, recordType, ValueType } from './record.ts'
 import { u64Bytes } from './record-keys.ts'
 import { KvTransaction } from './transaction.ts'
-import { AGGREGATES_VERSION } from './types/aggregate/aggregate-key.ts'
 import type { Tree } from './types/aggregate/tree.ts'
 import { hashOf } from './types/hash/hashes.ts'
 import { List } from './types/list/list.ts'
@@ -26,7 +27,7 @@ const BATCH_ELEMENTS = 1_000
 const BATCH_BYTES = 1024 * 1024
 const LIMITS = { maxValueBytes: VALUE_BYTES_MAX, readBytesMax: COMMAND_READ_BYTES_MAX, batchBytesMax: 0 }
 /** Time 0, so that no key has expired. */
-const CONTEXT = { timeMs: 0, seed: 0, machineVersion: AGGREGATES_VERSION, scope: '' }
+const CONTEXT = { timeMs: 0, seed: 0, machineVersion: FEATURE_VERSIONS.aggregates, scope: '' }
 
 /** `records`: the key record and all pages. `key`: the new name. */
 export function replayAggregate(

@@ -4,8 +4,10 @@
  * A cursor is the start position of the next call; no state is kept between calls
  * (docs/internals/formats/keyspace.md, "SCAN's cursor").
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { KeyRange, KeyValue } from '../base/machine.ts'
 import { INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX_ERROR } from './errors.ts'
 import { matchesEverything, matchesGlob, slotOfPattern } from './glob.ts'
@@ -24,8 +26,6 @@ import type { KvTransaction } from './transaction.ts'
 import { typeName } from './types/generic/generic.ts'
 import { answerRange, LONG_READ_RECORDS } from './whole-range.ts'
 
-/** From this state machine version, a logged SCAN or KEYS also reads only the slot of its pattern. */
-const PATTERN_SLOT_VERSION = 5
 const COUNT_DEFAULT = 10
 /** COUNT is a hint; one call reads at most this many records. */
 const COUNT_MAX = 5_000
@@ -106,7 +106,7 @@ export function allKeys(transaction: KvTransaction, pattern: ByteString): Reply 
 /** The positions [from, to) of the keys that a pattern can match. */
 function positionsOf(transaction: KvTransaction, pattern: ByteString | null): readonly [number, number] {
   // Sessions store the reply of a logged command, so all replicas must compute the same cursor.
-  const mayNarrow = transaction.walks !== 'none' || transaction.machineVersion >= PATTERN_SLOT_VERSION
+  const mayNarrow = transaction.walks !== 'none' || transaction.machineVersion >= FEATURE_VERSIONS.patternSlot
   const slot = mayNarrow && pattern !== null ? slotOfPattern(pattern) : null
   return slot === null ? [0, SCAN_POSITION_END] : [scanPositionOfSlot(slot), scanPositionOfSlot(slot + 1)]
 }

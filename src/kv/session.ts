@@ -5,15 +5,17 @@
  * from one record that is nearly always cached. Short replies are inline in that record. Longer ones have their own
  * records, which only a duplicate reads.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
 import { META_PARTITION } from '../base/machine.ts'
 import type { DedupTag } from './command.ts'
-import { ORDERED_SESSION_PREFIX, ORDERED_SESSIONS_VERSION, SESSION_OVERTAKEN } from './ordered-session.ts'
+import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from './ordered-session.ts'
 import {
   parseSessionIdleKey,
   sessionIdleKey,
@@ -109,7 +111,7 @@ export function beginDedupSession(
 ): DedupVerdict | undefined {
   const verdict = deduplicate(transaction, tag, slot)
   const isOrdered =
-    transaction.machineVersion >= ORDERED_SESSIONS_VERSION && tag.id.startsWith(ORDERED_PREFIX)
+    transaction.machineVersion >= FEATURE_VERSIONS.orderedSessions && tag.id.startsWith(ORDERED_PREFIX)
   if (!isOrdered || verdict?.kind === 'answer') return verdict
   // Once slots can move, only each slot is ordered: a redirected write reaches its group after later writes to other slots.
   const watermark = transaction.scope === null ? readWatermark(transaction, tag) : null

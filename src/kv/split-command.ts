@@ -2,12 +2,13 @@
  * The commands that run in parts when they are large (parts.ts). The splitting rules affect the stored bytes, so they are
  * part of the format.
  */
+
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { kvCommands } from './command-table.ts'
 import { findCommand } from './find-command.ts'
 import { PART_ELEMENTS, type Part, type Parts, type Splitter } from './parts.ts'
 import { OK, type Reply } from './reply.ts'
-import { LARGE_COMMANDS_VERSION } from './transaction-limits.ts'
 import { splitRestore } from './types/generic/restore.ts'
 import { geoaddHeadLength } from './types/geo/positions.ts'
 import { FIELD_SPLITTERS } from './types/hash/split-fields.ts'
@@ -90,7 +91,7 @@ const SPLITTERS: ReadonlyMap<string, Splitter> = new Map([
 
 /** Returns the command's parts, or null if it runs without splitting. */
 export function splitCommand(args: Args, machineVersion: number): Parts | null {
-  if (machineVersion < LARGE_COMMANDS_VERSION) return null
+  if (machineVersion < FEATURE_VERSIONS.largeCommands) return null
   const split = SPLITTERS.get(args[0] as ByteString)
   return split === undefined || 'kind' in findCommand(kvCommands, args) ? null : split(args)
 }

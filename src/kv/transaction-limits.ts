@@ -1,7 +1,5 @@
 /** Limits on the number of commands and watched keys in a transaction. In practice, applications reach the byte limits first. */
-
-/** The cluster version that introduced large transactions and the execution of large commands in parts. */
-export const LARGE_COMMANDS_VERSION = 4
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 
 /** Equal to the argument limit of a single command. */
 export const TRANSACTION_COMMANDS_MAX = 1_048_576
@@ -10,5 +8,5 @@ export const WATCHED_KEYS_MAX = 1_048_576
 export const SMALL_TRANSACTION_MAX = 16_384
 
 export function transactionCommandsMax(machineVersion: number): number {
-  return machineVersion < LARGE_COMMANDS_VERSION ? SMALL_TRANSACTION_MAX : TRANSACTION_COMMANDS_MAX
+  return machineVersion < FEATURE_VERSIONS.largeCommands ? SMALL_TRANSACTION_MAX : TRANSACTION_COMMANDS_MAX
 }

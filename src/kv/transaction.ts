@@ -8,8 +8,10 @@
  * record, the expiry index tracks every change of an expiry, a replaced or deleted aggregate leaves a garbage
  * record, and every change of a key assigns it a new revision.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type {
   Context,
   Done,
@@ -30,7 +32,7 @@ import {
   META_PREFIX,
   RECORD_KEY_BYTES_MAX,
 } from '../base/machine.ts'
-import { DATABASES_VERSION, databasesAt } from './databases.ts'
+import { databasesAt } from './databases.ts'
 import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { addCounts, countExpiry, countKey, type KeyCounts, storeCounts } from './key-counts.ts'
 import { expiryOf, type KeyEntry, makeKeyEntry, trailerFlagsOf } from './key-entry.ts'
@@ -268,7 +270,10 @@ export class KvTransaction {
       if (before !== null) this.#notifyExpired(entry, before)
       this.notify('n', 'new', entry)
     }
-    this.#countExpiry(entry, this.machineVersion < DATABASES_VERSION ? NO_EXPIRY : recordExpireMs(record))
+    this.#countExpiry(
+      entry,
+      this.machineVersion < FEATURE_VERSIONS.databases ? NO_EXPIRY : recordExpireMs(record),
+    )
     if (before === null) countKey(this.#counts, entry.database, 1)
     else this.#abandonMembers(entry.slot, before, record)
     this.#moveExpiry(entry, expiryOf(entry), recordDueMs(record))
@@ -367,7 +372,7 @@ export class KvTransaction {
     this.#clearsData = true
     for (const database of databasesAt(this.machineVersion)) {
       this.write(META_PARTITION, keyCountKey(database), null)
-      if (this.machineVersion >= DATABASES_VERSION)
+      if (this.machineVersion >= FEATURE_VERSIONS.databases)
         this.write(META_PARTITION, expiryCountsKey(database), null)
     }
   }

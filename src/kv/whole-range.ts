@@ -6,12 +6,13 @@
  * records are read in as few fetch rounds as possible, normally one, and a read-only command is refused if it
  * would stall the group.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { Found, KeyRange, KeyValue, WalkSource } from '../base/machine.ts'
 import { error, type Reply } from './reply.ts'
 import type { KvTransaction, KvWalk } from './transaction.ts'
-import { LARGE_COMMANDS_VERSION } from './transaction-limits.ts'
 
 /** A read of at least this many records runs as an incremental scan. For fewer records, a single page is cheaper. */
 export const LONG_READ_RECORDS = 2_000
@@ -21,7 +22,7 @@ const LONG_READ_BYTES_MAX = 512 * 1024 * 1024
 
 /** The maximum number of records that one command of a transaction or script may read without yielding. */
 function transactionReadRecordsMax(machineVersion: number): number {
-  return machineVersion < LARGE_COMMANDS_VERSION ? 10_000 : 250_000
+  return machineVersion < FEATURE_VERSIONS.largeCommands ? 10_000 : 250_000
 }
 
 const TOO_LONG = error(

@@ -76,15 +76,10 @@ export const FIRST_FIELD_ID = 100
 export const DIMENSION_MAX = 32_768
 export const DYNAMIC_FIELD_NAME = '$meta'
 
-/** The cluster version that introduced analyzers, BM25 functions and sparse vector search. */
-export const FULL_TEXT_VERSION = 3
-
 /** Revision 2 has Jieba, languages besides English, and normalized words. */
 export type AnalyzerRevision = 1 | 2
 export const ANALYZER_REVISIONS: readonly AnalyzerRevision[] = [1, 2]
 export const ANALYZER_REVISION_MAX = 2
-/** The cluster version that introduced `analyzerRevision`. */
-export const LANGUAGES_VERSION = 5
 
 export function hasAnalyzerRevision(fields: readonly Field[]): boolean {
   return fields.some(({ analyzerRevision }) => analyzerRevision !== undefined)
@@ -94,9 +89,6 @@ export function hasAnalyzerRevision(fields: readonly Field[]): boolean {
 export function hasAnalyzer(fields: readonly Field[]): boolean {
   return fields.some(({ analyzerParams }) => analyzerParams !== undefined)
 }
-
-/** The cluster version that introduced field and function names beyond ASCII. An older node cannot decode such a schema. */
-export const UNICODE_NAMES_VERSION = 5
 
 /** A name of a field, a function or a dynamic key that a filter can write without quotes. */
 export const FIELD_NAME = /^[\p{L}_][\p{L}\p{M}\p{N}_]*$/u

@@ -1,4 +1,5 @@
 /** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { checkName } from '../../milvus/schema-rules.ts'
 import {
   type Call,
@@ -8,7 +9,6 @@ import {
   requireVersion,
 } from '../../server/vector/service/call.ts'
 import { changeReceipt } from '../../server/vector/service/request-tags.ts'
-import { NAME_CHANGES_VERSION } from '../../vector/catalog/change-receipts.ts'
 import { collectionWithId } from '../../vector/catalog/collections.ts'
 import type { Collections } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
@@ -80,6 +80,6 @@ function validName(what: string, name: unknown): string {
 }
 
 function receiptFor(call: Call, method: string): string {
-  requireVersion(call, NAME_CHANGES_VERSION, method)
+  requireVersion(call, FEATURE_VERSIONS.nameChanges, method)
   return changeReceipt(call)
 }

@@ -1,8 +1,9 @@
 /** The command table rows that act on whole databases. */
 
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../command-spec.ts'
-import { DATABASES_VERSION, databasesAt, NO_SUCH_DATABASE, parseDatabase } from '../databases.ts'
+import { databasesAt, NO_SUCH_DATABASE, parseDatabase } from '../databases.ts'
 import { flushAll, flushDatabase } from '../flush.ts'
 import { readCounts } from '../key-counts.ts'
 import { error, OK } from '../reply.ts'
@@ -111,9 +112,9 @@ export const holdfastKeyspaceCommand: KvCommandSpec = {
       complexity: 'O(1)',
     },
   },
-  minimumVersion: DATABASES_VERSION,
+  minimumVersion: FEATURE_VERSIONS.databases,
   execute(transaction) {
-    const keys = databasesAt(DATABASES_VERSION).map(
+    const keys = databasesAt(FEATURE_VERSIONS.databases).map(
       (database) => readCounts((key) => transaction.get(key), database)?.keys,
     )
     return keys.every((count) => count !== undefined) ? keys : undefined

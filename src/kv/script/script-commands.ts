@@ -2,8 +2,10 @@
  * The scripting commands of the state machine. Those that need Lua have a row for routing and COMMAND only: the
  * leader replaces them with their effects (server/scripts), which may include the `holdfast.` commands here.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { CommandFlag } from '../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../command-spec.ts'
 import { matchesGlob } from '../glob.ts'
@@ -20,7 +22,7 @@ import {
   readLibraries,
 } from './function-store.ts'
 import { flushScripts, hasScript, putScript, scriptSource } from './script-cache.ts'
-import { badUse, declaredKeys, SCRIPTS_VERSION, SHA_CHARACTERS } from './script-names.ts'
+import { badUse, declaredKeys, SHA_CHARACTERS } from './script-names.ts'
 
 /** Internal commands that only the leader issues. Clients cannot call them. */
 export const ScriptStep = {
@@ -37,11 +39,6 @@ export const ScriptStep = {
 } as const
 
 const NOT_EVALUATED = error('ERR this node has no Lua runtime')
-/**
- * The cluster version that changed the error for FUNCTION FLUSH with too many arguments. Sessions store error replies, so
- * entries of earlier versions must replay with the earlier text.
- */
-const FLUSH_ARITY_VERSION = 4
 
 function spec(
   name: string,
@@ -59,7 +56,7 @@ function spec(
     categories: ['@scripting'],
     docs,
   }
-  return { info, minimumVersion: SCRIPTS_VERSION, execute }
+  return { info, minimumVersion: FEATURE_VERSIONS.scripts, execute }
 }
 
 function invocation(name: string, since: string, summary: string): KvCommandSpec {
@@ -83,7 +80,11 @@ function step(
 
 function flush(container: string, execute: KvExecutor): KvExecutor {
   return (transaction, args) => {
-    if (container === 'FUNCTION' && args.length > 3 && transaction.machineVersion >= FLUSH_ARITY_VERSION)
+    if (
+      container === 'FUNCTION' &&
+      args.length > 3 &&
+      transaction.machineVersion >= FEATURE_VERSIONS.flushArity
+    )
       return badUse(args)
     return args.length === 2 || (args.length === 3 && /^a?sync$/i.test(args[2] as ByteString))
       ? execute(transaction, args)

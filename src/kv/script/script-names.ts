@@ -3,8 +3,6 @@ import type { ByteString } from '../../base/bytes.ts'
 import { parseInteger } from '../integers.ts'
 import { type ErrorReply, error } from '../reply.ts'
 
-/** The cluster version that introduced scripts. */
-export const SCRIPTS_VERSION = 3
 /** The group that serves this slot stores the cluster's scripts and functions, and runs scripts without keys. */
 export const SCRIPT_SLOT = 0
 export const SHA_CHARACTERS = 40

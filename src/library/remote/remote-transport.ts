@@ -8,6 +8,7 @@ import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations, Retry } from '../../api/operations/table.ts'
 import type { Hello, NativeCommand, Outcome } from '../../api/wire/protocol.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Request, Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { Failover } from '../../client/failover.ts'
@@ -15,7 +16,7 @@ import { FailoverError } from '../../client/failover-error.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
-import { ORDERED_SESSION_PREFIX, ORDERED_SESSIONS_VERSION } from '../../kv/ordered-session.ts'
+import { ORDERED_SESSION_PREFIX } from '../../kv/ordered-session.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isCheapRead } from '../../redis/cheap-reads.ts'
 import { takeSignal } from '../abortable.ts'
@@ -100,7 +101,7 @@ export class RemoteTransport implements Transport {
 
   get isOrderEnforced(): boolean {
     this.#isOrderEnforced ||= this.#hosts.some(
-      ({ clusterVersion }) => clusterVersion >= ORDERED_SESSIONS_VERSION,
+      ({ clusterVersion }) => clusterVersion >= FEATURE_VERSIONS.orderedSessions,
     )
     return this.#isOrderEnforced
   }
@@ -121,7 +122,7 @@ export class RemoteTransport implements Transport {
       classify: classifyOutcome,
     })) as Hello
     this.#clockOffsetMs = hello.timeMs - this.env.clock.wallMs()
-    this.#isOrderEnforced ||= (hello.clusterVersion ?? 0) >= ORDERED_SESSIONS_VERSION
+    this.#isOrderEnforced ||= (hello.clusterVersion ?? 0) >= FEATURE_VERSIONS.orderedSessions
     this.#operations = new Map(Object.entries(hello.operations))
     this.#commands = new Map(Object.entries(hello.commands))
   }

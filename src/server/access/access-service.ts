@@ -1,4 +1,5 @@
 /** A node's implementation of `Access` (docs/internals/design/access-control.md). */
+
 import assert from 'node:assert/strict'
 import {
   type Access,
@@ -12,9 +13,10 @@ import {
 } from '../../auth/access.ts'
 import { encodeAccess } from '../../auth/access-machine.ts'
 import { type AccessEdit, AccessRefused } from '../../auth/edits.ts'
-import { ACCESS_VERSION, type AccessState, isBuiltInUser } from '../../auth/model.ts'
+import { type AccessState, isBuiltInUser } from '../../auth/model.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { PasswordHasher } from '../../env/password-hasher.ts'
 import { type Random, randomHex } from '../../env/random.ts'
 import { PermissionDenied } from '../../milvus/status.ts'
@@ -78,7 +80,7 @@ export class AccessService implements Access {
   }
 
   get #hasStoredUsers(): boolean {
-    return this.#sources.clusterVersion() >= ACCESS_VERSION
+    return this.#sources.clusterVersion() >= FEATURE_VERSIONS.access
   }
 
   /** Whether events are audited. Without a password or users, every client is `default`, so events would identify no one. */

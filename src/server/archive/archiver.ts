@@ -22,8 +22,6 @@ import { type Collected, collectRound } from './collect-round.ts'
 import type { LogHold } from './log-hold.ts'
 import type { LogSource } from './log-source.ts'
 
-/** Every node retains its log for the archiver from this cluster version on. */
-export const ARCHIVE_VERSION = 4
 /** A round starts early once the unarchived entries reach this size. */
 const EARLY_ROUND_BYTES = 8 * 1024 * 1024
 const POLL_MS = 250

@@ -2,10 +2,10 @@
  * A node's part in automatic balancing (docs/operations/balancing.md). Every node reports to the control leader, carries out
  * leadership transfers and deletes replicas that have moved away. The control leader also runs the `Balancer`.
  */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
-import { BALANCING_VERSION } from '../../cluster/replica-moves.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { allVoters } from '../../raft/membership.ts'
@@ -64,8 +64,8 @@ export class BalanceService {
 
   status(): BalanceStatus {
     const none = { mode: this.#options.mode, unreachable: [] }
-    if (this.#node.upgrade.clusterVersion < BALANCING_VERSION)
-      return { ...none, state: 'off', detail: `requires cluster version ${BALANCING_VERSION}` }
+    if (this.#node.upgrade.clusterVersion < FEATURE_VERSIONS.balancing)
+      return { ...none, state: 'off', detail: `requires cluster version ${FEATURE_VERSIONS.balancing}` }
     return (
       this.#recentRequest?.status ?? {
         ...none,
@@ -85,7 +85,7 @@ export class BalanceService {
   #runRound(): void {
     const { cluster, upgrade, control, world, isStopping } = this.#node
     const { catalog } = cluster
-    if (catalog === null || isStopping || upgrade.clusterVersion < BALANCING_VERSION) return
+    if (catalog === null || isStopping || upgrade.clusterVersion < FEATURE_VERSIONS.balancing) return
     if (catalog.nextReplicaMove !== undefined) void this.#deleteMovedReplicas(catalog)
     const group = this.#node.groupHere(CONTROL_GROUP)
     if (group?.isLeader !== true) {

@@ -12,7 +12,7 @@ import {
   mapGrants,
 } from '../../auth/access-machine.ts'
 import { AccessRefused } from '../../auth/edits.ts'
-import { BOUND_GRANTS_VERSION } from '../../auth/model.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Context, Done, Machine, MachineView, Need } from '../../base/machine.ts'
 import {
   type ClusterCommand,
@@ -22,7 +22,7 @@ import {
 import { exceededSize } from '../../vector/catalog/catalog-limits.ts'
 import { type CollectionsChange, type Refusal, refuse } from '../../vector/catalog/change.ts'
 import { changeCollections, notFound } from '../../vector/catalog/change-collections.ts'
-import { lookUpChange, NAME_CHANGES_VERSION } from '../../vector/catalog/change-receipts.ts'
+import { lookUpChange } from '../../vector/catalog/change-receipts.ts'
 import { type Collections, collectionNamed } from '../../vector/catalog/collections.ts'
 import { withFormerNames } from '../../vector/catalog/former-names.ts'
 import {
@@ -111,7 +111,7 @@ function executeAccess(
   command: AccessCommand,
   context: Context,
 ): Done<ControlReply> | Need {
-  if (context.machineVersion < BOUND_GRANTS_VERSION) return executeAccessCommand(view, command)
+  if (context.machineVersion < FEATURE_VERSIONS.boundGrants) return executeAccessCommand(view, command)
   if (context.scope !== '') return executeAccessCommand(view, command, Number(context.scope))
   const found = readWorkingSet(view, [], context.machineVersion)
   return found.kind === 'need' ? found : executeAccessCommand(view, command, found.collections.version)
@@ -143,12 +143,14 @@ function change(
         : { kind: 'collectionsVersion', version: before.version },
     )
   const after =
-    context.machineVersion < NAME_CHANGES_VERSION
+    context.machineVersion < FEATURE_VERSIONS.nameChanges
       ? outcome.collections
       : withFormerNames(before, outcome.collections, timeMs)
   const changed = { ...after, version: before.version + 1 }
   const grants =
-    context.machineVersion < BOUND_GRANTS_VERSION ? NO_GRANTS : followGrants(view, wanted, before, changed)
+    context.machineVersion < FEATURE_VERSIONS.boundGrants
+      ? NO_GRANTS
+      : followGrants(view, wanted, before, changed)
   if ('refusal' in grants) return refused(grants)
   if (grants.kind === 'need') return grants
   const collections = grants.revision === 0 ? changed : { ...changed, accessRevision: grants.revision }

@@ -4,17 +4,13 @@
  */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/read-json.ts'
 import { type Catalog, hasJoined, type NodeFacts } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
-import {
-  assignedReplicas,
-  BALANCING_VERSION,
-  movesInProgress,
-  retirementsOf,
-} from '../../cluster/replica-moves.ts'
+import { assignedReplicas, movesInProgress, retirementsOf } from '../../cluster/replica-moves.ts'
 import { groupsOf, stayingNodes } from '../../cluster/replicas.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -197,8 +193,8 @@ export class ControlService {
     this.#connectPeers()
     this.#knownPeers.retry()
     if (this.#isIsolated()) this.#isAnnounced = false
-    // The catalog records zones only from `BALANCING_VERSION` on, so announce again once the cluster reaches it.
-    if (this.#isZonePending && this.#options.router.clusterVersion >= BALANCING_VERSION)
+    // The catalog records zones only from `FEATURE_VERSIONS.balancing` on, so announce again once the cluster reaches it.
+    if (this.#isZonePending && this.#options.router.clusterVersion >= FEATURE_VERSIONS.balancing)
       this.#isAnnounced = false
     if (!this.#isAnnounced && !this.#isAnnouncing && this.members.length > 0) this.#announce()
     if (catalog === null) return
@@ -253,7 +249,7 @@ export class ControlService {
   #announce(): void {
     const { self, facts, router, logger, onRemoved } = this.#options
     this.#isAnnouncing = true
-    this.#isZonePending = facts.zone !== undefined && router.clusterVersion < BALANCING_VERSION
+    this.#isZonePending = facts.zone !== undefined && router.clusterVersion < FEATURE_VERSIONS.balancing
     const command: ClusterCommand = { kind: 'announce', replicaId: self, node: facts }
     router.submit(
       { group: CONTROL_GROUP, isWrite: true, command, bytes: COMMAND_BYTES, lane: null },

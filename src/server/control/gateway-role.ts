@@ -1,16 +1,17 @@
 /** The rules for a gateway-only node: it joins only a cluster that records its role, and never bootstraps one. */
+
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { VersionRange } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
-import { BALANCING_VERSION } from '../../cluster/replica-moves.ts'
 
 /**
  * The facts that a gateway-only node announces. It raises its minimum version so that an older cluster refuses the join
  * instead of assigning replicas to it.
  */
 export function gatewayFacts({ min, max }: VersionRange): Pick<NodeFacts, 'isGatewayOnly' | 'versions'> {
-  return { isGatewayOnly: true, versions: { min: Math.max(min, BALANCING_VERSION), max } }
+  return { isGatewayOnly: true, versions: { min: Math.max(min, FEATURE_VERSIONS.balancing), max } }
 }
 
 export function gatewayCannotBootstrap(): StorageError {
@@ -28,7 +29,7 @@ export function requireGatewayRole({ nodes }: Catalog, self: ReplicaId): void {
   const record = nodes.find(({ replicaId }) => replicaId === self)
   if (record === undefined || record.isGatewayOnly === true) return
   throw storageError('joinRefused', {
-    message: `the cluster admitted ${record.nodeId} as a data node; gateway-only requires cluster version ${BALANCING_VERSION}`,
+    message: `the cluster admitted ${record.nodeId} as a data node; gateway-only requires cluster version ${FEATURE_VERSIONS.balancing}`,
     hint: `Run holdfast cluster remove-node ${record.nodeId}, finish the rolling upgrade, and join again with an empty data directory.`,
   })
 }

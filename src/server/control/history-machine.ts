@@ -3,7 +3,6 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type Done, type MachineView, META_PARTITION, META_PREFIX, type Need } from '../../base/machine.ts'
 import type { HistoryParent } from '../../storage/backup/manifest.ts'
 
-export const HISTORY_VERSION = 5
 const HISTORY_KEY: ByteString = `${META_PREFIX}backup history`
 
 export type RecordedDirectory = {

@@ -1,4 +1,5 @@
 /** After a start, a node replays its past catalogs in order. It must not act on any of them. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -6,9 +7,9 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimLog } from '../../../sim/world/logger.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import { type Catalog, type NodeRecord, STAYING_GROUP } from '../../cluster/catalog.ts'
-import { BALANCING_VERSION } from '../../cluster/replica-moves.ts'
 import type { Address } from '../../env/network.ts'
 import { ControlService, type ControlServiceOptions } from './control-service.ts'
 import { GroupReconciler } from './group-reconciler.ts'
@@ -60,7 +61,7 @@ function startingNode(hasLosses: boolean = false) {
       shareMemory: () => {},
       found: async (group: GroupId) => seen.founded.push(group),
     },
-    router: { submit: () => {}, clusterVersion: BALANCING_VERSION },
+    router: { submit: () => {}, clusterVersion: FEATURE_VERSIONS.balancing },
     facts: { peer: { host: 'n3', port: 7400 } },
     reachable: () => [],
     balancesOwnLeaders: () => true,

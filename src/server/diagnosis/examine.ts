@@ -4,9 +4,9 @@
  * The nodes' own alerts are passed on unchanged. The checks here find what no node knows alone, such as partitions and
  * unserved slots.
  */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import { showSize } from '../../base/show-quantity.ts'
-import { VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
 import { explainDisconnection } from './explain-disconnection.ts'
@@ -247,7 +247,7 @@ function upgradeWarnings(statuses: readonly NodeStatus[]): readonly Warning[] {
     warnings.push({
       what: `value size limits differ: ${nodes.map(({ nodeId, maxValueBytes }) => `${nodeId} ${showSize(maxValueBytes)}`).join(', ')}`,
       action:
-        version < VALUE_LIMIT_VERSION
+        version < FEATURE_VERSIONS.valueLimit
           ? 'At cluster version 1, this can make replicas diverge. Finish the upgrade, or restart the nodes with the same legacy-max-value-size.'
           : 'Whether a large write succeeds depends on the node that receives it. Set the same max-value-size on every node.',
     })

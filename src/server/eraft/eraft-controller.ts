@@ -4,6 +4,7 @@
  * step is therefore idempotent.
  */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot, moveOfSlot, type NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply, Configuration } from '../../cluster/cluster-machine.ts'
@@ -32,8 +33,6 @@ export type ControllerSources = {
 /** eRaft clients time out after 500 ms. */
 const TIMEOUT_MS = 400
 const POLL_MS = 25
-/** From this cluster version on, a join may choose the group's number. */
-const CHOSEN_NUMBER_VERSION = 3
 /** Other callers use request IDs below this value. */
 const REQUESTS_FROM = 2 ** 33
 
@@ -80,9 +79,9 @@ export class EraftController {
       if (known !== undefined && known.founding === null) continue
       if (known !== undefined) return 'again'
       const isNext = gid === catalog.nextGroup
-      if (!isNext && (this.#sources.router()?.clusterVersion ?? 1) < CHOSEN_NUMBER_VERSION)
+      if (!isNext && (this.#sources.router()?.clusterVersion ?? 1) < FEATURE_VERSIONS.chosenGroupNumber)
         return refusal(
-          `below cluster version ${CHOSEN_NUMBER_VERSION} groups are numbered consecutively, and the next is ${catalog.nextGroup}`,
+          `below cluster version ${FEATURE_VERSIONS.chosenGroupNumber} groups are numbered consecutively, and the next is ${catalog.nextGroup}`,
         )
       // The request ID derives from the group, so that a retry through any node is the same request.
       const request = REQUESTS_FROM + gid

@@ -1,4 +1,5 @@
 /** This node's view of the cluster, in the terms of the Redis Cluster protocol (redis/cluster-view.ts). */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog, Endpoint, NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterNode, ClusterShard, ClusterView } from '../../redis/cluster-view.ts'
@@ -17,8 +18,6 @@ export type ClusterSources = {
 }
 
 const REPLICA_DIGITS = 8
-/** Releases that support this cluster version answer SENTINEL and ROLE. */
-const SENTINEL_VERSION = 4
 
 export function buildClusterView(catalog: Catalog, sources: ClusterSources): ClusterView {
   const { self, isConnected, supportsVersion, leaderOf, groups, announced } = sources
@@ -27,7 +26,7 @@ export function buildClusterView(catalog: Catalog, sources: ClusterSources): Clu
     ...(announced?.get(nodeId) ?? redis),
     peerPort: peer.port,
     isConnected: replicaId === self || isConnected(replicaId),
-    mayLackSentinel: replicaId !== self && !supportsVersion(nodeId, SENTINEL_VERSION),
+    mayLackSentinel: replicaId !== self && !supportsVersion(nodeId, FEATURE_VERSIONS.sentinel),
   })
   const nodes = new Map(catalog.nodes.map((node) => [node.replicaId, describe(node)]))
   const shards: ClusterShard[] = []

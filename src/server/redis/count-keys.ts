@@ -1,6 +1,7 @@
 /** The key counts of a node's data groups, for INFO and status. */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import { DATABASES_VERSION, databasesAt } from '../../kv/databases.ts'
+import { databasesAt } from '../../kv/databases.ts'
 import { type DatabaseCounts, readCounts } from '../../kv/key-counts.ts'
 import type { Reply } from '../../kv/reply.ts'
 import type { Group } from '../../replica/group.ts'
@@ -9,7 +10,7 @@ type Groups = Iterable<Pick<Group<KvCommand, Reply>, 'store'>>
 
 /** By database. Null if a group must first read its counters from the engine. */
 export function countByDatabase(groups: Groups): readonly DatabaseCounts[] | null {
-  const sums = databasesAt(DATABASES_VERSION).map(() => ({ keys: 0, expiring: 0, expirySumMs: 0 }))
+  const sums = databasesAt(FEATURE_VERSIONS.databases).map(() => ({ keys: 0, expiring: 0, expirySumMs: 0 }))
   for (const { store } of groups) {
     for (const [database, sum] of sums.entries()) {
       const counts = readCounts((key) => store.get(key), database)

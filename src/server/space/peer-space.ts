@@ -7,9 +7,11 @@
  *
  * Failure model: reports are advisory and expire. They only reject or delay writes, so a lost or stale one is safe.
  */
+
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -20,7 +22,6 @@ import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { DiskBudget } from './disk-budget.ts'
 
-const CLUSTER_VERSION_MIN = 2
 const REPORT_TTL_MS = 5_000
 /** `exhausted`: full, and the slack of the budget is used up as well. Part of the wire format. */
 const Level = { available: 0, full: 1, exhausted: 2 } as const
@@ -110,7 +111,7 @@ export class PeerSpace {
     this.#decide()
     const hasChanged = this.#level !== this.#sentLevel
     const hasSpace = this.#level === Level.available && groups().every((group) => this.acceptsSnapshot(group))
-    if ((!hasChanged && hasSpace) || clusterVersion() < CLUSTER_VERSION_MIN) return
+    if ((!hasChanged && hasSpace) || clusterVersion() < FEATURE_VERSIONS.peerSpace) return
     this.#sentLevel = this.#level
     const peers = groups().flatMap((group) =>
       allMembers(membershipOf(group)).filter((id) => id !== group.raft.id),
@@ -162,7 +163,7 @@ export class PeerSpace {
 
   /** The size of the leader's replica. Until the leader has reported it, nothing is assumed to fit. */
   #leaderBytes({ id, raft }: AnyGroup): number {
-    if (raft.leader === raft.id || this.#sources.clusterVersion() < CLUSTER_VERSION_MIN) return 0
+    if (raft.leader === raft.id || this.#sources.clusterVersion() < FEATURE_VERSIONS.peerSpace) return 0
     const report = raft.leader === null ? undefined : this.replicaOf(id, raft.leader)
     return report?.dataBytes ?? Number.POSITIVE_INFINITY
   }

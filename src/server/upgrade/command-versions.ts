@@ -6,33 +6,17 @@
  * in their own table (kv/command-spec.ts).
  */
 
-import { ACCESS_VERSION, BOUND_GRANTS_VERSION } from '../../auth/model.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { ATOMIC_VERSION } from '../../kv/atomic-outcome.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { namesDatabases } from '../../kv/command-codec.ts'
 import { kvCommands } from '../../kv/command-table.ts'
-import { DATABASES_VERSION } from '../../kv/databases.ts'
-import { SCRIPTS_VERSION } from '../../kv/script/script-names.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
-import { LARGE_COMMANDS_VERSION, SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
-import { VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
+import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
-import { NAME_CHANGES_VERSION } from '../../vector/catalog/change-receipts.ts'
-import { HASH_TAG_VERSION } from '../../vector/catalog/hash-tag.ts'
-import { JSON_PATH_INDEXES_VERSION } from '../../vector/catalog/json-index-path.ts'
-import {
-  type Field,
-  FULL_TEXT_VERSION,
-  hasAnalyzer,
-  hasAnalyzerRevision,
-  isUnicodeName,
-  LANGUAGES_VERSION,
-  UNICODE_NAMES_VERSION,
-} from '../../vector/schema.ts'
+import { type Field, hasAnalyzer, hasAnalyzerRevision, isUnicodeName } from '../../vector/schema.ts'
 import type { ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
-import { HISTORY_VERSION } from '../control/history-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)
 type Table<Command extends { readonly kind: string }> = {
@@ -49,7 +33,7 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   merges: 1,
   drop: 1,
   guardedWrite: 2,
-  fence: NAME_CHANGES_VERSION,
+  fence: FEATURE_VERSIONS.nameChanges,
   pin: 2,
   unpin: 2,
   cut: 2,
@@ -73,7 +57,7 @@ const DATA_COMMANDS: Table<KvCommand> = {
   importRecords: 1,
   freezeSlots: 1,
   takeOverSlots: 1,
-  releaseSlots: ({ counts }) => (counts.length === 1 ? 1 : DATABASES_VERSION),
+  releaseSlots: ({ counts }) => (counts.length === 1 ? 1 : FEATURE_VERSIONS.databases),
   abandonSlots: 1,
   forgetMoves: 1,
   requireVersion: ({ version }) => Math.max(2, version),
@@ -84,20 +68,20 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   dropDatabase: 1,
   alterDatabase: 1,
   createCollection: ({ fields, slot }) =>
-    Math.max(fieldsVersion(fields), slot === undefined ? 1 : HASH_TAG_VERSION),
+    Math.max(fieldsVersion(fields), slot === undefined ? 1 : FEATURE_VERSIONS.hashTags),
   dropCollection: 1,
   renameCollection: ({ keepsAlias, receipt }) =>
-    keepsAlias === undefined && receipt === undefined ? 1 : NAME_CHANGES_VERSION,
+    keepsAlias === undefined && receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges,
   alterCollection: ({ consistencyLevel }) => (consistencyLevel === undefined ? 1 : 3),
   addField: ({ field }) => fieldsVersion([field]),
   alterField: ({ description, hints }) => (description === undefined && hints === undefined ? 1 : 3),
   createPartition: 1,
   dropPartition: 1,
   createAlias: 1,
-  setAlias: NAME_CHANGES_VERSION,
-  dropAlias: ({ receipt }) => (receipt === undefined ? 1 : NAME_CHANGES_VERSION),
+  setAlias: FEATURE_VERSIONS.nameChanges,
+  dropAlias: ({ receipt }) => (receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges),
   alterAlias: 1,
-  createIndex: ({ isPerPath }) => (isPerPath === undefined ? 1 : JSON_PATH_INDEXES_VERSION),
+  createIndex: ({ isPerPath }) => (isPerPath === undefined ? 1 : FEATURE_VERSIONS.jsonPathIndexes),
   dropIndex: 1,
   alterIndex: 1,
   load: 1,
@@ -130,19 +114,19 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   readConfiguration: 1,
   readCollections: 1,
   changeSnapshots: ({ change }) => {
-    if (change.kind === 'restore' && change.slot !== undefined) return HASH_TAG_VERSION
+    if (change.kind === 'restore' && change.slot !== undefined) return FEATURE_VERSIONS.hashTags
     return change.kind === 'publish'
       ? Math.max(2, fieldsVersion(change.descriptor.collection.schema.fields))
       : 2
   },
-  changeAccess: ACCESS_VERSION,
-  readAccess: ACCESS_VERSION,
-  changeHistory: HISTORY_VERSION,
-  readHistory: HISTORY_VERSION,
+  changeAccess: FEATURE_VERSIONS.access,
+  readAccess: FEATURE_VERSIONS.access,
+  changeHistory: FEATURE_VERSIONS.backupHistory,
+  readHistory: FEATURE_VERSIONS.backupHistory,
   readSnapshots: 2,
   readSnapshotDescriptor: 2,
   changeCollections: ({ change, collectionId }) =>
-    Math.max(lookUp(CATALOG_CHANGES, change), collectionId === undefined ? 1 : BOUND_GRANTS_VERSION),
+    Math.max(lookUp(CATALOG_CHANGES, change), collectionId === undefined ? 1 : FEATURE_VERSIONS.boundGrants),
 }
 
 export function dataCommandVersion(command: KvCommand): number {
@@ -154,9 +138,10 @@ export function controlCommandVersion(command: ControlCommand): number {
 }
 
 function fieldsVersion(fields: readonly Field[]): number {
-  if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? '')))) return UNICODE_NAMES_VERSION
-  if (hasAnalyzerRevision(fields)) return LANGUAGES_VERSION
-  return hasAnalyzer(fields) ? FULL_TEXT_VERSION : 1
+  if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? ''))))
+    return FEATURE_VERSIONS.unicodeNames
+  if (hasAnalyzerRevision(fields)) return FEATURE_VERSIONS.languages
+  return hasAnalyzer(fields) ? FEATURE_VERSIONS.fullText : 1
 }
 
 function redisVersion(args: readonly ByteString[]): number {
@@ -165,13 +150,13 @@ function redisVersion(args: readonly ByteString[]): number {
 }
 
 function envelopeVersion(command: ClientCommand | TransactionCommand): number {
-  if (command.kind === 'transaction' && command.atomic !== undefined) return ATOMIC_VERSION
+  if (command.kind === 'transaction' && command.atomic !== undefined) return FEATURE_VERSIONS.atomicCommits
   const count = command.kind === 'transaction' ? Math.max(command.commands.length, command.watches.length) : 0
-  if (count > SMALL_TRANSACTION_MAX) return LARGE_COMMANDS_VERSION
-  if (command.kind === 'transaction' && command.script !== undefined) return SCRIPTS_VERSION
-  if (command.caller !== undefined) return SCRIPTS_VERSION
-  if (namesDatabases(command)) return DATABASES_VERSION
-  return command.maxValueBytes === undefined ? 1 : VALUE_LIMIT_VERSION
+  if (count > SMALL_TRANSACTION_MAX) return FEATURE_VERSIONS.largeCommands
+  if (command.kind === 'transaction' && command.script !== undefined) return FEATURE_VERSIONS.scripts
+  if (command.caller !== undefined) return FEATURE_VERSIONS.scripts
+  if (namesDatabases(command)) return FEATURE_VERSIONS.databases
+  return command.maxValueBytes === undefined ? 1 : FEATURE_VERSIONS.valueLimit
 }
 
 function lookUp<Command extends { readonly kind: string }>(table: Table<Command>, command: Command): number {

@@ -6,6 +6,7 @@
  *
  * Failure model: nothing is persisted but the version entry. Any control leader polls the members again.
  */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
 import type { NodeId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -13,7 +14,6 @@ import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import {
@@ -150,7 +150,7 @@ export class UpgradeService {
       blockers:
         clusterVersion < supported.max ? upgradeBlockers({ clusterVersion, members: this.#members }) : [],
       maxValueBytes:
-        clusterVersion < VALUE_LIMIT_VERSION ? this.#v1MaxValueBytes : this.#sources.maxValueBytes,
+        clusterVersion < FEATURE_VERSIONS.valueLimit ? this.#v1MaxValueBytes : this.#sources.maxValueBytes,
     }
   }
 

@@ -6,16 +6,18 @@
  * Failure model: the record is replaced atomically before the node applies an entry. A corrupt record counts as missing, as in a
  * directory of the first release.
  */
+
 import { crc32 } from 'node:zlib'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { EntryKind } from '../../base/log-entry.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { EngineStore } from '../../env/engine.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { decodeCommand } from '../../kv/command-codec.ts'
-import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
+import { VALUE_BYTES_MAX } from '../../kv/value-limit.ts'
 import { decodePayload } from '../../replica/entry-payload.ts'
 import { groupEngineName, readApplied } from '../../replica/open-group.ts'
 import { toReplicaFault } from '../../replica/replica-fault.ts'
@@ -93,7 +95,7 @@ async function appliedOf(engines: EngineStore, { group }: RecoveredGroup): Promi
 function largestUnappliedValue({ base, entries }: RecoveredGroup, applied: AppliedRecord | null): number {
   const appliedIndex = applied?.position.index ?? 0
   // An engine that is behind the start of the WAL is replaced by a snapshot instead of being replayed.
-  if (appliedIndex < base.index || (applied?.machineVersion ?? 1) >= VALUE_LIMIT_VERSION) return 0
+  if (appliedIndex < base.index || (applied?.machineVersion ?? 1) >= FEATURE_VERSIONS.valueLimit) return 0
   let largest = 0
   for (const entry of entries) {
     if (entry.index <= appliedIndex || entry.kind !== EntryKind.command) continue

@@ -1,7 +1,7 @@
 /** The state that the subsystems of a node share. Fields that start as null are set during startup. */
 
-import { ACCESS_VERSION } from '../../auth/model.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type Memory, UNLIMITED_MEMORY } from '../../env/memory.ts'
@@ -140,7 +140,8 @@ export class NodeContext {
   /** Reads the users from the local replica of the control group. */
   refreshUsers(): void {
     const store = this.groupHere(CONTROL_GROUP)?.store
-    if (store !== undefined && store.applied.machineVersion >= ACCESS_VERSION) this.#users.refresh(store)
+    if (store !== undefined && store.applied.machineVersion >= FEATURE_VERSIONS.access)
+      this.#users.refresh(store)
   }
 
   *dataGroups(): Iterable<Group<KvCommand, Reply>> {

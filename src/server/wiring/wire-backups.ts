@@ -2,9 +2,10 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { readLastBackup } from '../../storage/backup/last-backup.ts'
-import { ARCHIVE_VERSION, Archiver } from '../archive/archiver.ts'
+import { Archiver } from '../archive/archiver.ts'
 import { AVAILABLE_BYTES_MIN, HELD_BYTES_MAX, LogHold } from '../archive/log-hold.ts'
 import { LogSource } from '../archive/log-source.ts'
 import { NO_SCHEDULE } from '../backup/backup-options.ts'
@@ -12,7 +13,7 @@ import { BackupService } from '../backup/backup-service.ts'
 import type { DirectoryReport } from '../backup/directory-reports.ts'
 import { FrozenStates } from '../backup/frozen-states.ts'
 import { HistoryOwner } from '../backup/history-owner.ts'
-import { HISTORY_VERSION, type HistoryReply } from '../control/history-machine.ts'
+import { type HistoryReply } from '../control/history-machine.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
 import { submitControl } from './submit-control.ts'
@@ -32,7 +33,7 @@ function wireHistory(node: NodeContext, source: () => LogSource): HistoryOwner {
   const { clock, random, disk, logger } = node.world
   const isSupported = (): boolean =>
     Math.max(node.upgrade.clusterVersion, node.groupHere(CONTROL_GROUP)?.store.applied.machineVersion ?? 0) >=
-    HISTORY_VERSION
+    FEATURE_VERSIONS.backupHistory
   return new HistoryOwner({
     clock,
     random,
@@ -47,7 +48,7 @@ function wireHistory(node: NodeContext, source: () => LogSource): HistoryOwner {
     submit: async (command) =>
       ((await submitControl(node.routers, command, command.kind === 'changeHistory')) as HistoryReply).record,
     hasDiverged: async (request) => {
-      if (node.upgrade.clusterVersion < ARCHIVE_VERSION) return false
+      if (node.upgrade.clusterVersion < FEATURE_VERSIONS.archive) return false
       const { kind } = await source().fetch(request)
       const exists =
         request.group === CONTROL_GROUP ||
@@ -118,7 +119,7 @@ export function wireArchive(
   const { clock, logger, backups: world } = node.world
   const options = node.options.backup ?? NO_SCHEDULE
   const { to, archive } = options
-  const isSupported = (): boolean => node.upgrade.clusterVersion >= ARCHIVE_VERSION
+  const isSupported = (): boolean => node.upgrade.clusterVersion >= FEATURE_VERSIONS.archive
   const hasSpace = (): boolean =>
     space.monitor.budget.latest === null || space.availableBytes >= AVAILABLE_BYTES_MIN
   const hold = new LogHold({
@@ -154,7 +155,8 @@ export function wireArchive(
     control: () => node.groupHere(CONTROL_GROUP),
     history: backups.history,
     blocker: () => {
-      if (!isSupported()) return `log archiving needs cluster version ${ARCHIVE_VERSION}; finish the upgrade`
+      if (!isSupported())
+        return `log archiving needs cluster version ${FEATURE_VERSIONS.archive}; finish the upgrade`
       return node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null
     },
   })

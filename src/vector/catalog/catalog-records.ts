@@ -10,8 +10,6 @@ import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import { u64Bytes } from '../shard/shard-records.ts'
 import { type CatalogEntry, type CatalogHeader, type Collections, NO_COLLECTIONS } from './collections.ts'
 
-/** The cluster version from which changes write format 2. */
-export const CATALOG_ENTRIES_VERSION = 5
 export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
 const ENTRY_PREFIX = `${COLLECTIONS_KEY}/c`
 /** The head and all entries, in that order. */

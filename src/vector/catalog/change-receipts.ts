@@ -7,8 +7,6 @@ import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
 import { COLLECTIONS_KEY } from './catalog-records.ts'
 import { readExisting } from './working-set.ts'
 
-/** The cluster version of receipts, and of the changes that only the library proposes. */
-export const NAME_CHANGES_VERSION = 5
 /** Receipts share 4,096 records, each of which drops its expired receipts when it is written. */
 const BUCKET_CHARS = 3
 

@@ -10,7 +10,6 @@ import { type Refusal, refuse } from './change.ts'
 import type { Collections, Properties } from './collections.ts'
 
 export const HASH_TAG_PROPERTY = 'hash_tag'
-export const HASH_TAG_VERSION = 4
 /**
  * The upper bound on the ID of a collection with a hash tag. Partition IDs come from the same counter, and views store them
  * in 32 bits.

@@ -1,8 +1,6 @@
 /** The JSON path of a scalar index. A JSON field can have one index for each path. */
 import type { Properties } from './collections.ts'
 
-export const JSON_PATH_INDEXES_VERSION = 4
-
 /**
  * Splits the path into names. The first is the field, or a key of the dynamic field; the others are nested keys within its
  * value. Empty if no path is given.

@@ -3,10 +3,11 @@
  * the whole catalog, and writes the difference. In format 1 the working set is the whole catalog; the first change under cluster
  * version 5 writes it back in format 2.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type MachineView, META_PARTITION, type Need, type Write } from '../../base/machine.ts'
 import {
-  CATALOG_ENTRIES_VERSION,
   type CatalogHead,
   type CatalogUpdate,
   COLLECTIONS_KEY,
@@ -51,7 +52,7 @@ export function readWorkingSet(
   const head = readHead(view)
   if ('kind' in head) return head
   if (!('header' in head)) {
-    const migrates = machineVersion >= CATALOG_ENTRIES_VERSION
+    const migrates = machineVersion >= FEATURE_VERSIONS.catalogEntries
     const collections = migrates ? { ...head, omitted: { counts: [], bytes: 0 } } : head
     return { kind: 'workingSet', collections, head: null }
   }

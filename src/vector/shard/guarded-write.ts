@@ -22,9 +22,7 @@ import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { CHECKED_BYTES_MAX, keysOfBatches, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
 
-export const RESERVATION_REPORT_VERSION = 5
-export const SEQUENCE_RESULT_VERSION = 5
-/** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `SEQUENCE_RESULT_VERSION`. */
+/** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `FEATURE_VERSIONS.sequenceResult`. */
 export const SEQUENCE_RESULT_BASE: number = 2 ** 32
 
 export type WriteGuards = {
@@ -36,11 +34,11 @@ export type WriteGuards = {
   readonly reserve?: { readonly owner: number; readonly leaseMs: number }
   /** Set once the gateway has waited long enough: the write proceeds even if another writer has reserved its keys. */
   readonly ignoresReservation?: boolean
-  /** The reply states whether the write bypassed a reservation. Requires `RESERVATION_REPORT_VERSION`. */
+  /** The reply states whether the write bypassed a reservation. Requires `FEATURE_VERSIONS.reservationReport`. */
   readonly reportsReservation?: boolean
   /** `result` is stored with the receipt, and returned to retries. */
   readonly request?: RequestTag & { readonly result: number }
-  /** The result is `SEQUENCE_RESULT_BASE` plus the sequence of the first batch. Requires `SEQUENCE_RESULT_VERSION`. */
+  /** The result is `SEQUENCE_RESULT_BASE` plus the sequence of the first batch. Requires `FEATURE_VERSIONS.sequenceResult`. */
   readonly returnsSequence?: boolean
   /** A duplicate of `request` counts as a conflict, and leaves its receipt unchanged. Requires cluster version 4. */
   readonly mustBeNew?: boolean

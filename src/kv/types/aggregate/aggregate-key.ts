@@ -18,12 +18,6 @@ import { memberPrefix } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 import { fail, loaded } from './control-flow.ts'
 
-/** The cluster version that introduced lists, sets, sorted sets, streams and inline hashes. */
-export const AGGREGATES_VERSION = 3
-
-/** The cluster version that introduced hash field expiry. */
-export const FIELD_EXPIRY_VERSION = 4
-
 const EVENT_CLASSES = {
   [ValueType.hash]: 'h',
   [ValueType.list]: 'l',

@@ -1,9 +1,10 @@
 /** Compact command table rows for the data types. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandDocs, CommandFlag, CommandInfo, KeyPositions } from '../../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../../command-spec.ts'
 import { parseInteger } from '../../integers.ts'
-import { AGGREGATES_VERSION } from './aggregate-key.ts'
 import { guarded } from './control-flow.ts'
 
 /** The arguments of a command. The arity check has ensured that the mandatory ones exist. */
@@ -68,7 +69,7 @@ export function plainCommandGroup(group: CommandDocs['group'], category: string)
 export function commandGroup(
   group: CommandDocs['group'],
   category: string,
-  minimumVersion: number = AGGREGATES_VERSION,
+  minimumVersion: number = FEATURE_VERSIONS.aggregates,
 ): Define {
   const define = plainCommandGroup(group, category)
   return (...row) => {

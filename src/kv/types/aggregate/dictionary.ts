@@ -6,8 +6,10 @@
  *
  * Expired hash fields (field-expiries.ts) are invisible through every method except `reclaim`.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { KeyValue } from '../../../base/machine.ts'
 import { readBatch } from '../../read-batch.ts'
 import { makeMember, memberExpireMs, memberValue, NO_EXPIRY } from '../../record.ts'
@@ -15,7 +17,7 @@ import { MEMBER_POSITION_END, memberKey, memberPrefix, memberRange } from '../..
 import type { Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'
 import { answerInParts, answerRange, isLongRead, readAll } from '../../whole-range.ts'
-import { AGGREGATES_VERSION, type AggregateKey } from './aggregate-key.ts'
+import { type AggregateKey } from './aggregate-key.ts'
 import { loaded, requireReads } from './control-flow.ts'
 import { FieldExpiries } from './field-expiries.ts'
 import { checkElementCount } from './limits.ts'
@@ -180,7 +182,8 @@ export class Dictionary {
   ): Reply | undefined {
     const { index, count } = this
     const { transaction } = this.key
-    const isAtOnce = transaction.machineVersion >= AGGREGATES_VERSION && !isLongRead(transaction, this.#count)
+    const isAtOnce =
+      transaction.machineVersion >= FEATURE_VERSIONS.aggregates && !isLongRead(transaction, this.#count)
     if (index === null || isAtOnce) {
       const all = this.entries(order).map(convert)
       return answerInParts(transaction, false, () => finish(all))
@@ -261,7 +264,7 @@ export class Dictionary {
 
   /** Null if the fields do not fit the key record. */
   #packInline(): ByteString | null {
-    if (this.#count > INLINE_FIELDS_MAX || this.key.transaction.machineVersion < AGGREGATES_VERSION)
+    if (this.#count > INLINE_FIELDS_MAX || this.key.transaction.machineVersion < FEATURE_VERSIONS.aggregates)
       return null
     if (this.#expiries?.isInline === false) return null
     if (this.#unpacked === null) {

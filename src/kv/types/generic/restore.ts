@@ -1,5 +1,7 @@
 /** RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   checkIntact,
   type DumpedValue,
@@ -18,7 +20,7 @@ import type { Parts } from '../../parts.ts'
 import { NO_EXPIRY } from '../../record.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { AGGREGATES_VERSION, FIELD_EXPIRY_VERSION, openKey } from '../aggregate/aggregate-key.ts'
+import { openKey } from '../aggregate/aggregate-key.ts'
 import { fail, guarded, loaded } from '../aggregate/control-flow.ts'
 
 const BUSY_KEY = error('BUSYKEY Target key name already exists.')
@@ -92,10 +94,10 @@ function* decode(
   payload: ByteString,
   { machineVersion, maxValueBytes, expireMs, timeMs }: Target,
 ): Pausing<DumpedValue | ErrorReply | null> {
-  const isCurrent = machineVersion >= AGGREGATES_VERSION
+  const isCurrent = machineVersion >= FEATURE_VERSIONS.aggregates
   if (!(yield* checkIntact(payload, isCurrent))) return BAD_CHECKSUM
   if (!isCurrent && !isStringOrHash(payload)) return BAD_DATA
-  if (machineVersion < FIELD_EXPIRY_VERSION && isExpiringHash(payload)) return FIELD_EXPIRY
+  if (machineVersion < FEATURE_VERSIONS.fieldExpiry && isExpiringHash(payload)) return FIELD_EXPIRY
   const value = yield* decodeDump(
     payload,
     maxValueBytes,

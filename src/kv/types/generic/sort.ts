@@ -1,11 +1,13 @@
 /** SORT and SORT_RO. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { recordType, stringValue, ValueType } from '../../record.ts'
 import { error, type Reply } from '../../reply.ts'
 import { slotOf } from '../../slot.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { AGGREGATES_VERSION, openKeys } from '../aggregate/aggregate-key.ts'
+import { openKeys } from '../aggregate/aggregate-key.ts'
 import { integer } from '../aggregate/arguments.ts'
 import { fail, guarded, mapTogether, requireReads } from '../aggregate/control-flow.ts'
 import { parseDouble, parseLenient } from '../aggregate/doubles.ts'
@@ -89,7 +91,7 @@ export function alphabeticSort(args: readonly ByteString[]): readonly ByteString
 
 /** Fails unless this group serves the keys that BY and GET refer to. Routing does not take those keys into account. */
 function checkServed(transaction: KvTransaction, keys: readonly ByteString[]): void {
-  if (transaction.machineVersion < AGGREGATES_VERSION) return
+  if (transaction.machineVersion < FEATURE_VERSIONS.aggregates) return
   if (!keys.every((key) => transaction.isHere(slotOf(key)))) fail(OTHER_GROUP)
 }
 

@@ -1,8 +1,9 @@
 /** The command table rows of the hash commands. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import type { KvTransaction } from '../../transaction.ts'
-import { FIELD_EXPIRY_VERSION } from '../aggregate/aggregate-key.ts'
 import {
   type Args,
   commandGroup,
@@ -16,7 +17,7 @@ import { hdel, hgetall, hincrby, hincrbyfloat, hmget, hscan, hset, hsetnx, openH
 import { hrandfield } from './random-fields.ts'
 
 const define = commandGroup('hash', '@hash', 1)
-const expiring = commandGroup('hash', '@hash', FIELD_EXPIRY_VERSION)
+const expiring = commandGroup('hash', '@hash', FEATURE_VERSIONS.fieldExpiry)
 const ONE = 'O(1)'
 const EACH = 'O(N) in the number of fields'
 const ALL = 'O(N) in the size of the hash'

@@ -1,10 +1,11 @@
 /** HRANDFIELD. The seed of the log entry or query determines the fields. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MEMBER_POSITION_END } from '../../record-keys.ts'
 import { EMPTY_ARRAY, error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { LONG_READ_RECORDS } from '../../whole-range.ts'
-import { AGGREGATES_VERSION } from '../aggregate/aggregate-key.ts'
 import { withinReplyLimit } from '../aggregate/limits.ts'
 import { type Member, readWindow } from '../aggregate/member-index.ts'
 import { type Draw, makeDraw, parseRandomCount } from '../aggregate/random.ts'
@@ -20,7 +21,7 @@ export function hrandfield(transaction: KvTransaction, args: readonly ByteString
   if (args.length === 2) return oneField(transaction, args[1] as ByteString)
   const { count, withValues } = parseRandomCount(args, 'withvalues')
   const hash = openHash(transaction, args[1] as ByteString)
-  if (transaction.machineVersion >= AGGREGATES_VERSION && Math.abs(count) < LONG_READ_RECORDS) {
+  if (transaction.machineVersion >= FEATURE_VERSIONS.aggregates && Math.abs(count) < LONG_READ_RECORDS) {
     const entries = hash.sample(count)
     return withinReplyLimit<Reply>(withValues ? { kind: 'pairs', entries } : entries.map(([field]) => field))
   }
@@ -36,7 +37,7 @@ export function hrandfield(transaction: KvTransaction, args: readonly ByteString
 function oneField(transaction: KvTransaction, key: ByteString): Reply | undefined {
   const hash = openHash(transaction, key)
   const { count, index } = hash
-  if (transaction.machineVersion >= AGGREGATES_VERSION || index === null)
+  if (transaction.machineVersion >= FEATURE_VERSIONS.aggregates || index === null)
     return hash.sample(1)[0]?.[0] ?? null
   // Keep the old selection algorithm, so that entries of earlier cluster versions pick the same field on replay.
   const draw = makeDraw(transaction.seed)

@@ -1,14 +1,14 @@
 /** The command table entries for queues. Only the commands that add are `denyoom`, so that a queue drains on a full disk. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandFlag } from '../../command-info.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { commandGroup, GROW, keysAt, READ, WRITE } from '../aggregate/define-command.ts'
 import { qget, qlist, qstats, qwait } from './inspection.ts'
 import { qadd, qremove, qretry } from './jobs.ts'
 import { qclaim, qcomplete, qrelease, qrenew } from './leases.ts'
-import { QUEUES_VERSION } from './queue-limits.ts'
 import { qfire, qschedule, qunschedule } from './schedules.ts'
 
-const define = commandGroup('queue', '', QUEUES_VERSION)
+const define = commandGroup('queue', '', FEATURE_VERSIONS.queues)
 /** The ACL categories are those of Redis, which has none for queues. */
 const KEYS = { ...keysAt(1, 1), categories: [] }
 

@@ -1,8 +1,5 @@
 /** The limits of queues. They decide the results of commands, so a change needs a cluster version. */
 
-/** The cluster version that introduced queues. */
-export const QUEUES_VERSION = 5
-
 /** The size of one job's data, and of all data in one reply: a deduplication session stores the reply of a claim. */
 export const JOB_DATA_BYTES_MAX = 1024 * 1024
 /** The length of a deduplication key, an order key or a cron pattern. */

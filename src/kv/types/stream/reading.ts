@@ -1,11 +1,12 @@
 /** XREAD and XREADGROUP. They never wait in the state machine: with BLOCK, the gateway retries them. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'
 import type { KvTransaction } from '../../transaction.ts'
-import { LARGE_COMMANDS_VERSION } from '../../transaction-limits.ts'
 import { openKeys } from '../aggregate/aggregate-key.ts'
 import { integer, TIMEOUT_NEGATIVE, TIMEOUT_OUT_OF_RANGE } from '../aggregate/arguments.ts'
 import { fail, guarded, mapTogether } from '../aggregate/control-flow.ts'
@@ -133,7 +134,7 @@ export function xread(transaction: KvTransaction, args: Args): Reply | undefined
   }).filter(({ from, to }) => from < to)
   const total = found.reduce((sum, { from, to }) => sum + to - from, 0)
   const [only] = found.length === 1 ? found : []
-  const mayTruncate = transaction.machineVersion >= LARGE_COMMANDS_VERSION
+  const mayTruncate = transaction.machineVersion >= FEATURE_VERSIONS.largeCommands
   const isWalk = only !== undefined && transaction.walks !== 'none'
   if (mayTruncate && !isWalk && total > ELEMENTS_MAX) return readFirstEntries(transaction, found)
   if (only !== undefined)

@@ -1,6 +1,7 @@
 /** A node's collection subsystem: the local catalog, the in-memory views, and the shard readers and writers. */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
 import type { Catalog } from '../../../cluster/catalog.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
@@ -8,7 +9,6 @@ import type { Logger } from '../../../env/logger.ts'
 import type { Memory } from '../../../env/memory.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { Random } from '../../../env/random.ts'
-import { ATOMIC_VERSION } from '../../../kv/atomic-outcome.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
 import type { Transport } from '../../../replica/transport/transport.ts'
 import { collectionWithId } from '../../../vector/catalog/collections.ts'
@@ -27,8 +27,6 @@ import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
 import { StoredCounts } from './stored-counts.ts'
 
-/** The cluster version that introduced guarded writes and the cancellation of remote reads. */
-const GUARDS_VERSION = 2
 const CATALOG_RETRY_MS = 200
 
 export type CollectionServiceSources = {
@@ -83,8 +81,8 @@ export class CollectionService {
       catalog: sources.clusterCatalog,
     })
     this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
-    const supportsGuards = (): boolean => this.clusterVersion() >= GUARDS_VERSION
-    const supportsCommits = (): boolean => this.clusterVersion() >= ATOMIC_VERSION
+    const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites
+    const supportsCommits = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.atomicCommits
     this.writer = new CollectionWriter({
       clock,
       random,

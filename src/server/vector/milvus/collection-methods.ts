@@ -2,6 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
@@ -167,7 +168,7 @@ export const alterCollectionField: Method<OfCollection & Altered & { readonly fi
   const { field_name: field, properties, delete_keys: remove } = request
   const { hints, ...others } = decodeFieldChange(field, properties, remove)
   // Hints have no effect, so they are dropped while earlier releases may be running, as in `storableField`.
-  const stored = hints !== undefined && call.clusterVersion() >= 3 ? { hints } : {}
+  const stored = hints !== undefined && call.clusterVersion() >= FEATURE_VERSIONS.fieldHints ? { hints } : {}
   return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...others, ...stored })
 }
 

@@ -1,10 +1,12 @@
 /** The gateway's part of sparse vector and BM25 searches: the request for the shards, and collection-wide statistics. */
+
 import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { bm25ParametersOf } from '../../../vector/catalog/bm25-parameters.ts'
 import { type Collection, fieldWithId } from '../../../vector/catalog/collections.ts'
 import type { Column } from '../../../vector/column.ts'
-import { type Field, FULL_TEXT_VERSION } from '../../../vector/schema.ts'
+import { type Field } from '../../../vector/schema.ts'
 import { mergeStatistics } from '../../../vector/text/bm25.ts'
 import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
 import type { Call } from '../service/call.ts'
@@ -22,10 +24,10 @@ export function encodeQueries(
   assert(column.kind === 'texts')
   // An older node would read the request as a dense search. A BM25 field needs no check, because it can exist only once all nodes
   // are upgraded.
-  if (field.bm25 === undefined && call.clusterVersion() < FULL_TEXT_VERSION)
+  if (field.bm25 === undefined && call.clusterVersion() < FEATURE_VERSIONS.fullText)
     throw new MilvusError(
       'unimplemented',
-      `sparse vector search requires cluster version ${FULL_TEXT_VERSION}; finish the upgrade first`,
+      `sparse vector search requires cluster version ${FEATURE_VERSIONS.fullText}; finish the upgrade first`,
     )
   const input = field.bm25 === undefined ? null : fieldWithId(collection, field.bm25.input)
   const parameters = collection.indexes.find((index) => index.field === field.id)?.parameters ?? {}

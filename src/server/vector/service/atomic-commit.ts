@@ -9,7 +9,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { ATOMIC_VERSION } from '../../../kv/atomic-outcome.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
@@ -17,14 +17,9 @@ import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transact
 import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
-import { NAME_CHANGES_VERSION } from '../../../vector/catalog/change-receipts.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { Schema } from '../../../vector/schema.ts'
-import {
-  bypassedReservation,
-  parseGuardedOutcome,
-  RESERVATION_REPORT_VERSION,
-} from '../../../vector/shard/guarded-write.ts'
+import { bypassedReservation, parseGuardedOutcome } from '../../../vector/shard/guarded-write.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../collections/commit-router.ts'
 import { bytesOfCommand } from '../collections/shard-router.ts'
 import {
@@ -117,7 +112,7 @@ function mayPipeline(
   writes: readonly ShardWrite[],
 ): boolean {
   if (position === undefined || hasFilter === true) return false
-  if (writes.length > 0 && clusterVersion() < RESERVATION_REPORT_VERSION) return false
+  if (writes.length > 0 && clusterVersion() < FEATURE_VERSIONS.reservationReport) return false
   return writes.every(
     ({ shard, guards }) => guards.unchangedSince === undefined && !writer.contendedShards.has(shard),
   )
@@ -135,9 +130,9 @@ function trackContention(
 }
 
 function validate({ clusterVersion }: Call, { checks, commands, rows }: CommitRequest): void {
-  if (clusterVersion() < ATOMIC_VERSION)
+  if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
     throw storageError('clusterVersionTooLow', {
-      message: `an atomic commit requires cluster version ${ATOMIC_VERSION}, but the cluster is at version ${clusterVersion()}`,
+      message: `an atomic commit requires cluster version ${FEATURE_VERSIONS.atomicCommits}, but the cluster is at version ${clusterVersion()}`,
     })
   requireAtMost(checks.length, WATCHED_KEYS_MAX, 'checks')
   requireAtMost(commands.length, TRANSACTION_COMMANDS_MAX, 'commands')
@@ -179,7 +174,7 @@ async function planShards(
   const needsReceipt =
     checks.length + commands.length === 0 &&
     outer.requestId !== undefined &&
-    outer.clusterVersion() >= NAME_CHANGES_VERSION
+    outer.clusterVersion() >= FEATURE_VERSIONS.nameChanges
   const targets = new Map<string, number>()
   const versions = new Set<number>()
   const fences = new Map<number, Promise<boolean>>()

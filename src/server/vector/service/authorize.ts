@@ -5,9 +5,10 @@
  * so an alias that moves during the call cannot lead it to another user's collection. A node refreshes its copies of the
  * catalog and the grants separately, and checks a privilege only when names refer to the same objects in both.
  */
+
 import assert from 'node:assert/strict'
-import { BOUND_GRANTS_VERSION } from '../../../auth/model.ts'
 import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { levelOf } from '../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../milvus/rbac/rights.ts'
 import { PermissionDenied } from '../../../milvus/status.ts'
@@ -53,7 +54,8 @@ async function callAuthorized<Request, Result>(
   if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
   const named = request as Request & OfCollection
   const found = collectionNamed(await checked.read(), databaseOf(call, named), named.collection_name)
-  if (found !== null && call.clusterVersion() >= BOUND_GRANTS_VERSION) checked.restrictChangesTo(found.id)
+  if (found !== null && call.clusterVersion() >= FEATURE_VERSIONS.boundGrants)
+    checked.restrictChangesTo(found.id)
   return method(
     { ...call, catalog: checked, authorizedId: found?.id ?? null },
     found === null ? named : { ...named, collection_name: found.name },

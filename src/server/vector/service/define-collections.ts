@@ -1,5 +1,6 @@
 /** Creates and lists collections, and adds fields to them. */
 
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { randomHex } from '../../../env/random.ts'
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import { checkExpiryField } from '../../../milvus/properties.ts'
@@ -20,7 +21,6 @@ import {
   DataType,
   type Field,
   isVector,
-  LANGUAGES_VERSION,
   type Schema,
 } from '../../../vector/schema.ts'
 import { isValidAnalyzer } from '../../../vector/text/analyzer.ts'
@@ -38,7 +38,6 @@ import {
 import { createOrRepeat } from './repeated-creation.ts'
 
 const PARTITIONS_BY_KEY = 16
-const SCALAR_COLLECTIONS_VERSION = 5
 
 export type NewCollection = {
   readonly properties: Properties
@@ -62,7 +61,11 @@ export async function defineCollection(
   const schema = wanted.schema(properties)
   checkSchemaProperties(call, schema, properties)
   if (!schema.fields.some(({ type }) => isVector(type)))
-    requireVersion(call, SCALAR_COLLECTIONS_VERSION, 'a collection without a vector or full-text field')
+    requireVersion(
+      call,
+      FEATURE_VERSIONS.scalarCollections,
+      'a collection without a vector or full-text field',
+    )
   checkName('collection', target.collection_name, 'parameterInvalid')
   const shardCount = countOf('shards', wanted.shardCount ?? 0, 1, SHARDS_MAX)
   checkHashTag(properties, shardCount)
@@ -146,7 +149,7 @@ function checkHashTag(properties: Properties, shardCount: number): void {
 function storableField(call: Call, field: Field): Field {
   if (field.type === DataType.geometry && field.defaultValue !== null)
     requireVersion3(call, 'a Geometry default')
-  if (call.clusterVersion() >= 3) return withAnalyzerRevision(call, field)
+  if (call.clusterVersion() >= FEATURE_VERSIONS.fullText) return withAnalyzerRevision(call, field)
   const { hints: _hints, isClusteringKey: _isClusteringKey, ...known } = field
   return withAnalyzerRevision(call, known)
 }
@@ -160,7 +163,7 @@ function withAnalyzerRevision(call: Call, { analyzerRevision: wanted, ...field }
 
 /** The newest revision that all nodes know. A definition that needs a newer one gets it, and its command is then refused. */
 export function defaultAnalyzerRevision(call: Call, analyzerParams: string): AnalyzerRevision {
-  return call.clusterVersion() < LANGUAGES_VERSION && isValidAnalyzer({ analyzerParams })
+  return call.clusterVersion() < FEATURE_VERSIONS.languages && isValidAnalyzer({ analyzerParams })
     ? 1
     : ANALYZER_REVISION_MAX
 }

@@ -1,5 +1,6 @@
 /** Declares and describes the indexes of a collection. Nodes build and maintain them automatically. */
 
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   type Collection,
   fieldWithId,
@@ -7,12 +8,7 @@ import {
   type Properties,
 } from '../../../vector/catalog/collections.ts'
 import { metricOf } from '../../../vector/catalog/index-types.ts'
-import {
-  isSamePath,
-  JSON_PATH_INDEXES_VERSION,
-  jsonPathOf,
-  pathWithin,
-} from '../../../vector/catalog/json-index-path.ts'
+import { isSamePath, jsonPathOf, pathWithin } from '../../../vector/catalog/json-index-path.ts'
 import { DataType, type Field, isVector } from '../../../vector/schema.ts'
 import { type Call, nameOf, type OfCollection } from './call.ts'
 
@@ -32,7 +28,8 @@ export async function defineIndex(
   const isFirstOrRepeated = same !== undefined || siblings.length === 0
   // Set for a second path even below the required cluster version, so that the resulting error tells the user to upgrade.
   const isPerPath =
-    field.type === DataType.json && (!isFirstOrRepeated || call.clusterVersion() >= JSON_PATH_INDEXES_VERSION)
+    field.type === DataType.json &&
+    (!isFirstOrRepeated || call.clusterVersion() >= FEATURE_VERSIONS.jsonPathIndexes)
   const pathName = [field.name, ...pathWithin(field.name, parameters)].join('/')
   await call.catalog.change({
     kind: 'createIndex',

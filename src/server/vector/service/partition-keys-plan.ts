@@ -4,17 +4,12 @@
  * and for an unloaded shard the lookup reads the shard's records.
  */
 
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Filter } from '../../../milvus/read-plans.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { ShardPlan } from '../collections/collection-writer.ts'
 import { type Call, partitionOf } from './call.ts'
 import { readForUpdate, requireLoaded } from './read-rows.ts'
-
-/**
- * The cluster version that allows key lookups in unloaded shards. Nodes of earlier releases look up keys only in loaded
- * shards.
- */
-const STORED_LOOKUP_VERSION = 4
 
 /** `filter` refers only to the primary key. */
 export function keysInPartition(
@@ -23,7 +18,7 @@ export function keysInPartition(
   { expression, values }: Filter,
   partition: string,
 ): ShardPlan {
-  if (call.clusterVersion() < STORED_LOOKUP_VERSION) requireLoaded(collection)
+  if (call.clusterVersion() < FEATURE_VERSIONS.storedLookup) requireLoaded(collection)
   const request = {
     kind: 'query',
     choice: { expression, values: values as never, partitions: [partitionOf(collection, partition).id] },

@@ -1,4 +1,5 @@
 /** Row counts. A strong count is exact whether or not the collection is loaded. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
@@ -24,7 +25,7 @@ export async function countRows(
   isStrong = true,
 ): Promise<number> {
   const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
-  const isEstimate = loaded === null && (!isStrong || clusterVersion() < 3)
+  const isEstimate = loaded === null && (!isStrong || clusterVersion() < FEATURE_VERSIONS.storedCounts)
   const counts = await Promise.all(
     Array.from({ length: shardCount }, async (_, number) => {
       const shard = shardId({ collection: id, number })

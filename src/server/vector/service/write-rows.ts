@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
 import { type Filter, withTimeZone } from '../../../milvus/read-plans.ts'
 import type { WriteRules } from '../../../milvus/rows-decoder.ts'
@@ -16,7 +17,6 @@ import { keysNamedBy } from '../../../vector/filter/named-keys.ts'
 import type { FilterTemplates } from '../../../vector/filter/parse-filter.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
 import { DataType, type Field, primaryKeyOf, type ScalarValue, type Schema } from '../../../vector/schema.ts'
-import { SEQUENCE_RESULT_VERSION } from '../../../vector/shard/guarded-write.ts'
 import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
 import { spreadRows } from '../../../vector/spread.ts'
 import {
@@ -140,7 +140,11 @@ export async function deleteAndCount(
 ): Promise<number | null> {
   const filter = writeFilter('a delete', collection, given)
   const named = namedKeys(collection, filter)
-  if (named === null || collection.loaded === null || call.clusterVersion() < SEQUENCE_RESULT_VERSION) {
+  if (
+    named === null ||
+    collection.loaded === null ||
+    call.clusterVersion() < FEATURE_VERSIONS.sequenceResult
+  ) {
     const { count } = await deleteRows(call, collection, given)
     return named === null ? count : null
   }

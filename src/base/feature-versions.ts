@@ -1,0 +1,79 @@
+/**
+ * The cluster version that introduced each feature. Below it, a node neither proposes nor sends the feature, and a state machine
+ * gives the earlier result. A released row never changes: WAL replay depends on it.
+ */
+export const FEATURE_VERSIONS = {
+  /** Writes carry the gateway's value size limit. At version 1, each replica applies its own. */
+  valueLimit: 2,
+  /** Guarded row writes, and the cancellation of remote reads. */
+  guardedWrites: 2,
+  /** Nodes report their free disk space to each other. */
+  peerSpace: 2,
+
+  /** The replicated record of users and roles. */
+  access: 3,
+  /** Lists, sets, sorted sets, streams and inline hashes. */
+  aggregates: 3,
+  /** Replica moves, zones and gateway-only nodes. */
+  balancing: 3,
+  /** An eRaft join may choose the group's number. */
+  chosenGroupNumber: 3,
+  /** Expiry times beyond the supported range are clamped. */
+  expiryClamp: 3,
+  /** Redis databases 1 to 15, and the expiry counters. */
+  databases: 3,
+  /** The catalog stores altered hints of a field. */
+  fieldHints: 3,
+  /** Analyzers, BM25 functions and sparse vector search. */
+  fullText: 3,
+  /** Lua scripts. */
+  scripts: 3,
+  /** Exact row counts of shards that are not loaded. */
+  storedCounts: 3,
+
+  /** Every node retains and serves its log for the archiver. */
+  archive: 4,
+  /** Keys and rows in one log entry. */
+  atomicCommits: 4,
+  /** A grant follows its object through a rename and ends with it; catalog changes name a collection ID. */
+  boundGrants: 4,
+  /** Hash field expiry. */
+  fieldExpiry: 4,
+  /** The arity error of FUNCTION FLUSH. Sessions store error replies, so earlier entries replay with the earlier text. */
+  flushArity: 4,
+  /** Geospatial commands. */
+  geo: 4,
+  /** The placement of collections by hash tag. */
+  hashTags: 4,
+  /** One index per path of a JSON field. */
+  jsonPathIndexes: 4,
+  /** Transactions above 16,384 commands, and the execution of large commands in parts. */
+  largeCommands: 4,
+  /** A node that supports this version answers SENTINEL and ROLE. */
+  sentinel: 4,
+  /** Key lookups in shards that are not loaded. */
+  storedLookup: 4,
+
+  /** Catalog format 2: one record per collection, and more than 4,096 collections. */
+  catalogEntries: 5,
+  /** The record of the backup history. */
+  backupHistory: 5,
+  /** Analyzer revision 2. */
+  languages: 5,
+  /** Receipts of catalog changes, shard fences, and the name changes that only the library proposes. */
+  nameChanges: 5,
+  /** Groups enforce the order of an ordered session. Before, it is an ordinary session. */
+  orderedSessions: 5,
+  /** A logged SCAN or KEYS reads only the slot of its pattern. */
+  patternSlot: 5,
+  /** Job queues. */
+  queues: 5,
+  /** The write guard `reportsReservation`. */
+  reservationReport: 5,
+  /** Collections without a vector field. */
+  scalarCollections: 5,
+  /** The write guard `returnsSequence`. */
+  sequenceResult: 5,
+  /** Field and function names beyond ASCII, which an older node cannot decode. */
+  unicodeNames: 5,
+} as const
