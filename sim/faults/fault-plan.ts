@@ -103,7 +103,7 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
     clockJumpMsMax: hasClockFaults ? random.pick([50, 600, 5_000]) : 0,
     disturbsFormation: random.chance(0.2),
     losesMajority: random.chance(MAJORITY_LOSS_SHARE),
-    previousRelease: random.fork('previous release').pick([1, 3, 4]),
+    previousRelease: random.fork('previous release').pick([1, 3, 4, 5]),
     faultsMax: Number.POSITIVE_INFINITY,
   }
 }

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict'
 import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
 import { findNotReady } from '../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
+import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { FaultContext, Injectors } from './fault-context.ts'
 
@@ -36,7 +37,7 @@ function restartInTurn(context: FaultContext, [node, ...rest]: readonly SimNode[
   const { running } = node
   const { isFrozen, stoppingSinceMs, mayBeDisplacedUntilMs } = context.stateOf(node)
   if (running === null || isFrozen || stoppingSinceMs !== null) return restartInTurn(context, rest, wipeShare)
-  const commits = voterCommitsOf(context, node)
+  const commits = voterCommitsOf(context.cluster, node)
   const wipes = context.random.chance(wipeShare) && mayBeDisplacedUntilMs === 0 && context.atlas.permits(node)
   context.note(node, 'is next in a rolling restart', { wipes })
   if (wipes || context.random.chance(0.3)) context.crash(node, false, context.downMs())
@@ -48,7 +49,7 @@ function restartInTurn(context: FaultContext, [node, ...rest]: readonly SimNode[
     const status = node.running === running ? undefined : node.running?.status()
     if (status === undefined || findNotReady(status).length > 0) return context.after(POLL_MS, poll)
     if (!context.stateOf(node).mayBeRemoved && node.failure === null) {
-      checkReady(context, node, status, commits)
+      checkReady(context.cluster, node, status, commits)
       const holdsAll = context.cluster.nodes.length === REPLICAS && status.changes.length === 0
       if (wipes && holdsAll && node.disk === diskAtStart) context.atlas.rebuilt(node)
     }
@@ -57,13 +58,13 @@ function restartInTurn(context: FaultContext, [node, ...rest]: readonly SimNode[
   context.after(POLL_MS, poll)
 }
 
-function voterCommitsOf({ cluster }: FaultContext, node: SimNode): VoterCommits {
+export function voterCommitsOf(cluster: SimCluster, node: SimNode): VoterCommits {
   const voting = node.replicas.filter(({ id, raft }) => raft.membershipAt(raft.commit).voters.includes(id))
   return new Map(voting.map(({ group }) => [group, cluster.checkers.get(group)?.commit ?? 0]))
 }
 
-function checkReady(
-  { cluster }: FaultContext,
+export function checkReady(
+  cluster: SimCluster,
   node: SimNode,
   status: NodeStatus,
   commits: VoterCommits,
@@ -73,8 +74,10 @@ function checkReady(
     const replica = node.replicas.find((one) => one.group === group)
     const { voters = [], votersOutgoing = [] } = replica?.raft.membershipAt(replica.raft.lastIndex) ?? {}
     const votes = replica !== undefined && voters.includes(replica.id)
-    // In a larger cluster, the replica may have moved to another node meanwhile.
-    const isAssigned = cluster.nodes.length <= REPLICAS || (votes && status.changes.length === 0)
+    // In a larger cluster, the replica may have moved to another node meanwhile. If it was down, its own log does not say so.
+    const hasMoved =
+      !votes || cluster.checkers.get(group)?.wasRemoved(replica.id, replica.raft.lastIndex) === true
+    const isAssigned = cluster.nodes.length <= REPLICAS || (!hasMoved && status.changes.length === 0)
     if (!groups.includes(group) || !isAssigned) continue
     const claim = `${node.host} reports that it is ready, but its replica of group ${group}`
     assert(votes && !replica.raft.isRepairing, `${claim} does not vote`)

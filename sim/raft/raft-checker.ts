@@ -161,6 +161,13 @@ class Checker implements RaftChecker {
     return this.#commits.length
   }
 
+  /** Whether a membership change that was committed after `afterIndex` left the replica without a vote. */
+  wasRemoved(id: ReplicaId, afterIndex: number): boolean {
+    return this.#memberships.some(
+      ({ index, membership }) => index > afterIndex && !membership.voters.includes(id),
+    )
+  }
+
   get elections(): number {
     return this.#leaders.size
   }

@@ -6,9 +6,11 @@ import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-c
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
+import { BALANCE_DEFAULTS } from '../../../src/server/balance/balance-options.ts'
 import { findStopBlockers } from '../../../src/server/diagnosis/stop-blockers.ts'
 import { findNotReady } from '../../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
+import { checkReady, voterCommitsOf } from '../../faults/rolling-restart.ts'
 import { sendPlacement } from './operator.ts'
 
 const TIMEOUT_MS = 60_000
@@ -197,6 +199,31 @@ test("a node stays ready while it receives a replica, and the group's voters can
   await cluster.runUntil('the replica votes', isFilled, TIMEOUT_MS)
   await cluster.run(2_000)
   assert.deepEqual(await blockersOf(scenario, first), [])
+})
+
+test('a node whose replica moved while it was down is ready, and does not read from the stale replica', async () => {
+  const balance = { ...BALANCE_DEFAULTS, deadNodeMs: 2_000 }
+  const scenario = await startReady({ seed: 'moved', nodes: 4, node: { balance } })
+  const { cluster } = scenario
+  const [first, , node, spare] = inJoinOrder(scenario)
+  const id = raftOf(node, 1)?.id ?? assert.fail()
+  const commits = new Map([...voterCommitsOf(cluster, node)].map(([group, commit]) => [group, commit + 1]))
+  assert.throws(
+    () => checkReady(cluster, node, node.running?.status() ?? assert.fail(), commits),
+    /has applied/,
+  )
+  node.crash('reset', false)
+  await cluster.runUntil(
+    'the replica has moved',
+    () => raftOf(spare, 1) !== undefined && !raftOf(first, 1)?.status().membership.voters.includes(id),
+    TIMEOUT_MS,
+  )
+  await cluster.run(2_000)
+  await write(scenario, first, 1)
+  node.start()
+  await cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
+  checkReady(cluster, node, node.running?.status() ?? assert.fail(), commits)
+  assert.equal(await (await connectScenarioClient(scenario, node)).call('STRLEN key0'), 500)
 })
 
 test('a node of a cluster of one or two is ready, and cannot be stopped', async () => {
