@@ -33,7 +33,18 @@ export const RELEASE_0_4: PreviousRelease = {
   clusterVersion: 4,
   testPaths: ['test/integration/api'],
 }
-export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [RELEASE_0_1, RELEASE_0_3, RELEASE_0_4]
+export const RELEASE_0_5: PreviousRelease = {
+  name: '0.5.0',
+  commit: 'a157109d894c0f4ad47020785e4ede70f2e3eb26',
+  clusterVersion: 5,
+  testPaths: ['test/integration/api'],
+}
+export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
+  RELEASE_0_1,
+  RELEASE_0_3,
+  RELEASE_0_4,
+  RELEASE_0_5,
+]
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
 const FETCH_TIMEOUT_MS = 120_000

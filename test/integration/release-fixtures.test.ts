@@ -81,26 +81,27 @@ for (const [name, contents] of Object.entries(ARCHIVES))
     await contents.check(data)
   })
 
-test('format-4: the snapshot is restored and the export is imported', async (t) => {
-  const data = await extract(t, 'format-4', 'data')
-  await startNodeProcess(t, data)
-  for (const command of [
-    'snapshot restore articles base --to restored --to-database library',
-    `import ${await extract(t, 'format-4', 'export')} --collection imported`,
-  ]) {
-    const { code, err } = await runHoldfast(t, [
-      ...command.split(' '),
-      '--database=library',
-      '--data-dir',
-      data,
-    ])
-    assert.equal(code, 0, err)
-  }
-  await withRedis(data, {}, async (redis) => {
-    assert.deepEqual(await readArticles(redis, 'restored'), ARTICLES_AT_SNAPSHOT)
-    assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
+for (const fixture of ['format-4', 'format-5'])
+  test(`${fixture}: the snapshot is restored and the export is imported`, async (t) => {
+    const data = await extract(t, fixture, 'data')
+    await startNodeProcess(t, data)
+    for (const command of [
+      'snapshot restore articles base --to restored --to-database library',
+      `import ${await extract(t, fixture, 'export')} --collection imported`,
+    ]) {
+      const { code, err } = await runHoldfast(t, [
+        ...command.split(' '),
+        '--database=library',
+        '--data-dir',
+        data,
+      ])
+      assert.equal(code, 0, err)
+    }
+    await withRedis(data, {}, async (redis) => {
+      assert.deepEqual(await readArticles(redis, 'restored'), ARTICLES_AT_SNAPSHOT)
+      assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
+    })
   })
-})
 
 test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {
   const data = await extract(t, 'state-3', 'data')

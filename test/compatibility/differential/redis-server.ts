@@ -6,9 +6,10 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
-import { type AddressInfo, createConnection, createServer } from 'node:net'
+import { createConnection } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 export type RunningServer = { readonly endpoint: Endpoint; stop(): Promise<void> }
@@ -116,13 +117,6 @@ export function canConnect(endpoint: Endpoint): Promise<boolean> {
   })
 }
 
-export function freePort(): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const server = createServer()
-    server.once('error', reject)
-    server.listen(0, HOST, () => {
-      const { port } = server.address() as AddressInfo
-      server.close(() => resolve(port))
-    })
-  })
+export async function freePort(): Promise<number> {
+  return (await takeFreePorts(1))[0] as number
 }
