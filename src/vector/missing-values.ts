@@ -6,7 +6,11 @@ import type { ColumnBuffer } from './column-buffer.ts'
 import { gatherColumn } from './gather-rows.ts'
 import type { DataType, Field, ScalarValue } from './schema.ts'
 
-export function appendMissing(buffer: ColumnBuffer, { type, defaultValue }: Field, count: number): void {
+export function appendMissing(
+  buffer: Pick<ColumnBuffer, 'append' | 'appendNulls'>,
+  { type, defaultValue }: Field,
+  count: number,
+): void {
   if (count === 0) return
   if (defaultValue === null) buffer.appendNulls(count)
   else buffer.append(gatherColumn(columnOf(type, defaultValue), new Uint32Array(count)))

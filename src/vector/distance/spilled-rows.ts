@@ -6,8 +6,7 @@
  * the storage and throws a corruption error, so no caller sees a corrupt row.
  */
 import { crc32OfRange } from '../../base/checksum.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import type { VectorFile, VectorStorage } from './vector-storage.ts'
+import { reportCorruption, type VectorFile, type VectorStorage } from './vector-storage.ts'
 
 /** Reading this many unneeded bytes between two rows costs as much as a second read. */
 const GAP_BYTES_MAX = 16 * 1024
@@ -103,24 +102,14 @@ export class SpilledRows {
     try {
       ;(this.#file as VectorFile).read(into, first * this.#stride)
     } catch (cause) {
-      throw this.#corruption(`reading row ${first} failed`, cause)
+      throw reportCorruption(this.#storage, `reading row ${first} failed`, cause)
     }
   }
 
   #verify(row: number, bytes: Uint8Array, at: number): void {
     if (crc32OfRange(bytes, at, at + this.#width) !== this.#checksums[row])
-      throw this.#corruption(`checksum mismatch in row ${row}`)
+      throw reportCorruption(this.#storage, `checksum mismatch in row ${row}`)
     // Zero the padding, which the kernel reads but the checksum does not cover.
     if (this.#width < this.#stride) bytes.fill(0, at + this.#width, at + this.#stride)
-  }
-
-  #corruption(what: string, cause?: unknown): Error {
-    const error = storageError('checksumMismatch', {
-      message: `a vector file is corrupt: ${what}`,
-      cause,
-      hint: 'The node rebuilds the file from its stored rows; retry. Replace the disk if this recurs.',
-    })
-    this.#storage.onCorruption(error)
-    return error
   }
 }

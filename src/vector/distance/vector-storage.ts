@@ -1,4 +1,5 @@
-/** The files in which a view keeps original vectors. They are injected, so that this layer does no I/O of its own. */
+/** The files in which a view keeps original vectors and long values. They are injected, so that this layer does no I/O of its own. */
+import { storageError } from '../../base/errors/errors.ts'
 
 /** A file of derived data that lives no longer than its view, so it is never synced. All calls are blocking. */
 export interface VectorFile {
@@ -12,7 +13,9 @@ export interface VectorFile {
 export interface VectorStorage {
   /** The ids of the fields whose vectors go to files. */
   readonly fields: readonly number[]
-  /** A table up to this size stays in memory. Absent: 0. */
+  /** The length from which a scalar value goes to a file. Absent: `LONG_VALUE_BYTES_MIN`. */
+  readonly longValueBytesMin?: number | undefined
+  /** A table or column up to this size stays in memory. Absent: 0. */
   readonly residentBytesMax?: number
   /** False for a while after a failed write. */
   readonly isWritable: boolean
@@ -22,4 +25,15 @@ export interface VectorStorage {
   create(): VectorFile
   onWriteFailure(error: unknown): void
   onCorruption(error: unknown): void
+}
+
+/** Marks the storage as corrupt, and returns the error to throw. */
+export function reportCorruption(storage: VectorStorage, what: string, cause?: unknown): Error {
+  const error = storageError('checksumMismatch', {
+    message: `a vector file is corrupt: ${what}`,
+    cause,
+    hint: 'The node rebuilds the file from its stored rows; retry. Replace the disk if this recurs.',
+  })
+  storage.onCorruption(error)
+  return error
 }

@@ -1,5 +1,5 @@
 /**
- * Consecutive rows of a shard, held in memory by column. Rows are only appended, and deleted rows are marked
+ * Consecutive rows of a shard, held by column. Rows are only appended, and deleted rows are marked
  * in place. A row's number is therefore stable for the life of the segment.
  * When most rows are dead, a compacted copy replaces the segment.
  */
@@ -7,7 +7,6 @@
 import assert from 'node:assert/strict'
 import { clearBit, intersect, rowsOfBits, setBits } from '../bitmap.ts'
 import { type Column, hasValue, type Rows } from '../column.ts'
-import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
@@ -17,9 +16,11 @@ import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../record-batch.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
-import type { Task } from '../task.ts'
+import { finish, type Task } from '../task.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 import type { Choice } from './choice.ts'
+import { LongValueFilter } from './long-value-filter.ts'
+import { batchesOf, SegmentColumn } from './segment-column.ts'
 
 /** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20
@@ -30,8 +31,8 @@ const COLUMN_BYTES_MAX = 1024 * 1024 * 1024
  */
 const RELOADED_BYTES_MAX = COLUMN_BYTES_MAX * (1 + 1 / 16)
 const INITIAL_ROWS = 64
-/** Rows per batch when a segment is copied. */
-const COPY_ROWS = 2_048
+/** Dead long values of this size justify a compaction, however few rows hold them. */
+const DEAD_BYTES_MIN = 16 * 1024 * 1024
 /** The maximum number of cached filter results. Each takes one bit per row. */
 const FILTER_RESULTS_MAX = 64
 /** The maximum number of uses of a filter without caching. After that, it is evaluated on all rows and the result is cached. */
@@ -55,7 +56,7 @@ export type SegmentSnapshot = {
 export class Segment {
   readonly #arena: VectorArena
   readonly #storage: VectorStorage | null
-  readonly #scalars = new Map<number, ColumnBuffer>()
+  readonly #scalars = new Map<number, SegmentColumn>()
   readonly #vectors = new Map<number, Vectors>()
   readonly #indexes = new Map<number, InvertedIndex>()
   #alive = new Uint8Array(INITIAL_ROWS / 8)
@@ -66,6 +67,8 @@ export class Segment {
   #oldestSeconds = Number.POSITIVE_INFINITY
   #count = 0
   #aliveCount = 0
+  /** The size of the long values of dead rows. */
+  #deadBytes = 0
   /** Columns of fields that the schema lacks so far, because rows can arrive before the schema change. */
   readonly #early = new Map<number, EarlyColumn[]>()
   /**
@@ -116,7 +119,7 @@ export class Segment {
   hasCapacityFor(rows: number, isReloading = false): boolean {
     if (this.#count + rows > SEGMENT_ROWS_MAX) return false
     const bytesMax = isReloading ? RELOADED_BYTES_MAX : COLUMN_BYTES_MAX
-    for (const column of this.#scalars.values()) if (column.memoryBytes >= bytesMax) return false
+    for (const column of this.#scalars.values()) if (column.sizeBytes >= bytesMax) return false
     for (const { table } of this.#vectors.values()) if (table.sizeBytes >= bytesMax) return false
     for (const index of this.#indexes.values()) if (index.memoryBytes >= bytesMax) return false
     return true
@@ -130,13 +133,50 @@ export class Segment {
     return bytes
   }
 
+  /** The size of a field's long values, which `columnOf` would move into memory. */
+  longBytesOf(field: number): number {
+    return this.#scalars.get(field)?.longBytes ?? 0
+  }
+
+  /** The size of the long values that are in memory, mainly because writes have failed. */
+  get unwrittenBytes(): number {
+    return this.#sum('unwrittenBytes')
+  }
+
+  get isMostlyDeadBytes(): boolean {
+    return this.#deadBytes >= DEAD_BYTES_MIN && 2 * this.#deadBytes >= this.#sum('sizeBytes')
+  }
+
+  /** The size of what `gather` returns for these fields and rows. Reads no file. */
+  bytesOf(fields: readonly Field[], rows: Uint32Array): number {
+    let bytes = 0
+    for (const field of fields) {
+      const column = isDenseVector(field.type) ? null : this.#scalarsOf(field)
+      if (column === null) bytes += rows.length * vectorBytes(field)
+      else for (const row of rows) bytes += column.bytesAt(row)
+    }
+    return bytes
+  }
+
+  /** Splits `rows` into runs whose values in these fields are quick to gather. */
+  batchesOf(fields: readonly number[], rows: Uint32Array): Generator<Uint32Array> {
+    return batchesOf(
+      fields.flatMap((id) => this.#scalars.get(id) ?? []),
+      rows,
+    )
+  }
+
+  #sum(size: keyof SegmentColumn & `${string}Bytes`): number {
+    return [...this.#scalars.values()].reduce((sum, column) => sum + column[size], 0)
+  }
+
   get tables(): readonly VectorTable[] {
     return [...this.#vectors.values()].map(({ table }) => table)
   }
 
   /** See `ColumnBuffer.spareBytes`. */
   get spareBytes(): number {
-    return [...this.#scalars.values()].reduce((sum, { spareBytes }) => sum + spareBytes, 0)
+    return this.#sum('spareBytes')
   }
 
   /** The used memory other than vector blocks. It is allocated again when the columns grow or are compacted. */
@@ -155,7 +195,7 @@ export class Segment {
 
   /** No snapshot reads the vectors, and no corrupt file can interrupt a compaction. */
   get #canFreeEarly(): boolean {
-    return this.#snapshots.length === 0 && this.#storage === null
+    return this.#snapshots.length === 0 && !this.#storage?.fields.length && this.#sum('longBytes') === 0
   }
 
   /** `seconds` is the write time of the record. It applies unless the rows have a column of write times. */
@@ -225,6 +265,7 @@ export class Segment {
     if (this.#snapshots.at(-1)?.alive === this.#alive) this.#alive = this.#alive.slice()
     clearBit(this.#alive, row)
     this.#aliveCount -= 1
+    for (const column of this.#scalars.values()) this.#deadBytes += column.longBytesAt(row)
     for (const index of this.#indexes.values()) index.delete(row)
   }
 
@@ -263,8 +304,8 @@ export class Segment {
 
   #copyTo(copy: Segment, schema: Schema, rows: Uint32Array): void {
     const fields = schema.fields.filter(({ id }) => this.#scalars.has(id) || this.#vectors.has(id))
-    for (let from = 0; from < rows.length; from += COPY_ROWS) {
-      const part = rows.subarray(from, from + COPY_ROWS)
+    for (const part of this.batchesOf([...this.#scalars.keys()], rows)) {
+      const from = copy.count
       const columns = new Map<number, Column>(fields.map((field) => [field.id, this.gather(field, part)]))
       const seconds = Int32Array.from(part, (row) => this.#seconds[row] as number)
       columns.set(SECONDS_FIELD, { kind: 'numbers', length: part.length, validity: null, values: seconds })
@@ -324,7 +365,8 @@ export class Segment {
     const earlier = this.#filterResults.get(filter)
     if (earlier !== undefined && earlier.count >= count) return earlier.bitmap
     const rows = this.rowsWith(fieldsOf(filter))
-    const bitmap = yield* evaluateInSteps(filter, rows, earlier)
+    const long = LongValueFilter.of(filter, rows, this.#scalars)
+    const bitmap = yield* long?.scan(this.oldestSnapshot, earlier) ?? evaluateInSteps(filter, rows, earlier)
     if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
       this.#filterResults = new WeakMap()
       this.#uncachedUses = new WeakMap()
@@ -357,11 +399,14 @@ export class Segment {
   }
 
   /** Those of `rows` that are visible and pass the filter, in the same order. Reads no other row. */
-  select(rows: Uint32Array, choice: Choice, { alive }: SegmentSnapshot): Uint32Array {
+  select(rows: Uint32Array, choice: Choice, snapshot: SegmentSnapshot): Uint32Array {
     const { filter, partitions, sinceSeconds = 0 } = choice
+    const { alive } = snapshot
+    const short = this.rowsWith(filter?.fields ?? [])
+    const long = filter && LongValueFilter.of(filter, short, this.#scalars)
+    if (long !== null) return finish(long.select(this.select(rows, { ...choice, filter: null }, snapshot)))
     const columns = new Map<number, Column>()
-    for (const [id, column] of this.rowsWith(filter?.fields ?? []).columns)
-      columns.set(id, gatherColumn(column, rows))
+    for (const [id, column] of short.columns) columns.set(id, gatherColumn(column, rows))
     const passing =
       filter === null
         ? null
@@ -376,15 +421,17 @@ export class Segment {
     return selected.subarray(0, count)
   }
 
-  /** The columns that a filter evaluates. */
+  /** The columns that a filter evaluates, with empty placeholders for long values. */
   rowsWith(fields: readonly number[]): IndexedRows {
     const columns = new Map<number, Column>()
-    for (const field of fields) columns.set(field, this.columnOf(field))
+    for (const field of fields)
+      columns.set(field, this.#scalars.get(field)?.shortValues ?? this.#presenceOf(field))
     return { count: this.#count, columns, indexes: this.#indexes }
   }
 
+  /** Keeps the field's long values in memory from now on. To avoid that, use `batchesOf` and `gather`. */
   columnOf(field: number): Column {
-    return this.#scalars.get(field)?.column ?? this.#presenceOf(field)
+    return this.#scalars.get(field)?.makeResident() ?? this.#presenceOf(field)
   }
 
   /** A filter can only test a dense vector for null, so this column has no values. */
@@ -400,7 +447,7 @@ export class Segment {
   }
 
   gather(field: Field, rows: Uint32Array): Column {
-    if (!isDenseVector(field.type)) return gatherColumn(this.#scalarsOf(field).column, rows)
+    if (!isDenseVector(field.type)) return this.#scalarsOf(field).gather(rows)
     const vectors = this.#vectors.get(field.id)
     const width = vectorBytes(field)
     if (vectors === undefined) {
@@ -421,6 +468,7 @@ export class Segment {
   /** Retries the writes to vector files that have failed. */
   spill(): void {
     for (const { table } of this.#vectors.values()) table.spill()
+    for (const column of this.#scalars.values()) column.spill()
   }
 
   /** Takes effect when the last snapshot closes. */
@@ -428,6 +476,7 @@ export class Segment {
     this.#isFreed = true
     if (this.#snapshots.length > 0) return
     for (const { table } of this.#vectors.values()) table.free()
+    for (const column of this.#scalars.values()) column.free()
     this.#vectors.clear()
     this.#scalars.clear()
     this.#indexes.clear()
@@ -438,7 +487,7 @@ export class Segment {
       if (!needsInvertedIndex(schema, field)) continue
       const index = this.#indexes.get(field.id) ?? new InvertedIndex(field)
       this.#indexes.set(field.id, index)
-      index.catchUp(this.#scalarsOf(field).column, this.#alive)
+      index.catchUp(this.#scalarsOf(field).makeResident(), this.#alive)
     }
   }
 
@@ -452,7 +501,7 @@ export class Segment {
       this.#oldestSeconds = Math.min(this.#oldestSeconds, this.#seconds[row] as number)
   }
 
-  #scalarsOf(field: Field): ColumnBuffer {
+  #scalarsOf(field: Field): SegmentColumn {
     let buffer = this.#scalars.get(field.id)
     if (buffer === undefined) {
       buffer = this.#valuesBefore(field)
@@ -462,8 +511,8 @@ export class Segment {
   }
 
   /** Builds the column of a new field for the existing rows. */
-  #valuesBefore(field: Field): ColumnBuffer {
-    const buffer = new ColumnBuffer(field)
+  #valuesBefore(field: Field): SegmentColumn {
+    const buffer = new SegmentColumn(field, this.#storage)
     for (const { first, column } of this.#early.get(field.id) ?? []) {
       appendMissing(buffer, field, first - buffer.length)
       buffer.append(column)
@@ -476,7 +525,7 @@ export class Segment {
   #tableOf(field: Field): Vectors {
     let vectors = this.#vectors.get(field.id)
     if (vectors === undefined) {
-      const { column } = this.#valuesBefore(field)
+      const column = this.#valuesBefore(field).makeResident()
       assert(column.kind === 'vectors')
       const storage = this.#storage?.fields.includes(field.id) === true ? this.#storage : null
       vectors = {

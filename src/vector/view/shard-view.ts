@@ -420,7 +420,7 @@ export class ShardView {
     segment.kill(rowOf(place))
     this.#wasteCount += 1
     const deadCount = segment.count - segment.aliveCount
-    if (deadCount >= this.#deadRowsMin && deadCount >= segment.aliveCount)
+    if ((deadCount >= this.#deadRowsMin && deadCount >= segment.aliveCount) || segment.isMostlyDeadBytes)
       this.#mostlyDead.add(segmentOf(place))
   }
 

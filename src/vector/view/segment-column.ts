@@ -1,0 +1,164 @@
+/**
+ * A scalar column of a segment. Short values are in memory. A long string, JSON value or byte string is in a file
+ * (long-values.ts), and has an empty placeholder in memory.
+ */
+import type { Column } from '../column.ts'
+import { ColumnBuffer } from '../column-buffer.ts'
+import type { VectorStorage } from '../distance/vector-storage.ts'
+import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
+import { DataType, type Field } from '../schema.ts'
+import type { TextColumn } from '../text/inverted-index.ts'
+import { LongValues } from './long-values.ts'
+
+/** A shorter value would save too little memory to justify a read. */
+export const LONG_VALUE_BYTES_MIN = 512
+const BATCH_ROWS_MAX = 2_048
+const BATCH_BYTES = 1024 * 1024
+
+export function mayHaveLongValues({ type, isPrimaryKey }: Field): boolean {
+  return !isPrimaryKey && (type === DataType.varChar || type === DataType.text || type === DataType.json)
+}
+
+export class SegmentColumn {
+  readonly #field: Field
+  #short: ColumnBuffer
+  /** Null if all values stay in memory. */
+  #storage: VectorStorage | null
+  #long: LongValues | null = null
+
+  constructor(field: Field, storage: VectorStorage | null) {
+    this.#field = field
+    this.#short = new ColumnBuffer(field)
+    this.#storage = mayHaveLongValues(field) ? storage : null
+  }
+
+  get length(): number {
+    return this.#short.length
+  }
+
+  get memoryBytes(): number {
+    return this.#short.memoryBytes + (this.#long?.memoryBytes ?? 0)
+  }
+
+  /** See `ColumnBuffer.spareBytes`. */
+  get spareBytes(): number {
+    return this.#short.spareBytes
+  }
+
+  /** The size in memory and in the file. */
+  get sizeBytes(): number {
+    return this.#short.memoryBytes + this.longBytes
+  }
+
+  get longBytes(): number {
+    return this.#long?.sizeBytes ?? 0
+  }
+
+  /** The part of `longBytes` that is in memory. */
+  get unwrittenBytes(): number {
+    return this.#long?.unwrittenBytes ?? 0
+  }
+
+  /** The column with empty placeholders for its long values. */
+  get shortValues(): Column {
+    return this.#short.column
+  }
+
+  /** Returns all values, and keeps them and later ones in memory. */
+  makeResident(): Column {
+    if (this.#long !== null) {
+      const all = new ColumnBuffer(this.#field)
+      for (const rows of batchesOf([this], consecutiveRows(0, this.length))) all.append(this.gather(rows))
+      this.free()
+      this.#short = all
+    }
+    this.#storage = null
+    return this.#short.column
+  }
+
+  /** The size of a row's value and offset. Reads no file. */
+  bytesAt(row: number): number {
+    return rangeBytes(this.#short.column, row, row + 1) + this.longBytesAt(row)
+  }
+
+  longBytesAt(row: number): number {
+    return this.#long?.bytesAt(row) ?? 0
+  }
+
+  append(column: Column): void {
+    if (this.#storage === null || column.kind !== 'texts') return this.#short.append(column)
+    const { longValueBytesMin = LONG_VALUE_BYTES_MIN } = this.#storage
+    const isLong = (row: number): boolean => lengthAt(column, row) >= longValueBytesMin
+    const found: number[] = []
+    for (let row = 0; row < column.length; row++) if (isLong(row)) found.push(row)
+    if (found.length === 0) return this.#short.append(column)
+    const rows = new Uint32Array(found)
+    const first = this.length
+    this.#long ??= new LongValues(this.#storage)
+    this.#long.append(
+      rows.map((row) => first + row),
+      rows.length === column.length ? column : (gatherColumn(column, rows) as TextColumn),
+    )
+    this.#short.append(resized(column, (row) => (isLong(row) ? 0 : lengthAt(column, row))))
+  }
+
+  appendNulls(count: number): void {
+    this.#short.appendNulls(count)
+  }
+
+  /** Throws a corruption error if the file is corrupt. */
+  gather(rows: Uint32Array): Column {
+    const short = gatherColumn(this.#short.column, rows)
+    const long = this.#long
+    if (long === null || short.kind !== 'texts' || rows.every((row) => long.bytesAt(row) === 0)) return short
+    const all = resized(short, (at) => lengthAt(short, at) + long.bytesAt(rows[at] as number))
+    long.read(rows, all)
+    return all
+  }
+
+  /** Retries failed writes. */
+  spill(): void {
+    this.#long?.spill()
+  }
+
+  free(): void {
+    this.#long?.free()
+    this.#long = null
+  }
+}
+
+/** Splits `rows` into runs that are quick to gather from `columns`. Only the last row of a run exceeds its size limit. */
+export function* batchesOf(columns: readonly SegmentColumn[], rows: Uint32Array): Generator<Uint32Array> {
+  const variable = columns.filter(({ shortValues }) => 'offsets' in shortValues)
+  for (let from = 0, to = 0; from < rows.length; from = to) {
+    const end = Math.min(rows.length, from + BATCH_ROWS_MAX)
+    for (let bytes = 0; to < end && bytes < BATCH_BYTES; to++)
+      for (const column of variable) bytes += column.bytesAt(rows[to] as number)
+    yield rows.subarray(from, to)
+  }
+}
+
+function lengthAt({ offsets }: TextColumn, row: number): number {
+  return (offsets[row + 1] as number) - (offsets[row] as number)
+}
+
+/** A column with the given lengths, which has the values of those rows whose length is unchanged. */
+function resized(column: TextColumn, lengthOf: (row: number) => number): TextColumn {
+  const { length, validity } = column
+  const offsets = new Int32Array(length + 1)
+  for (let row = 0; row < length; row++) offsets[row + 1] = (offsets[row] as number) + lengthOf(row)
+  const values = new Uint8Array(offsets[length] as number)
+  const copy: TextColumn = { kind: 'texts', length, validity, offsets, values }
+  for (let row = 0; row < length; row++)
+    if (lengthAt(copy, row) === lengthAt(column, row))
+      values.set(column.values.subarray(column.offsets[row], column.offsets[row + 1]), offsets[row])
+  return copy
+}
+
+function rangeBytes(column: Column, from: number, to: number): number {
+  if (column.kind !== 'texts' && column.kind !== 'lists')
+    return (to - from) * (column.kind === 'vectors' ? column.width : column.values.BYTES_PER_ELEMENT)
+  const [start, end] = [column.offsets[from] as number, column.offsets[to] as number]
+  const valueBytes = column.kind === 'texts' ? end - start : rangeBytes(column.items, start, end)
+  return (to - from) * Int32Array.BYTES_PER_ELEMENT + valueBytes
+}
