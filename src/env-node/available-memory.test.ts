@@ -25,6 +25,24 @@ test('the limit of a parent cgroup applies, and its page cache counts as availab
   assert.deepEqual(measure('0::/slice/unit\n', files), [1_000, 190])
 })
 
+test('reclaimable kernel caches count as available', () => {
+  const v2 = {
+    'memory.max': '512\n',
+    'memory.current': '432\n',
+    'memory.stat': 'anon 93\nslab_reclaimable 334\nslab_unreclaimable 5\nslab 339\n',
+  }
+  assert.deepEqual(measure('0::/\n', v2), [512, 414])
+  const v1 = {
+    'memory/memory.limit_in_bytes': '4000\n',
+    'memory/memory.usage_in_bytes': '3000\n',
+    'memory/memory.kmem.usage_in_bytes': '2000\n',
+  }
+  const withSlab = (kib: number) =>
+    measure('4:memory:/\n', { ...v1, '/proc/meminfo': `SReclaimable:  ${kib} kB\n` })
+  assert.deepEqual(withSlab(5), [4_000, 3_000])
+  assert.deepEqual(withSlab(1), [4_000, 2_024])
+})
+
 test('a container on cgroup v1 is bound by its hard limit, not its soft limit', () => {
   const files = {
     'memory/memory.limit_in_bytes': '1000\n',

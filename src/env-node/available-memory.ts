@@ -1,6 +1,7 @@
 /**
  * The memory that the process can still allocate: the least of what the host has available and what each enclosing
- * cgroup's hard limit leaves. The kernel charges the page cache to a cgroup but reclaims it on demand, so it counts as free.
+ * cgroup's hard limit leaves. The kernel charges the page cache and the dentry and inode caches to a cgroup but reclaims them on
+ * demand, so they count as free.
  *
  * `process.availableMemory()` is not used: it misses the limits of parent cgroups, treats soft limits as hard ones, and
  * counts the page cache as used.
@@ -76,11 +77,20 @@ export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, 
     const limit = Number.parseInt(statistics.get('hierarchical_memory_limit') ?? file(files.limit), 10)
     if (Number.isNaN(limit) || limit >= totalBytes) continue
     const cached = (list: string): number => Number(statistics.get(`${files.prefix}${list}_file`) ?? 0)
-    const used = Number(file(files.usage)) - cached('active') - cached('inactive')
+    // cgroup v1 does not divide kernel memory, so all of it counts there, up to the reclaimable slab of the host.
+    const slab =
+      v1Path === undefined
+        ? Number(statistics.get('slab_reclaimable') ?? 0)
+        : Math.min(Number(file('memory.kmem.usage_in_bytes')), reclaimableSlabBytes(read('/proc/meminfo')))
+    const used = Number(file(files.usage)) - cached('active') - cached('inactive') - slab
     limitBytes = Math.min(limitBytes, limit)
     availableBytes = Math.min(availableBytes, Math.max(0, limit - used))
   }
   return { limitBytes, availableBytes, isCgroup: limitBytes < totalBytes }
+}
+
+function reclaimableSlabBytes(meminfo: string): number {
+  return 1024 * Number(/^SReclaimable:\s+(\d+) kB/m.exec(meminfo)?.[1] ?? 0)
 }
 
 function thisHost(): MemoryHost {
