@@ -1,4 +1,5 @@
 /** The error with which every call of the library rejects. */
+import { TOO_LARGE } from '../env/memory.ts'
 
 /** The fields of an error as plain data, which can cross threads. */
 export type ErrorFields = {
@@ -35,6 +36,14 @@ export class HoldfastError extends Error {
   readonly code: string
   /** The remedy, if the message does not give one. */
   readonly hint: string | undefined
+
+  /**
+   * For `memoryExhausted`: true if the size of this call is the cause, so that it must be split or the node given more memory.
+   * False if the same call can succeed once the shortage has ended, and for every other code.
+   */
+  get isTooLarge(): boolean {
+    return this.code === 'memoryExhausted' && this.message.includes(TOO_LARGE)
+  }
 
   constructor({ code, message, hint }: ErrorFields, options?: { readonly cause: unknown }) {
     super(message, options)

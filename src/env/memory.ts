@@ -42,5 +42,9 @@ export function memoryAdvice({ limitBytes, isCgroup }: Memory): string {
     : `free or add memory on the host (${size})`
 }
 
-/** Marks the message of a `memoryExhausted` error whose cause may be the size of the write, so that waiting need not help. */
-export const OVERSIZED_WRITE = 'the write is too large for the remaining memory'
+/**
+ * Encodes `HoldfastError.isTooLarge` in the text of a `memoryExhausted` error, which is all that Redis replies, Milvus statuses
+ * and peer messages carry. It is part of those formats and must not change.
+ */
+export const TOO_LARGE = 'too large for the remaining memory'
+export const OVERSIZED_WRITE: string = `the write is ${TOO_LARGE}`
