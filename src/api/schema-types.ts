@@ -112,17 +112,19 @@ export type ExplainOptions<Name extends string = string> = SearchOptions & {
 /** The scalar indexes of a collection. An index is named by its field or JSON path, written as in a filter. */
 export interface Indexes<Name extends string = string> {
   /**
-   * Has no effect if the index exists. The primary key needs no index.
+   * Indexes a field, or a list of up to 8 fields as a compound index. Has no effect if the index exists.
+   * The primary key needs no index.
    *
    * @example
    * await books.createIndex('year')
+   * await books.createIndex(['author', 'year'])
    * @throws `collectionNotFound`; `parameterInvalid` if the field cannot have a scalar index.
    */
-  createIndex(field: Name | `${Name}[${string}]`): Promise<void>
-  /** Has no effect if the index does not exist. */
-  dropIndex(field: string): Promise<void>
+  createIndex(field: Name | `${Name}[${string}]` | readonly (Name | `${Name}[${string}]`)[]): Promise<void>
+  /** Takes the argument of `createIndex`, or a name from `listIndexes`. Has no effect if the index does not exist. */
+  dropIndex(field: string | readonly string[]): Promise<void>
   /**
-   * The indexed fields and JSON paths.
+   * The indexed fields and JSON paths, and the compound indexes in the form `(tenant, created)`.
    *
    * @throws `collectionNotFound`.
    */

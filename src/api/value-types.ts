@@ -35,8 +35,11 @@ export type CollectionOptions = {
   readonly metric?: 'COSINE' | 'IP' | 'L2'
   /** The type of the `id` field; with `auto`, Holdfast assigns integers. Default: `integer`. */
   readonly id?: 'integer' | 'string' | 'auto'
-  /** The fields and JSON paths to index, written as in a filter: `['tenant', 'meta["source"]']`. */
-  readonly indexes?: readonly string[]
+  /**
+   * The fields and JSON paths to index, written as in a filter. A list declares a compound index:
+   * `['meta["source"]', ['tenant', 'created']]`.
+   */
+  readonly indexes?: readonly (string | readonly string[])[]
   /**
    * The build parameters of the HNSW graph. Lower values build faster; searches then need more time for the same recall.
    * Default: the existing collection's setting.
@@ -103,7 +106,7 @@ export type Hit<R = Row, Key = Id> = { readonly id: Key; readonly score: number;
 export type Explanation = {
   /** `scan` if the read tested every row of the collection, or of a part of it. */
   readonly access: 'index' | 'scan'
-  /** The fields whose indexes the read used. */
+  /** The indexes that the read used, named as by `listIndexes`. */
   readonly indexes: readonly string[]
   /** The number of rows that the read tested, sorted or scored. */
   readonly rowsExamined: number

@@ -76,4 +76,6 @@ export const FEATURE_VERSIONS = {
   sequenceResult: 5,
   /** Field and function names beyond ASCII, which an older node cannot decode. */
   unicodeNames: 5,
+  /** Compound indexes, and queries that continue after a cursor. */
+  compoundIndexes: 6,
 } as const

@@ -36,16 +36,23 @@ import {
   parseDefinition,
   schemaOf,
 } from './collection-schema.ts'
-import { findIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
+import {
+  createScalarIndex,
+  dropScalarIndex,
+  findIndex,
+  hasIndex,
+  indexedPaths,
+  parseIndex,
+} from './scalar-indexes.ts'
 
 export type CollectionOperations = {
   create(name: string, options: CreateOptions): Promise<void>
   list(): Promise<string[]>
   load(name: string): Promise<void>
   drop(name: string): Promise<void>
-  createIndex(name: string, field: string): Promise<void>
+  createIndex(name: string, field: string | readonly string[]): Promise<void>
   listIndexes(name: string): Promise<string[]>
-  dropIndex(name: string, field: string): Promise<void>
+  dropIndex(name: string, field: string | readonly string[]): Promise<void>
 }
 
 export function collectionOperations(caller: CollectionCaller): CollectionOperations {
@@ -75,12 +82,7 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
     createIndex: (name, field) => createIndex(caller, name, field),
     listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
     dropIndex: (name, field) =>
-      caller.run('DropIndex', name, async (call, target) => {
-        const collection = await describedCollection(call, target)
-        const index = findIndex(collection, parseIndex(collection.schema, field))?.name
-        if (index !== undefined)
-          await call.catalog.change({ kind: 'dropIndex', ...nameOf(call, target), index })
-      }),
+      caller.run('DropIndex', name, (call, target) => dropScalarIndex(call, target, field)),
   }
 }
 
@@ -207,21 +209,15 @@ async function ensureVectorIndex(
 async function ensureIndexes(
   caller: CollectionCaller,
   name: string,
-  fields: readonly string[],
+  fields: Definition['indexes'],
 ): Promise<void> {
   const collection = await caller.describe(name)
-  const missing = fields.filter(
-    (field) => findIndex(collection, parseIndex(collection.schema, field)) === undefined,
-  )
+  const missing = fields.filter((field) => !hasIndex(collection, field))
   for (const field of missing) await createIndex(caller, name, field)
 }
 
-function createIndex(caller: CollectionCaller, name: string, field: string): Promise<void> {
-  return caller.run('CreateIndex', name, async (call, target) => {
-    const collection = await describedCollection(call, target)
-    const wanted = parseIndex(collection.schema, field)
-    if (findIndex(collection, wanted) === undefined) await defineIndex(call, target, collection, wanted)
-  })
+function createIndex(caller: CollectionCaller, name: string, field: unknown): Promise<void> {
+  return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
 }
 
 function requireSame(

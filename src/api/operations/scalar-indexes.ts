@@ -1,22 +1,93 @@
 /**
  * The library's scalar indexes. An application names an index by its field or JSON path, as in a filter, so it also finds the
- * indexes that Milvus clients created under other names.
+ * indexes that Milvus clients created under other names. A compound index is a list of those, or its name: `(tenant, created)`.
  */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { typeName } from '../../milvus/data-types.ts'
 import { showValue } from '../../milvus/json/bad-value.ts'
 import { resolveFieldPath } from '../../milvus/order-by.ts'
-import type { NewIndex } from '../../server/vector/service/define-indexes.ts'
+import {
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+  requireVersion,
+} from '../../server/vector/service/call.ts'
+import { defineIndex, type NewIndex } from '../../server/vector/service/define-indexes.ts'
 import { type Collection, fieldWithId, type Index } from '../../vector/catalog/collections.ts'
+import {
+  type CompoundIndex,
+  checkColumns,
+  compoundIndexesOf,
+  propertyOfIndex,
+} from '../../vector/catalog/compound-indexes.ts'
 import { isSamePath, pathWithin } from '../../vector/catalog/json-index-path.ts'
 import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
 
+/** Commas inside quotes belong to a JSON key. */
+const LISTED_FIELD = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|[^,"'])+/g
+
+export async function createScalarIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+  const collection = await describedCollection(call, target)
+  if (hasIndex(collection, fields)) return
+  const wanted = parseIndex(collection.schema, fields)
+  if ('field' in wanted) return defineIndex(call, target, collection, wanted)
+  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'a compound index')
+  const set = { [wanted.property]: 'true' }
+  await call.catalog.change({
+    kind: 'alterCollection',
+    ...nameOf(call, target),
+    set,
+    remove: [],
+    description: null,
+  })
+}
+
+export async function dropScalarIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+  const collection = await describedCollection(call, target)
+  const [wanted, name] = [parseIndex(collection.schema, fields), nameOf(call, target)]
+  if ('field' in wanted) {
+    const index = findIndex(collection, wanted)?.name
+    if (index !== undefined) await call.catalog.change({ kind: 'dropIndex', ...name, index })
+  } else if (wanted.property in collection.properties)
+    await call.catalog.change({
+      kind: 'alterCollection',
+      ...name,
+      set: {},
+      remove: [wanted.property],
+      description: null,
+    })
+}
+
+export function hasIndex(collection: Collection, fields: unknown): boolean {
+  const wanted = parseIndex(collection.schema, fields)
+  return 'field' in wanted
+    ? findIndex(collection, wanted) !== undefined
+    : wanted.property in collection.properties
+}
+
+export function parseIndex(schema: Schema, fields: unknown): NewIndex | CompoundIndex {
+  const isName = typeof fields === 'string' && fields.startsWith('(') && fields.endsWith(')')
+  const list = isName ? (fields.slice(1, -1).match(LISTED_FIELD) ?? []) : fields
+  if (!Array.isArray(list)) return parseSingleIndex(schema, list)
+  if (list.length === 1) return parseSingleIndex(schema, list[0])
+  const singles = Array.from(list, (text) => parseSingleIndex(schema, text))
+  const columns = singles.map(({ field, parameters }) => ({
+    field,
+    path: pathWithin(field.name, parameters),
+  }))
+  const problem = checkColumns(columns)
+  if (problem === null) return { property: propertyOfIndex(columns), columns }
+  throw invalidArgument(`cannot index (${singles.map(({ name }) => name).join(', ')}): ${problem}`)
+}
+
 /** The definition of an index on the field or path `text`. */
-export function parseIndex(schema: Schema, text: unknown): NewIndex {
+function parseSingleIndex(schema: Schema, text: unknown): NewIndex {
   if (typeof text !== 'string')
     throw invalidArgument(
-      `an index is a field or a JSON path, such as 'meta["source"]', not ${showValue(text)}`,
+      `an index is a field or a JSON path, such as 'meta["source"]', or a list of them, not ${showValue(text)}`,
     )
   const { field, path } = resolveFieldPath(schema, text, (what) => invalidArgument(`the index ${what}`))
   const refuse = (reason: string): never => {
@@ -43,15 +114,19 @@ export function findIndex({ indexes }: Collection, { field, parameters }: NewInd
   )
 }
 
-/** The indexed fields and paths, in the order of their creation. */
+/** The indexed fields and paths and then the compound indexes, each in the order of their creation. */
 export function indexedPaths(collection: Collection): string[] {
-  return collection.indexes.flatMap(({ field: id, parameters }) => {
+  const single = collection.indexes.flatMap(({ field: id, parameters }) => {
     const field = fieldWithId(collection, id)
     if (field === null || isVector(field.type) || field.type === DataType.geometry) return []
     if (field.type !== DataType.json) return field.name
     const keys = pathWithin(field.name, parameters)
     return keys.length === 0 ? [] : formatPath(collection.schema, field, keys)
   })
+  const compound = compoundIndexesOf(collection).map(({ columns }) =>
+    columns.map(({ field, path }) => formatPath(collection.schema, field, path)),
+  )
+  return [...single, ...compound.map((names) => `(${names.join(', ')})`)]
 }
 
 /** A key of the dynamic field is written without `$meta` if a filter can name it that way. */

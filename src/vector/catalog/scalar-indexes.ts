@@ -2,6 +2,7 @@
 import { isIndexable, type ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
 import { DataType } from '../schema.ts'
 import type { Collection } from './collections.ts'
+import { compoundIndexesOf } from './compound-indexes.ts'
 import { pathWithin } from './json-index-path.ts'
 import { expiryFieldOf } from './row-life.ts'
 
@@ -10,7 +11,7 @@ export function scalarIndexesOf(
   collection: Pick<Collection, 'schema' | 'indexes' | 'properties'>,
 ): ScalarIndexDefinition[] {
   const expiryField = expiryFieldOf(collection)
-  return collection.schema.fields.flatMap((field) => {
+  const single = collection.schema.fields.flatMap((field) => {
     if (field.isPrimaryKey) return []
     if (field.isPartitionKey || field === expiryField) return [{ field: field.id, path: [] }]
     return collection.indexes
@@ -19,4 +20,9 @@ export function scalarIndexesOf(
       .filter((path) => isIndexable(field, path))
       .map((path) => ({ field: field.id, path }))
   })
+  const compound = compoundIndexesOf(collection).flatMap(({ columns }) => {
+    const [first, ...rest] = columns.map(({ field, path }) => ({ field: field.id, path }))
+    return first === undefined ? [] : { ...first, rest }
+  })
+  return [...single, ...compound]
 }

@@ -12,8 +12,10 @@ import { type KeyType, keyTypeOf } from './key-encoding.ts'
 import type { IndexTarget } from './key-ranges.ts'
 import { SegmentIndex } from './segment-index.ts'
 
-/** Plain data, because it is sent between threads. `path` is empty unless the field holds JSON. */
-export type ScalarIndexDefinition = { readonly field: number; readonly path: readonly string[] }
+/** `path` is empty unless the field holds JSON. */
+type ColumnDefinition = { readonly field: number; readonly path: readonly string[] }
+/** Plain data, because it is sent between threads. `rest` has the further columns of a compound index. */
+export type ScalarIndexDefinition = ColumnDefinition & { readonly rest?: readonly ColumnDefinition[] }
 
 /** Whether the process can allocate this many more bytes. */
 export type MemoryCheck = (bytes: number, purpose: 'scalarIndex' | 'compaction') => boolean

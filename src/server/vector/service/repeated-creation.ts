@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
 import type { CollectionsChange } from '../../../vector/catalog/change.ts'
 import { type Collection, collectionNamed } from '../../../vector/catalog/collections.ts'
+import { withoutCompoundIndexes } from '../../../vector/catalog/compound-indexes.ts'
 import type { Field } from '../../../vector/schema.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { Call } from './call.ts'
@@ -39,7 +40,7 @@ function differenceOf(existing: Collection, creation: Creation): string | null {
     ['description', existing.description, wanted.description],
     ['shards_num', existing.shardCount, wanted.shardCount],
     ['consistency_level', existing.consistencyLevel, wanted.consistencyLevel],
-    ['properties', existing.properties, wanted.properties],
+    ['properties', withoutCompoundIndexes(existing.properties), withoutCompoundIndexes(wanted.properties)],
     [
       'num_partitions',
       existing.partitions.length,
