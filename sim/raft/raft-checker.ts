@@ -49,6 +49,8 @@ export interface RaftChecker {
   readonly commit: number
   /** The number of terms that had a leader. */
   readonly elections: number
+  /** Whether a membership change that was committed after `afterIndex` left the replica without a vote. */
+  wasRemoved(id: ReplicaId, afterIndex: number): boolean
 }
 
 export function createRaftChecker(): RaftChecker {
@@ -161,7 +163,6 @@ class Checker implements RaftChecker {
     return this.#commits.length
   }
 
-  /** Whether a membership change that was committed after `afterIndex` left the replica without a vote. */
   wasRemoved(id: ReplicaId, afterIndex: number): boolean {
     return this.#memberships.some(
       ({ index, membership }) => index > afterIndex && !membership.voters.includes(id),

@@ -4,11 +4,9 @@
  * A command reads everything first. A read that misses the cache returns undefined and is recorded. The
  * command then returns undefined and runs again after the fetch. Only the list of misses survives such a run.
  *
- * This class maintains these invariants for all commands: the key count tracks every created or deleted key
- * record, the expiry index tracks every change of an expiry, a replaced or deleted aggregate leaves a garbage
- * record, and every change of a key assigns it a new revision.
+ * Invariants: the key count tracks every created or deleted key record, the expiry index tracks every change of an expiry,
+ * a replaced or deleted aggregate leaves a garbage record, and every change of a key assigns it a new revision.
  */
-
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
@@ -270,10 +268,8 @@ export class KvTransaction {
       if (before !== null) this.#notifyExpired(entry, before)
       this.notify('n', 'new', entry)
     }
-    this.#countExpiry(
-      entry,
-      this.machineVersion < FEATURE_VERSIONS.databases ? NO_EXPIRY : recordExpireMs(record),
-    )
+    const isCounted = this.machineVersion >= FEATURE_VERSIONS.databases
+    this.#countExpiry(entry, isCounted ? recordExpireMs(record) : NO_EXPIRY)
     if (before === null) countKey(this.#counts, entry.database, 1)
     else this.#abandonMembers(entry.slot, before, record)
     this.#moveExpiry(entry, expiryOf(entry), recordDueMs(record))
