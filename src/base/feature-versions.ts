@@ -78,4 +78,6 @@ export const FEATURE_VERSIONS = {
   unicodeNames: 5,
   /** Compound indexes, and queries that continue after a cursor. */
   compoundIndexes: 6,
+  /** Analyzer revision 3. */
+  correctedAnalyzers: 6,
 } as const

@@ -124,3 +124,25 @@ test('loading the stop lists sets no global variable', () => {
   LANGUAGE_PACKAGES.stopLists()
   assert(!('f' in globalThis))
 })
+
+test('revision 3 keeps nouns that resemble stop words, and removes the misencoded ones', () => {
+  const thai = { type: 'whitespace', stop_words: ['_thai_'] }
+  for (const [params, text, before, after] of [
+    ['spanish', 'el estado', '', 'estad'],
+    ['french', "l'été", '', 'été'],
+    ['german', 'der Weg', '', 'weg'],
+    ['hungarian', 'ő', 'ő', ''],
+    [thai, 'สำหรับ', 'สำหรับ', ''],
+  ] as const)
+    assert.deepEqual([terms(params, text, 2), terms(params, text, 3)], [before, after])
+})
+
+test('revision 3 splits traditional Chinese as it splits simplified Chinese', () => {
+  assert.equal(terms('chinese', '臺灣的資料庫系統', 3), '臺灣|的|資料|資料庫|系統')
+  const simplified = '乾隆在北京市读著名的书，COVID-19𠀀'
+  assert.equal(terms('chinese', simplified, 3), terms('chinese', simplified, 2))
+  const han = String.fromCharCode(...Array.from({ length: 0x5200 }, (_, at) => 0x4e00 + at))
+  for (const { term, start, end } of analyzer('chinese', 3).tokens(han))
+    assert.equal(term, han.slice(start, end))
+  assert.equal(digest(languageLibrary('simplifyChinese')(han)), 'ebac82a3f844')
+})

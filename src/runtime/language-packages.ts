@@ -1,5 +1,5 @@
 /**
- * Loads the packages behind the analyzers, synchronously and on first use. Their output defines analyzer revision 2:
+ * Loads the packages behind the analyzers, synchronously and on first use. Their output defines analyzer revisions 2 and 3:
  * language-packages.test.ts fails if an update changes it.
  */
 import { readFileSync } from 'node:fs'
@@ -34,6 +34,11 @@ export const LANGUAGE_PACKAGES: LanguageLoaders = {
       cut: (text, usesHmm) => nativeCall(() => jieba.cut(text, usesHmm)),
       cutForSearch: (text, usesHmm) => nativeCall(() => jieba.cutForSearch(text, usesHmm)),
     }
+  },
+
+  simplifyChinese() {
+    type OpenCc = { readonly Converter: (locales: object) => (text: string) => string }
+    return (require('opencc-js/t2cn') as OpenCc).Converter({ from: 'tw', to: 'cn' })
   },
 
   stemmers() {

@@ -50,7 +50,7 @@ export type Field = {
   readonly isAutoId: boolean
   readonly isPartitionKey: boolean
   readonly isNullable: boolean
-  /** `isClusteringKey` and `hints` are stored only for DescribeCollection; neither affects a result. */
+  /** `isClusteringKey` and `hints` are stored for DescribeCollection. Only `COLUMN_HINT` affects a result. */
   readonly isClusteringKey?: true
   readonly hints?: Readonly<Record<string, string>>
   /** Marks the JSON field that holds all values not declared in the schema. */
@@ -77,9 +77,9 @@ export const DIMENSION_MAX = 32_768
 export const DYNAMIC_FIELD_NAME = '$meta'
 
 /** Revision 2 has Jieba, languages besides English, and normalized words. */
-export type AnalyzerRevision = 1 | 2
-export const ANALYZER_REVISIONS: readonly AnalyzerRevision[] = [1, 2]
-export const ANALYZER_REVISION_MAX = 2
+export type AnalyzerRevision = 1 | 2 | 3
+export const ANALYZER_REVISIONS: readonly AnalyzerRevision[] = [1, 2, 3]
+export const ANALYZER_REVISION_MAX = 3
 
 export function hasAnalyzerRevision(fields: readonly Field[]): boolean {
   return fields.some(({ analyzerRevision }) => analyzerRevision !== undefined)
@@ -119,6 +119,13 @@ export function primaryKeyOf({ fields }: Schema): Field {
 
 export function dynamicFieldOf({ fields }: Schema): Field | null {
   return fields.find(({ isDynamic }) => isDynamic) ?? null
+}
+
+/** The hint with the name of the imported column, if that name is beyond ASCII (filter/imported-columns.ts). */
+export const COLUMN_HINT = 'holdfast.column'
+
+export function fieldOfColumn({ fields }: Schema, column: string): Field | null {
+  return fields.find(({ hints }) => hints?.[COLUMN_HINT] === column) ?? null
 }
 
 export function fieldNamed({ fields }: Schema, name: string): Field | null {

@@ -138,6 +138,8 @@ export function controlCommandVersion(command: ControlCommand): number {
 }
 
 function fieldsVersion(fields: readonly Field[]): number {
+  if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
+    return FEATURE_VERSIONS.correctedAnalyzers
   if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? ''))))
     return FEATURE_VERSIONS.unicodeNames
   if (hasAnalyzerRevision(fields)) return FEATURE_VERSIONS.languages

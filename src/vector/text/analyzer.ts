@@ -122,6 +122,7 @@ export class Analyzer {
 const ANALYZERS = {
   1: rememberLast(CACHED_ANALYZERS, (params) => createAnalyzer(params, 1)),
   2: rememberLast(CACHED_ANALYZERS, (params) => createAnalyzer(params, 2)),
+  3: rememberLast(CACHED_ANALYZERS, (params) => createAnalyzer(params, 3)),
 }
 
 /** Empty parameters select `standard`. Loads no library. Throws an `AnalyzerError`. */

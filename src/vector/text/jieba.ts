@@ -19,7 +19,8 @@ const IS_SEARCH_MODE = new Map([
 const BOUNDARY =
   /(?<=[A-Za-z\d][+#&_%-])(?=\d)|([\u3400-\u4dbf\u9fd6-\u9fff\uf900-\ufaff\u{20000}-\u{2ffff}])/u
 
-export function jiebaTokenizer(options: Options): Tokenizer {
+/** Jieba's dictionary has only simplified characters. With `simplifies`, it finds the boundaries in a simplified copy of the text. */
+export function jiebaTokenizer(options: Options, simplifies: boolean): Tokenizer {
   allowOptions("the tokenizer 'jieba'", options, ['type', 'mode', 'hmm', 'dict'])
   const { mode = 'search', hmm = true, dict = ['_default_'] } = options
   const isSearch = lookUp('jieba mode', IS_SEARCH_MODE, mode)
@@ -31,7 +32,10 @@ export function jiebaTokenizer(options: Options): Tokenizer {
     let position = 0
     forEachChunk(text, (chunk, base) => {
       const { composed, sourceOffset } = composeWithOffsets(chunk)
-      const pieces = composed.split(BOUNDARY).filter(Boolean)
+      const pieces = composed
+        .split(BOUNDARY)
+        .filter(Boolean)
+        .map((piece) => (simplifies ? simplify(piece) : piece))
       const words = pieces.flatMap((piece) => jieba.cut(piece, hmm))
       const tokens = isSearch ? pieces.flatMap((piece) => jieba.cutForSearch(piece, hmm)) : words
       let [start, next] = [0, 0]
@@ -41,7 +45,7 @@ export function jiebaTokenizer(options: Options): Tokenizer {
           at = word.indexOf(token, token.length === previous.length ? at + 1 : 0)
           assert(at >= 0, 'a search token is part of its word')
           emit(
-            token,
+            composed.slice(start + at, start + at + token.length),
             base + sourceOffset(start + at),
             base + sourceOffset(start + at + token.length),
             position + at,
@@ -54,4 +58,12 @@ export function jiebaTokenizer(options: Options): Tokenizer {
       }
     })
   }
+}
+
+/** Keeps every offset: a run of Han characters stays as it is if its conversion has another length. */
+function simplify(piece: string): string {
+  return piece.replaceAll(/[\u4e00-\u9fd5]+/g, (run) => {
+    const simplified = languageLibrary('simplifyChinese')(run)
+    return simplified.length === run.length ? simplified : run
+  })
 }

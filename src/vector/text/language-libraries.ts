@@ -14,6 +14,8 @@ export type LanguageLibraries = {
     /** Each word of `cut`, preceded by the dictionary words of two and then of three characters inside it. */
     cutForSearch(text: string, usesHmm: boolean): readonly string[]
   }
+  /** Converts traditional characters to simplified ones. */
+  readonly simplifyChinese: (text: string) => string
   readonly stemmers: ReadonlyMap<string, (word: string) => string>
   readonly stopLists: ReadonlyMap<string, ReadonlySet<string>>
 }

@@ -13,6 +13,7 @@ import {
 } from './analyzer-options.ts'
 import { normalizeToken } from './compose.ts'
 import { languageLibrary } from './language-libraries.ts'
+import { stopList } from './stop-lists.ts'
 
 export type TokenFilter = (token: string) => readonly string[]
 
@@ -97,11 +98,11 @@ function stopFilter(options: Options, build: Build): TokenFilter {
     else words.add(word)
   if (lists.delete('english')) for (const word of ENGLISH_STOP_WORDS.split(' ')) words.add(word)
   if (lists.size > 0) build.libraries.add('stopLists')
-  const others = [...lists]
-  return keep(
-    (token) =>
-      !words.has(token) && !others.some((name) => languageLibrary('stopLists').get(name)?.has(token)),
-  )
+  let others: readonly ReadonlySet<string>[] | undefined
+  return keep((token) => {
+    others ??= [...lists].map((name) => stopList(name, build.revision))
+    return !words.has(token) && !others.some((list) => list.has(token))
+  })
 }
 
 function stemmerFilter({ language }: Options, build: Build): TokenFilter {

@@ -20,7 +20,8 @@ export function createTokenizer(definition: unknown, { revision, libraries }: Bu
   const { type } = component
   if (revision > 1 && type === 'jieba') {
     libraries.add('jieba')
-    return jiebaTokenizer(component)
+    if (revision > 2) libraries.add('simplifyChinese')
+    return jiebaTokenizer(component, revision > 2)
   }
   const tokenizer = revision > 1 && type === 'standard' ? splitWords : lookUp('tokenizer', REVISION_1, type)
   allowOptions(`the tokenizer '${type}'`, component, ['type'])

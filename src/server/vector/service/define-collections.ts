@@ -163,7 +163,6 @@ function withAnalyzerRevision(call: Call, { analyzerRevision: wanted, ...field }
 
 /** The newest revision that all nodes know. A definition that needs a newer one gets it, and its command is then refused. */
 export function defaultAnalyzerRevision(call: Call, analyzerParams: string): AnalyzerRevision {
-  return call.clusterVersion() < FEATURE_VERSIONS.languages && isValidAnalyzer({ analyzerParams })
-    ? 1
-    : ANALYZER_REVISION_MAX
+  if (call.clusterVersion() >= FEATURE_VERSIONS.correctedAnalyzers) return ANALYZER_REVISION_MAX
+  return call.clusterVersion() < FEATURE_VERSIONS.languages && isValidAnalyzer({ analyzerParams }) ? 1 : 2
 }
