@@ -1,6 +1,8 @@
 /** Parses `order_by_fields`: `price:desc,meta["year"]:asc:nulls_first`. As in PostgreSQL, nulls sort as the largest value by default. */
+
 import { findField } from '../vector/filter/compile-operands.ts'
 import { FilterError } from '../vector/filter/filter-error.ts'
+import { importedName } from '../vector/filter/imported-columns.ts'
 import { parseSyntax } from '../vector/filter/parse-syntax.ts'
 import { DataType, isVector, type Schema } from '../vector/schema.ts'
 import type { OrderKey } from '../vector/view/row-order.ts'
@@ -65,7 +67,7 @@ export function resolveFieldPath(
   try {
     const syntax = parseSyntax(name, new Map())
     if (syntax?.kind !== 'name') throw invalid(`has '${name}', which is not a field`)
-    return findField({ schema, fields: new Set(), depth: 0 }, syntax)
+    return findField({ schema, fields: new Set(), depth: 0 }, importedName(schema, syntax) ?? syntax)
   } catch (error) {
     if (!(error instanceof FilterError)) throw error
     throw invalid(`has '${name}': ${error.message}`)

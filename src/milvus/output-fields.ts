@@ -11,6 +11,7 @@ import {
   FIELD_NAME,
   type Field,
   fieldNamed,
+  fieldOfColumn,
   type Schema,
   storedSchema,
 } from '../vector/schema.ts'
@@ -34,7 +35,7 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
   const dynamicKeys: string[] = []
   const dynamic = dynamicFieldOf(schema)
   for (const name of asked.map((text) => withoutMeta(text.trim()))) {
-    const field = fieldNamed(schema, name)
+    const field = fieldNamed(schema, name) ?? fieldOfColumn(schema, name)
     if (field?.bm25 !== undefined)
       throw new MilvusError(
         'parameterInvalid',

@@ -21,6 +21,7 @@ import {
   typeName,
 } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
+import { splitImported } from './imported-columns.ts'
 import { makeJsonMembers } from './json-members.ts'
 import { compilePattern } from './like-pattern.ts'
 import { compileListEquality } from './list-equality.ts'
@@ -32,7 +33,20 @@ import { compileTextMatch } from './text-match.ts'
 import { makeTextSet } from './value-sets.ts'
 
 export function compileCondition(context: Context, syntax: Syntax): Condition {
-  return nested(context, syntax.at, () => compileNested(context, syntax))
+  return nested(context, syntax.at, () => {
+    const condition = compileNested(context, syntax)
+    const imported = splitImported(context.schema, syntax)
+    if (imported === null) return condition
+    const isDynamic = compileNested(context, imported.isDynamic)
+    const onField = compileNested(context, imported.onField)
+    return {
+      kind: 'or',
+      operands: [
+        { kind: 'and', operands: [isDynamic, condition] },
+        { kind: 'and', operands: [negate(isDynamic), onField] },
+      ],
+    }
+  })
 }
 
 function compileNested(context: Context, syntax: Syntax): Condition {

@@ -4,7 +4,7 @@ import { BadValue, expected, showValue } from '../../../milvus/json/bad-value.ts
 import { NUMBER_TEXT } from '../../../milvus/json/scalar-values.ts'
 import { DataType, type Field, isVector } from '../../../vector/schema.ts'
 import { parseJson } from '../readers/json-parser.ts'
-import { parseNumber, scanFloats } from '../readers/numbers.ts'
+import { evidentMark, parseNumber, scanFloats } from '../readers/numbers.ts'
 import type { DecimalMark } from '../readers/reader.ts'
 import { pythonToJson, withoutNumpyTypes } from './python-literals.ts'
 
@@ -105,7 +105,7 @@ export function ambiguousNumber(text: string): BadValue {
 
 function plainNumber(given: string, mark: DecimalMark, allowsGroups: boolean): string | null {
   const text = given.replace('\u2212', '-')
-  const isGrouped = allowsGroups && GROUPED[mark].test(text)
+  const isGrouped = allowsGroups ? GROUPED[mark].test(text) : evidentMark(text) === mark
   if (mark === ',' && !isGrouped && text.includes('.')) return null
   const digits = isGrouped ? text.replace(mark === '.' ? /[^\d.+-]/g : /[^\d,+-]/g, '') : text
   const plain = mark === ',' ? digits.replace(',', '.') : digits

@@ -23,7 +23,7 @@ const COORDINATE_WORD = /coord|location|position|point|geo|bbox|lat_?l|lon_?lat|
 export function chooseVectors(columns: readonly Column[], isNeeded: boolean): Map<Column, ColumnType> {
   const evident = columns.filter(isEvident)
   const hasText = columns.some(({ profile }) => profile.text.hasPhrases)
-  const possible = columns.filter((column) => isPossible(column) && !(hasText && isCoordinates(column)))
+  const possible = columns.filter((column) => isPossibleVector(column) && !(hasText && isCoordinates(column)))
   const fallback = isNeeded && evident.length === 0 ? possible.toSorted(byLikelihood) : []
   return new Map([...evident, ...fallback.slice(0, 1)].map((column) => [column, vectorTypeOf(column)]))
 }
@@ -49,7 +49,7 @@ function isEvident(column: Column): boolean {
   return canBeVector(column) && (isNamedVector(column.name) || (isEmbedding && hasFractions && share === 1))
 }
 
-function isPossible(column: Column): boolean {
+export function isPossibleVector(column: Column): boolean {
   const { isSparseVector, hasEntries, vectorShape } = column.profile
   return (
     canBeVector(column) &&

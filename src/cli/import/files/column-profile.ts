@@ -27,7 +27,13 @@ export type Sample = { readonly value: unknown; readonly place: string }
  * The values whose type family (booleans, numbers, strings, or arrays and objects) differs from that of most values in their
  * column.
  */
-export type Outliers = { readonly majority: Family; readonly count: number; readonly first: Sample }
+export type Outliers = {
+  readonly majority: Family
+  readonly count: number
+  readonly first: Sample
+  /** Whether the column starts with an outlier. */
+  readonly isLeading: boolean
+}
 
 export type VectorShape = {
   /** The most common length among lists of numbers, and the share of the values that have it. */
@@ -104,7 +110,7 @@ export class ColumnProfile {
     if (typeof text === 'string' && isTruncatedArray(text)) this.truncated ??= sample()
     else if (typeof text === 'string' && /\p{L}/u.test(text) && !isCode(text)) this.text.observe(text)
     const own = kindOf(value)
-    const isLocal = isCell && this.#observeCell(given.trim(), own, sample)
+    const isLocal = isCell && this.#observeCell(given.trim(), own, reader, sample)
     if (isCell && reader.isPointAmbiguous === true && familyOf(own) === 'numbers')
       this.#observeGrouping(given.trim(), sample)
     const family = familyOf(isLocal ? 'float' : own)
@@ -132,7 +138,12 @@ export class ColumnProfile {
     const most = families.find(([family, { count }]) => family !== 'strings' && 2 * count > this.#count)
     const other = families.find((one) => one !== most)
     if (most === undefined || other === undefined) return null
-    return { majority: most[0], count: this.#count - most[1].count, first: other[1].first }
+    return {
+      majority: most[0],
+      count: this.#count - most[1].count,
+      first: other[1].first,
+      isLeading: other === families[0],
+    }
   }
 
   /** The name of the type that can store both the majority values and the outliers. */
@@ -232,13 +243,13 @@ export class ColumnProfile {
   }
 
   /** Records a CSV cell. Returns whether it is a number that uses another decimal mark or digit grouping. */
-  #observeCell(text: string, kind: Kind, sample: () => Sample): boolean {
+  #observeCell(text: string, kind: Kind, { decimalMark }: FileReader, sample: () => Sample): boolean {
     if (kind === 'list' || kind === 'object') return false
     this.#hasPlainCell = true
     if (kind === 'string') {
       if (!isCode(text)) return isLocalNumber(text)
       this.#code ??= sample()
-    } else {
+    } else if (text.includes(decimalMark ?? '.')) {
       const width = /[.,](\d+)$/.exec(text)?.[1]?.length
       if (width !== undefined) this.#fractionWidths.add(width)
       if (paddedFraction(text)) this.#padded ??= sample()

@@ -242,3 +242,67 @@ test(`a table with its header on the first line keeps every row, or fails (seed 
   )
   assert(imports > RUNS / 3, `only ${imports} tables were imported`)
 })
+
+test('a column may be named after one of its values', async () => {
+  for (const content of [
+    'Employee,Department,Active\nfox,Sales,Active\nowl,Legal,Inactive\nelk,Sales,Active\n',
+    'Active,Full name\nActive,Red Fox\nInactive,Grey Owl\nActive,Old Elk\n',
+  ]) {
+    const { rows, warnings } = await read('a.csv', content)
+    assert.deepEqual(
+      rows.map((row) => row['Active']),
+      ['Active', 'Inactive', 'Active'],
+    )
+    assert.match(warnings.join(), /line 1 is read as the header.*--no-header/)
+  }
+})
+
+test('a first row of words above numbers is kept', async () => {
+  for (const header of ['Sample,Mass,Length,', 'Sample,Mass,Length,Note']) {
+    const content = `${header}\nblank,tbd,missing,redo\nfirst,1,2,ok\nsecond,3,4,ok\nthird,5,6,ok\n`
+    assert.deepEqual(
+      (await read('a.csv', content)).rows.map((row) => row['Mass']),
+      ['tbd', '1', '3', '5'],
+    )
+    assert.deepEqual(
+      (await read('a.csv', content, { maxBadRows: 1 })).rows.map((row) => row['Mass']),
+      [1, 3, 5],
+    )
+  }
+})
+
+test('a number with grouped digits and a fraction needs no option', async () => {
+  for (const rows of [
+    '1,"42,599.00"\n2,"1,250"',
+    '1,"42.599,00"\n2,1.250',
+    `${'0,7\n'.repeat(300)}1,"42,599.00"\n2,1250`,
+  ])
+    assert.deepEqual((await cellsOf('a.csv', `id,n\n${rows}\n`)).slice(-2), [
+      [1, 42_599],
+      [2, 1_250],
+    ])
+  await assert.rejects(read('a.csv', 'id,n\n1,"42,599.00"\n2,"42.599,00"\n'), /--decimal-mark/)
+})
+
+test('a choice that release 0.4 made differently is printed with the option for the other', async () => {
+  for (const [name, content, notice, option, types] of [
+    ['a.csv', 'id,text,ru\n1,red fox,рыжая лиса бежит домой\n', /--bm25 text/, { bm25: 'text' }, /text_bm25/],
+    [
+      'a.jsonl',
+      '{"name":"dark red","rgb":[139,0,0]}\n',
+      /--type rgb=FloatVector/,
+      { type: new Map([['rgb', 'FloatVector']]) },
+      /rgb:FloatVector/,
+    ],
+    [
+      'a.tsv',
+      'id\tscore\n1\t3.875\n2\t5\n3\t1.125\n',
+      /--decimal-mark \./,
+      { decimalMark: '.' },
+      /score:Double/,
+    ],
+  ] as const) {
+    assert.match((await read(name, content)).warnings.join(), notice)
+    assert.match((await read(name, content, option)).types, types)
+  }
+})

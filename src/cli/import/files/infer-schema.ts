@@ -7,12 +7,20 @@ import { showValue } from '../../../milvus/json/bad-value.ts'
 import { encodeSchema } from '../../../milvus/schema-codec.ts'
 import { makeDynamicField } from '../../../milvus/schema-rules.ts'
 import { metricsOf } from '../../../vector/catalog/index-types.ts'
-import { DataType, FIRST_FIELD_ID, type Field, isDenseVector, isVector } from '../../../vector/schema.ts'
+import {
+  COLUMN_HINT,
+  DataType,
+  FIRST_FIELD_ID,
+  type Field,
+  isDenseVector,
+  isUnicodeName,
+  isVector,
+} from '../../../vector/schema.ts'
 import type { ReadOptions } from '../readers/open-file.ts'
 import type { ColumnType } from '../readers/reader.ts'
 import { type Definition, invalidInput } from '../source.ts'
 import { ambiguousNumber, TRUNCATED_ARRAY } from './cells.ts'
-import { chooseVectors, isNamedVector } from './choose-vectors.ts'
+import { chooseVectors, isNamedVector, isPossibleVector } from './choose-vectors.ts'
 import { fieldNameFor, findNamed, type NamingOptions } from './column-names.ts'
 import { ARRAY_ITEMS_MAX, type ColumnProfile, VARCHAR_BYTES_MAX } from './column-profile.ts'
 import { type Column, type Profiles, profileFiles } from './profile-files.ts'
@@ -33,6 +41,8 @@ type Notify = (subject: string, message: string) => void
 /** The definition of the `icu` analyzer, whose name clusters below version 5 do not know. */
 const ICU_ANALYZER = { tokenizer: 'icu', filter: ['lowercase', 'removepunct'] }
 
+const BM25_ALTERNATIVES_MAX = 3
+
 export async function inferDefinition(
   paths: readonly string[],
   options: Options,
@@ -44,14 +54,31 @@ export async function inferDefinition(
   if (rowCount === 0 && (columns.length === 0 || firstProblem !== null))
     throw invalidInput(firstProblem ?? `${paths[0]} has no rows`)
   const given = new Map([...options.type].map(([name, text]) => [requireColumn(columns, name), text]))
+  for (const column of options.maxBadRows === 0 ? withLeadingWords(columns) : []) {
+    if (given.has(column)) continue
+    given.set(column, 'VarChar')
+    notify(
+      `field '${column.name}'`,
+      'text, because the first row has words above numbers; --max-bad-rows 1 skips that row, and --header-line makes it the header',
+    )
+  }
   const types = chooseTypes(columns, given, options)
   const named = columns.map((column) => {
     const type = types.get(column) as ColumnType
     if (!given.has(column)) checkColumn(column, type, options)
     explain(column, type, { rowCount, isGiven: given.has(column) }, notify)
-    const field = fieldOf(column.name, type)
+    const field = {
+      ...fieldOf(column.name, type),
+      ...(isUnicodeName(column.name) && { hints: { [COLUMN_HINT]: column.column } }),
+    }
     return isVector(type.type) ? { ...field, isNullable: column.profile.count < rowCount } : field
   })
+  if (options.bm25 === undefined && !named.some(({ type }) => isVector(type)))
+    for (const { name } of columns.filter((column) => !given.has(column) && isPossibleVector(column)))
+      notify(
+        `field '${name}'`,
+        `not a vector, because it looks like coordinates; --type ${name}=FloatVector makes it one`,
+      )
   const key = options.primaryKey === undefined ? undefined : requireColumn(columns, options.primaryKey).name
   const keyed = withPrimaryKey(named, key, options.autoId === true)
   const numbered = keyed.map((field, at) => ({ ...field, id: FIRST_FIELD_ID + at }))
@@ -60,6 +87,18 @@ export async function inferDefinition(
     schema: encodeSchema({ name: '', description: '', schema: { fields } }),
     indexes: fields.filter(({ type }) => isVector(type)).map((field) => indexOf(field, options.metric)),
   }
+}
+
+/** Columns of numbers whose only word is in the first row. Several of them show a row of units or notes, rather than a mistake. */
+function withLeadingWords(columns: readonly Column[]): readonly Column[] {
+  const found = columns.filter(
+    ({ profile: { outliers, mixedTypeName } }) =>
+      outliers?.isLeading === true &&
+      outliers.count === 1 &&
+      outliers.majority === 'numbers' &&
+      mixedTypeName === 'VarChar',
+  )
+  return found.length > 1 ? found : []
 }
 
 function requireColumn(columns: readonly Column[], name: string): Column {
@@ -123,6 +162,8 @@ function explain(
     print(`numbers are rounded to fit ${typeName(type)}`)
   if (isVector(type) && profile.count < rowCount)
     print(`no vector in ${rowCount - profile.count} of ${rowCount} rows`)
+  if (isVector(type) && !isGiven && isUnicodeName(name))
+    print(`a vector; --type ${name}=JSON keeps it as a list`)
   if (isVector(type) || isGiven) return
   if (profile.textReason !== null) print(profile.textReason)
   if (profile.outliers !== null)
@@ -172,8 +213,12 @@ function withBm25(
   const input = fields.find(({ name }) => name === column.name) as Field
   let name = `${input.name}_bm25`
   while (findNamed(fields, name) !== undefined) name += '_2'
+  const others = byText.slice(1, 1 + BM25_ALTERNATIVES_MAX).map((other) => `--bm25 ${other.name}`)
   if (bm25 === undefined)
-    notify(`field '${input.name}'`, 'indexed for BM25, because it has the most text; --bm25 chooses another')
+    notify(
+      `field '${input.name}'`,
+      `indexed for BM25, because it has the most text; ${others.join(' or ') || '--bm25'} chooses another`,
+    )
   const analyzerParams = chooseAnalyzer(column, options, notify)
   const output: Field = {
     ...fieldOf(name, { type: DataType.sparseFloatVector }),
@@ -197,7 +242,7 @@ function chooseAnalyzer({ name, profile }: Column, options: Options, notify: Not
   if (options.analyzer === undefined)
     notify(
       `field '${name}'`,
-      `uses the ${analyzer} analyzer, chosen by its script; --analyzer names the language`,
+      `uses the ${analyzer} analyzer, chosen by its script; --analyzer names the language${analyzer === 'standard' ? '' : ', or standard'}`,
     )
   if (analyzer === 'standard') return ''
   return analyzer.startsWith('{')

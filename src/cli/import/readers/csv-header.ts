@@ -3,13 +3,15 @@
  * with unnamed columns. Lines are therefore skipped only on strong evidence for the titles or for the header below them, or
  * on weak evidence for both. A header that resembles the rows is reported as doubtful.
  */
+import { isBlank, isDelimiterLine } from './csv-records.ts'
+
 type Cells = readonly string[]
 
 export type HeaderGuess = {
   /** The number of records before the header. */
   readonly at: number
-  /** `titles`: the lines above the header may belong to the table. `data`: the header may be a row. */
-  readonly doubt: 'titles' | 'data' | null
+  /** `titles`: the lines above the header may belong to the table. `data`: the header may be a row; `weak`: it probably is not. */
+  readonly doubt: 'titles' | 'data' | 'weak' | null
 }
 
 /** A possible header, with the non-blank records around it. */
@@ -42,15 +44,6 @@ const IDENTIFIER = /^[^\s\d]{1,8}\d+$/
 const TYPED_CELLS_MIN = 6
 const SENTENCE = /^(\S+\s+){4}|\s\S+[.!?]$|[。！？]$/
 
-export function isBlank(cells: Cells): boolean {
-  return cells.every((cell) => cell.trim() === '')
-}
-
-/** Excel's `sep=;` line. */
-export function isDelimiterLine(cells: Cells): boolean {
-  return /^sep=.?$/.test(cells.join('').trim())
-}
-
 /** Null if every record is blank. */
 export function guessHeader(untrimmed: readonly Cells[]): HeaderGuess | null {
   const records = untrimmed.map((cells) => (isDelimiterLine(cells) ? [] : cells.map((cell) => cell.trim())))
@@ -58,7 +51,7 @@ export function guessHeader(untrimmed: readonly Cells[]): HeaderGuess | null {
   if (first < 0) return null
   const accept = (at: number): HeaderGuess => ({
     at,
-    doubt: resemblesRows(records[at] as Cells, rowsBelow(records, at)) ? 'data' : null,
+    doubt: rowDoubt(records[at] as Cells, rowsBelow(records, at)),
   })
   const width = tableWidth(records)
   const wide = records.findIndex((cells) => cells.length >= width && 2 * nameCount(cells) > width)
@@ -119,6 +112,9 @@ function evidenceAt(records: readonly Cells[], at: number, untrimmed: readonly C
   if (isNamed && nameCount(top) === 1) return STRONG
   if (!mayBeHeader(split)) return NONE
   if (isNamed && !isTopNamed) return STRONG
+  // A line that names most of the columns is the header.
+  if (top.length >= header.length && 2 * nameCount(top) > top.length && !isSetOff && !isRemark(top))
+    return NONE
   const [forTitles, forHeader] = [titleEvidence(split), headerEvidence(split)]
   // One column of prose may contain the delimiter in every row.
   if (isSplitProse(untrimmed[at] as Cells) && !namesValues(header, rows) && forTitles < STRONG) return NONE
@@ -145,7 +141,7 @@ function hasHeaderNames(header: Cells, rows: readonly Cells[]): boolean {
 
 function mayBeHeader({ titles: [top = []], header, rows, isSetOff }: Split): boolean {
   const names = header.filter(Boolean)
-  if (new Set(names).size < names.length || resemblesRows(header, rows)) return false
+  if (new Set(names).size < names.length || rowDoubt(header, rows) !== null) return false
   if (header.some((name, at) => isCategory(name, columnOf(rows, at)))) return false
   // Columns that a header leaves unnamed hold occasional notes, whereas the table below a title is filled.
   const mayBeSparse =
@@ -280,15 +276,17 @@ function isData(cell: string, column: Cells): boolean {
   return /\d/.test(cell) && isMost(column, (other) => shapeOf(other) === shapeOf(cell))
 }
 
-function resemblesRows(header: Cells, rows: readonly Cells[]): boolean {
+function rowDoubt(header: Cells, rows: readonly Cells[]): HeaderGuess['doubt'] {
   // pandas numbers unnamed columns from 0.
   const isNumbered = header.length > 1 && header.filter(Boolean).every((name, at) => name === String(at))
   const isNamed = hasCommonName(header) && !isData(header[0] as string, columnOf(rows, 0))
-  if (isNumbered || isNamed || contrastsWithRows(header, rows)) return false
-  const mayBeProse = !namesProse(header, rows)
-  return header.some((cell, at) => {
-    const column = columnOf(rows, at)
-    const isProse = mayBeProse && SENTENCE.test(cell) && isMost(column, (other) => SENTENCE.test(other))
-    return isData(cell, column) || isProse || isCategory(cell, column)
-  })
+  if (isNumbered || isNamed || contrastsWithRows(header, rows)) return null
+  const count = (test: (cell: string, column: Cells) => boolean): number =>
+    header.filter((cell, at) => test(cell, columnOf(rows, at))).length
+  const alike = (form: RegExp): number =>
+    count((cell, column) => form.test(cell) && isMost(column, (other) => form.test(other)))
+  if (count(isData) > 0 || (!namesProse(header, rows) && alike(SENTENCE) > 0)) return 'data'
+  if (count(isCategory) === 0) return null
+  // A column may be named after one of its values, as `Active` is.
+  return 2 * (count(isCategory) + alike(/^\p{Ll}+ |( \S+){2}/u)) > header.length ? 'data' : 'weak'
 }

@@ -115,3 +115,12 @@ function findQuotedEmpty(record: Buffer, options: Options): number[] {
   })
   return positions
 }
+
+export function isBlank(cells: readonly string[]): boolean {
+  return cells.every((cell) => cell.trim() === '')
+}
+
+/** Excel's `sep=;` line. */
+export function isDelimiterLine(cells: readonly string[]): boolean {
+  return /^sep=.?$/.test(cells.join('').trim())
+}

@@ -4,17 +4,19 @@
  * Failure model: if a guess about the layout could drop or merge rows, the reader fails and names the option that decides.
  */
 import { invalidInput } from '../source.ts'
-import { guessHeader, type HeaderGuess, isBlank, isDelimiterLine } from './csv-header.ts'
+import { guessHeader, type HeaderGuess } from './csv-header.ts'
 import {
   type CsvRecord,
   countLines,
   type Dialect,
+  isBlank,
+  isDelimiterLine,
   mergesRows,
   parseRecords,
   parseSample,
   QUOTES_HINT,
 } from './csv-records.ts'
-import { mayBeGrouped } from './numbers.ts'
+import { evidentMark, mayBeGrouped } from './numbers.ts'
 import {
   type DecimalMark,
   EMPTY_TEXT,
@@ -35,17 +37,17 @@ type Layout = {
   readonly headerAt: number
   readonly header: readonly string[]
   readonly records: readonly string[][]
+  readonly doubt: HeaderGuess['doubt']
 }
 
-type Candidate = Layout &
-  Pick<HeaderGuess, 'doubt'> & {
-    /** The line of the header. */
-    readonly line: number
-    /** The first line that is not blank. */
-    readonly topLine: number
-    /** The share of the records that are as long as the header. */
-    readonly fit: number
-  }
+type Candidate = Layout & {
+  /** The line of the header. */
+  readonly line: number
+  /** The first line that is not blank. */
+  readonly topLine: number
+  /** The share of the records that are as long as the header. */
+  readonly fit: number
+}
 
 export async function openCsv(path: string, options: TextOptions): Promise<FileReader> {
   let sample = ''
@@ -75,7 +77,7 @@ export async function openCsv(path: string, options: TextOptions): Promise<FileR
 
 function exportLayout(sample: string): Layout {
   const parsing = { delimiter: ',' }
-  return { parsing, headerAt: 0, header: readSample(sample, parsing)[0] ?? [], records: [] }
+  return { parsing, headerAt: 0, header: readSample(sample, parsing)[0] ?? [], records: [], doubt: null }
 }
 
 function readSample(sample: string, parsing: Dialect, titleLines = 0): string[][] {
@@ -108,12 +110,13 @@ function findLayout(path: string, sample: string, options: TextOptions): Layout 
       `${path} has no header row`,
       'The first row of the table, or the one at --header-line, must name the columns.',
     )
-  if (layout === best && best.doubt === null && second !== undefined && compare(best, second) === 0) {
+  const isAccepted = layout.doubt === null || layout.doubt === 'weak'
+  if (layout === best && isAccepted && second !== undefined && compare(best, second) === 0) {
     const [one, other] = [best, second].map(({ parsing }) => JSON.stringify(parsing.delimiter))
     throw invalidInput(`${path}: the delimiter could be ${one} or ${other}`, 'Choose one with --delimiter.')
   }
   const { doubt, line, topLine } = layout
-  if (doubt === null) return layout
+  if (isAccepted) return layout
   if (doubt === 'titles')
     throw invalidInput(
       `${path}, line ${line}: this could be a header below titles, or a row`,
@@ -153,13 +156,14 @@ function tryLayout(sample: string, delimiter: string, options: TextOptions): Can
 }
 
 /**
- * The decimal mark is a comma only if the file is not comma-separated, and contains a number such as 1,5 but none such as
- * 1.5.
+ * A number with both marks, such as 42,599.00, has one reading. So has 1,5 unless commas delimit the file. Null if the file has
+ * no such number, or has numbers in both formats.
  */
 function detectDecimalMark(layout: Layout): DecimalMark | null {
-  return layout.parsing.delimiter !== ',' && hasFraction(layout, ',') && !hasFraction(layout, '.')
-    ? ','
-    : null
+  const marks = new Set(layout.records.flat().map((cell) => evidentMark(cell.trim())))
+  const hasComma = marks.has(',') || (layout.parsing.delimiter !== ',' && hasFraction(layout, ','))
+  if (hasComma) return marks.has('.') || hasFraction(layout, '.') ? null : ','
+  return marks.has('.') ? '.' : null
 }
 
 function hasFraction({ records }: Layout, mark: DecimalMark): boolean {
@@ -170,7 +174,7 @@ function hasFraction({ records }: Layout, mark: DecimalMark): boolean {
 async function* readBlocks(
   path: string,
   options: TextOptions,
-  { parsing, headerAt, header, hasEmptyText }: Layout & { readonly hasEmptyText: boolean },
+  { parsing, headerAt, header, doubt, hasEmptyText }: Layout & { readonly hasEmptyText: boolean },
   skip: number,
 ): AsyncGenerator<RowBlock> {
   const { isExport = false, quotes } = options
@@ -211,6 +215,8 @@ async function* readBlocks(
           `${path}, line ${record.line}: a quote joins this line and the following ones into one row`,
           `${QUOTES_HINT} If the lines are one row, pass --quotes.`,
         )
+      if (position === headerAt && doubt === 'weak')
+        notices.push(`line ${record.line} is read as the header; if it is a row, pass --no-header`)
       if (
         position === headerAt ||
         (!isExport && isBlank(cells)) ||

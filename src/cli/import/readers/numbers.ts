@@ -61,6 +61,12 @@ export function mayBeGrouped(text: string): boolean {
   return /^[+-]?[1-9]\d{0,2}[.,]\d{3}$/.test(text)
 }
 
+/** The decimal mark of a number that has both grouped digits and a fraction; null for any other text. */
+export function evidentMark(text: string): '.' | ',' | null {
+  if (/^[+-]?[1-9]\d{0,2}([,'\u00a0\u202f]\d{3})+\.\d+$/.test(text)) return '.'
+  return /^[+-]?[1-9]\d{0,2}([.'\u00a0\u202f]\d{3})+,\d+$/.test(text) ? ',' : null
+}
+
 function significantDigits(text: string): string {
   const digits = text.replace(/e.*|\D/gi, '')
   let end = digits.length
