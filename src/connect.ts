@@ -42,6 +42,7 @@ export type {
 } from './api/api.ts'
 export type { AtomicOperation, CommitResult, Revision } from './api/atomic-types.ts'
 export { HoldfastError } from './api/holdfast-error.ts'
+export { json, optionalJson } from './api/json-fields.ts'
 export type {
   Job,
   JobInfo,
@@ -60,6 +61,7 @@ export type {
   FieldType,
   Indexes,
   Json,
+  JsonField,
   NewRowOf,
   OrderBy,
   RowOf,
@@ -69,6 +71,7 @@ export type {
   WithTextDates,
 } from './api/schema-types.ts'
 export type { Explanation } from './api/value-types.ts'
+export type { FieldCondition, GroupCount, Matching, Where } from './api/where-types.ts'
 export type {
   GarbageReport,
   RestoreInfo,

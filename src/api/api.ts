@@ -1,5 +1,6 @@
 /** The public types of the library. They import no other package's types, so that applications need no other type definitions. */
 /// <reference lib="esnext.disposable" preserve="true" />
+
 import type {
   GarbageReport,
   RestoreInfo,
@@ -13,7 +14,6 @@ import type { IfDates, Indexes, OrderBy, Selection, TypedCollection, TypedOption
 import type {
   Argument,
   CollectionOptions,
-  Filter,
   Hit,
   HybridSearchOptions,
   Id,
@@ -23,6 +23,7 @@ import type {
   SearchOptions,
   SearchQuery,
 } from './value-types.ts'
+import type { GroupCount, Matching } from './where-types.ts'
 
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type {
@@ -334,7 +335,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<Id>, changes: Partial<R>): Promise<number>
+  update(rows: Selection<Id, Row>, changes: Partial<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -351,7 +352,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter or a
    * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
    */
-  query(options: QueryOptions & { readonly orderBy?: OrderBy }): Promise<R[]>
+  query(options: QueryOptions & Matching & { readonly orderBy?: OrderBy }): Promise<R[]>
   /**
    * Iterates over any number of rows in key order. It sees concurrent writes to keys that it has not reached yet.
    *
@@ -359,7 +360,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * for await (const row of books.scan({ fields: ['text'] })) console.log(row)
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
    */
-  scan(options?: Filter & Pick<QueryOptions, 'fields' | 'signal'>): AsyncIterable<R>
+  scan(options?: Matching & Pick<QueryOptions, 'fields' | 'signal'>): AsyncIterable<R>
   /**
    * The number of matching rows.
    *
@@ -367,7 +368,19 @@ export interface Collection<R extends object = Row> extends Indexes {
    * const total = await books.count({ filter: 'year > 2010' })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
    */
-  count(options?: Filter & ReadOptions): Promise<number>
+  count(options?: Matching & ReadOptions): Promise<number>
+  /**
+   * Counts the matching rows for each value of a field or JSON path, largest count first. A row counts once for each distinct
+   * item of an array.
+   *
+   * @example
+   * const groups = await books.countBy('year', { limit: 10 })
+   * @throws The errors of `count`; `parameterInvalid` above 100,000 distinct values.
+   */
+  countBy(
+    field: string,
+    options?: Matching & ReadOptions & { readonly limit?: number },
+  ): Promise<GroupCount[]>
   /**
    * The nearest rows, best first. The default limit is 10.
    *
@@ -377,7 +390,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter, a query
    * that fits no field or a `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
    */
-  search(query: SearchQuery, options?: SearchOptions): Promise<Hit<R>[]>
+  search(query: SearchQuery, options?: SearchOptions & Matching): Promise<Hit<R>[]>
   /**
    * Runs several searches and fuses their hits into one list.
    *
@@ -385,7 +398,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * const hits = await books.hybridSearch([[1, 0.2], 'electing leaders'], { weights: [0.7, 0.3] })
    * @throws The errors of `search`.
    */
-  hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions): Promise<Hit<R>[]>
+  hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
   /**
    * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the
    * collection is not in memory (released, loading or too large), and then resolves with null.
@@ -396,7 +409,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<Id>): Promise<number | null>
+  delete(rows: Selection<Id, Row>): Promise<number | null>
   /**
    * Loads a collection that a Milvus client released or never loaded.
    *

@@ -1,7 +1,7 @@
 /** The types of `db.atomic()`. Part of the public API: see docs/guide/atomic.md. */
 
 import type { Job, JobOptions } from './queue-types.ts'
-import type { Selection } from './schema-types.ts'
+import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
@@ -55,7 +55,10 @@ export interface AtomicOperation {
    * @example
    * await db.atomic().deleteRows(books, [7]).delete('{app}:book:7').commit()
    */
-  deleteRows(collection: string | { readonly name: string }, rows: Selection<Id>): this
+  deleteRows<C extends string | { readonly name: string }>(
+    collection: C,
+    rows: Selection<Id, RowOfHandle<C>>,
+  ): this
   /**
    * Adds a job; its reply is the job's ID. Pass a queue handle instead of a name to have the data type-checked.
    *

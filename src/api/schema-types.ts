@@ -1,4 +1,5 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
+
 import type {
   CollectionOptions,
   Explanation,
@@ -6,10 +7,12 @@ import type {
   Hit,
   HybridSearchOptions,
   ReadOptions,
+  Row,
   SearchOptions,
   SearchQuery,
   Vector,
 } from './value-types.ts'
+import type { GroupCount, Matching, TargetOf, Targets, Where } from './where-types.ts'
 
 /**
  * Integers beyond 2^53 stay exact and are returned as bigints; smaller ones are returned as numbers. A Date is stored and
@@ -53,6 +56,9 @@ type JsonInput =
  */
 export type FieldType = keyof Values | `${keyof Values}?`
 
+/** A JSON field whose values have the type `T`. At run time it is `'json'` or `'json?'`; only the compiler checks `T`. */
+export type JsonField<T, Type extends 'json' | 'json?' = 'json'> = Type & { readonly '~value': T }
+
 export type TypedOptions = CollectionOptions & {
   /** The fields besides `id`, `vector` and `text`. Rows can have no others. */
   readonly schema: Readonly<Record<string, FieldType>>
@@ -60,15 +66,19 @@ export type TypedOptions = CollectionOptions & {
 
 type Flatten<T> = { [Name in keyof T]: T[Name] } & {}
 
-type ValueOf<Type> = Type extends `${infer Base extends keyof Values}?`
-  ? Values[Base] | null
-  : Values[Type & keyof Values]
+type ValueOf<Type> = Type extends { readonly '~value': infer T }
+  ? WithTextDates<T> | (Type extends 'json?' ? null : never)
+  : Type extends `${infer Base extends keyof Values}?`
+    ? Values[Base] | null
+    : Values[Type & keyof Values]
 
-type InputOf<Type> = Type extends 'json'
-  ? NonNullable<JsonInput>
-  : Type extends 'json?'
-    ? JsonInput
-    : Readonly<ValueOf<Type>> | ValueOf<Type>
+type InputOf<Type> = Type extends { readonly '~value': infer T }
+  ? T | ValueOf<Type>
+  : Type extends 'json'
+    ? NonNullable<JsonInput>
+    : Type extends 'json?'
+      ? JsonInput
+      : Readonly<ValueOf<Type>> | ValueOf<Type>
 
 type OptionalNames<Schema> = {
   [Name in keyof Schema]: Schema[Name] extends `${string}?` ? Name : never
@@ -110,7 +120,7 @@ export type ExplainOptions<Name extends string = string> = SearchOptions & {
 }
 
 /** The scalar indexes of a collection. An index is named by its field or JSON path, written as in a filter. */
-export interface Indexes<Name extends string = string> {
+export interface Indexes<Name extends string = string, R = Row> {
   /**
    * Indexes a field, or a list of up to 8 fields as a compound index. Has no effect if the index exists.
    * The primary key needs no index.
@@ -136,11 +146,17 @@ export interface Indexes<Name extends string = string> {
    * const { access, unindexed } = await books.explain({ filter: 'year == 2014' })
    * @throws The errors of `query` or `search`.
    */
-  explain(options: ExplainOptions<Name>): Promise<Explanation>
+  explain(options: ExplainOptions<Name> & Matching<R>): Promise<Explanation>
 }
 
-/** Selects rows by primary key or by filter. */
-export type Selection<Key> = readonly Key[] | (Filter & { readonly filter: string })
+/** Selects rows by primary key, or by `where` and `filter`. `where` needs the row type `R`. */
+export type Selection<Key, R = never> =
+  | readonly Key[]
+  | (Filter & { readonly filter: string; readonly where?: never })
+  | ([R] extends [never] ? never : Filter & { readonly where: Where<R> })
+
+/** The rows that a collection's handle reads. A collection's name has untyped rows. */
+export type RowOfHandle<C> = C extends { scan(): AsyncIterable<infer R> } ? R : Row
 
 type FieldOf<O extends TypedOptions> = keyof RowOf<O> & string
 type Selected<O extends TypedOptions, Name> = Flatten<Pick<RowOf<O>, (Name | 'id') & keyof RowOf<O>>>
@@ -155,7 +171,7 @@ type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
  * A {@link Collection} whose rows, keys and field names the compiler checks against the options `O`. `fields` narrows the
  * type of a result. A read also rejects with `schemaMismatch` if a stored value does not fit its field.
  */
-export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf<O>> {
+export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf<O>, RowOf<O>> {
   readonly name: string
   /**
    * Writes rows, replacing any with the same key, and resolves with their keys.
@@ -183,7 +199,7 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<IdOf<O>>, changes: Flatten<Partial<Content<O>>>): Promise<number>
+  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Flatten<Partial<Content<O>>>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -199,12 +215,12 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit.
    *
    * @example
-   * const rows = await notes.query({ filter: 'views >= {min}', values: { min: 20 }, orderBy: { views: 'desc' }, limit: 10 })
+   * const rows = await notes.query({ where: { views: { gte: 20 } }, orderBy: { views: 'desc' }, limit: 10 })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter or a
    * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
    */
   query<Name extends FieldOf<O> = FieldOf<O>>(
-    options: Filter &
+    options: Matching<RowOf<O>> &
       Fields<Name> & {
         readonly limit?: number
         readonly offset?: number
@@ -219,28 +235,40 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
    */
   scan<Name extends FieldOf<O> = FieldOf<O>>(
-    options?: Filter & Fields<Name>,
+    options?: Matching<RowOf<O>> & Fields<Name>,
   ): AsyncIterable<Rows<O, Name>[number]>
   /**
    * The number of matching rows.
    *
    * @example
-   * const total = await notes.count({ filter: 'views > 20' })
+   * const total = await notes.count({ where: { views: { gt: 20 } } })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
    */
-  count(options?: Filter & ReadOptions): Promise<number>
+  count(options?: Matching<RowOf<O>> & ReadOptions): Promise<number>
+  /**
+   * Counts the matching rows for each value of a field or JSON path, largest count first. A row counts once for each distinct
+   * item of an array.
+   *
+   * @example
+   * const groups = await notes.countBy('tags', { where: { views: { gt: 20 } }, limit: 10 })
+   * @throws The errors of `count`; `parameterInvalid` above 100,000 distinct values.
+   */
+  countBy<Name extends keyof Targets<RowOf<O>>>(
+    field: Name,
+    options?: Matching<RowOf<O>> & ReadOptions & { readonly limit?: number },
+  ): Promise<GroupCount<TargetOf<RowOf<O>, Name>>[]>
   /**
    * The nearest rows, best first. The default limit is 10.
    *
    * @example
-   * const similar = await notes.search([1, 0.2], { filter: 'views > 20', limit: 5 })
+   * const similar = await notes.search([1, 0.2], { where: { views: { gt: 20 } }, limit: 5 })
    * const matching = await notes.search('electing leaders')
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter, a query
    * that fits no field or a `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
    */
   search<Name extends FieldOf<O> = FieldOf<O>>(
     query: SearchQuery,
-    options?: Omit<SearchOptions, 'fields'> & Fields<Name>,
+    options?: Omit<SearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
   ): Promise<Hits<O, Name>>
   /**
    * Runs several searches and fuses their hits into one list.
@@ -251,18 +279,18 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    */
   hybridSearch<Name extends FieldOf<O> = FieldOf<O>>(
     queries: readonly SearchQuery[],
-    options?: Omit<HybridSearchOptions, 'fields'> & Fields<Name>,
+    options?: Omit<HybridSearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
   ): Promise<Hits<O, Name>>
   /**
    * Deletes rows and counts them, as {@link Collection.delete} does.
    *
    * @example
    * const isDeleted = (await notes.delete([7])) === 1
-   * await notes.delete({ filter: 'views < 20' })
+   * await notes.delete({ where: { views: { lt: 20 } } })
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<IdOf<O>>): Promise<number | null>
+  delete(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that a Milvus client released or never loaded.
    *

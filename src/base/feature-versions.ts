@@ -80,4 +80,6 @@ export const FEATURE_VERSIONS = {
   compoundIndexes: 6,
   /** Analyzer revision 3. */
   correctedAnalyzers: 6,
+  /** Shard reads with grouped counts, and the negated and case-insensitive conditions of `where`. */
+  typedFilters: 6,
 } as const

@@ -6,7 +6,7 @@ import { parseSchema, type SchemaField } from '../api/field-types.ts'
 import { type FlatHits, toHits } from '../api/flat-hits.ts'
 import type { Page } from '../api/operations/row-pages.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
-import { createRowDecoder } from './row-decoder.ts'
+import { createRowDecoder, decodeGroups } from './row-decoder.ts'
 import { plainRows, requiredNames, toPlainData, trim } from './row-inputs.ts'
 import { trace, traced } from './tracing.ts'
 import type { Transport } from './transport.ts'
@@ -86,6 +86,12 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
       } while (cursor !== null)
     },
     count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
+    countBy: async (field, options = {}) =>
+      decodeGroups(
+        name,
+        fields.find((each) => each.name === field),
+        await abortable(thread, options).call('countBy', name, field, sent(options)),
+      ),
     search: async (vector, options = {}) =>
       hits(abortable(thread, options).call('search', name, trim(vector), sent(options)), options),
     async hybridSearch(queries, options = {}) {

@@ -1,7 +1,9 @@
 /** Converts the rows of a typed collection to the types that its schema declares. */
+
 import type { Row } from '../api/api.ts'
 import type { SchemaField } from '../api/field-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
+import type { GroupCount } from '../api/where-types.ts'
 
 /** Converts a row in place. `selected` is the `fields` option of the read. */
 export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => Row
@@ -17,19 +19,33 @@ export function createRowDecoder(collection: string, fields: readonly SchemaFiel
       if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
       const stored = Object.hasOwn(row, name) ? row[name] : null
       const value = stored === null ? (field.isOptional ? null : undefined) : field.decode(stored)
-      if (value === undefined) throw mismatch(collection, field, row, stored)
+      if (value === undefined) throw mismatch(collection, field, `row ${String(row['id'])}`, stored)
       row[name] = value
     }
     return row
   }
 }
 
-function mismatch(collection: string, field: SchemaField, row: Row, stored: unknown): HoldfastError {
+/** `field` is undefined if the handle's schema does not declare it. */
+export function decodeGroups(
+  collection: string,
+  field: SchemaField | undefined,
+  groups: GroupCount[],
+): GroupCount[] {
+  if (field === undefined || field.elementType !== null) return groups
+  return groups.map(({ value: stored, count }) => {
+    const value = stored === null ? null : field.decode(stored)
+    if (value === undefined) throw mismatch(collection, field, 'a row', stored)
+    return { value, count }
+  })
+}
+
+function mismatch(collection: string, field: SchemaField, row: string, stored: unknown): HoldfastError {
   const found =
     stored === null ? 'no value' : `a value of type ${Array.isArray(stored) ? 'array' : typeof stored}`
   return new HoldfastError({
     code: 'schemaMismatch',
-    message: `row ${String(row['id'])} of '${collection}' has ${found} in field '${field.name}', which is declared as '${field.declared}'`,
+    message: `${row} of '${collection}' has ${found} in field '${field.name}', which is declared as '${field.declared}'`,
     hint: 'Correct the schema, or correct the row through a handle without a schema.',
   })
 }

@@ -4,7 +4,7 @@
  * Failure model: a value of a type that filters cannot compare is a `MilvusError` that names it.
  */
 import { Buffer } from 'node:buffer'
-import { narrow } from './json/exact-json.ts'
+import { narrow, parseExactJson } from './json/exact-json.ts'
 import type { TemplateArrayMessage, TemplateValueMessage } from './messages.ts'
 import { unpackBooleans, unpackDoubles, unpackLongs } from './packed.ts'
 import { checkValueName, type Filter, type FilterValue } from './read-plans.ts'
@@ -43,7 +43,7 @@ function decodeArray(name: string, message: TemplateArrayMessage): FilterValue {
 
 function parseJson(name: string, text: string): FilterValue {
   try {
-    return JSON.parse(text) as FilterValue
+    return parseExactJson(text) as FilterValue
   } catch {
     throw new MilvusError('parameterInvalid', `the filter's value '${name}' has an item that is not JSON`)
   }

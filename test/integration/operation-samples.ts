@@ -37,6 +37,7 @@ export function sampleCalls(
     query: [collection, { filter: 'id >= {id}', values: { id: 0 }, limit: 1, orderBy: { id: 'asc' } }],
     scan: [collection, {}, null],
     count: [collection, {}],
+    countBy: [collection, 'id', {}],
     search: [collection, [1, 2], { limit: 1, ef: 10 }],
     hybridSearch: [collection, [[1, 2]], { weights: [1] }],
     createIndex: [collection, 'note'],

@@ -1,4 +1,5 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
+
 import { isDate } from 'node:util/types'
 import { showValue } from '../../milvus/json/bad-value.ts'
 import { narrow } from '../../milvus/json/exact-json.ts'
@@ -13,12 +14,30 @@ import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'
 import type { Filter, Id, QueryOptions } from '../value-types.ts'
+import type { Matching } from '../where-types.ts'
+import { refuseMistakes } from './filter-mistakes.ts'
+import { lowerWhere } from './lower-where.ts'
 import { isInt64, withoutDate } from './row-encoding.ts'
 
-export const FILTER_OPTIONS = ['filter', 'values']
+export const FILTER_OPTIONS = ['where', 'filter', 'values']
 export const QUERY_OPTIONS: readonly string[] = [...FILTER_OPTIONS, 'limit', 'offset', 'fields']
 
-export function filterOf({ filter = '', values = {} }: Filter): BoundFilter {
+/** The conjunction of `where` and `filter`. Every library call that selects rows gets its filter here. */
+export function filterOf(schema: Schema, options: Matching): BoundFilter {
+  const written = bindValues(options)
+  const hasWhere = Object.hasOwn(options, 'where')
+  if (written.expression !== '') refuseMistakes(schema, written, hasWhere)
+  if (!hasWhere) return written
+  const lowered = lowerWhere(schema, options.where)
+  if (lowered.expression === '') return written
+  if (written.expression === '') return lowered
+  return {
+    expression: `(${written.expression}) and ${lowered.expression}`,
+    values: new Map([...written.values, ...lowered.values]),
+  }
+}
+
+function bindValues({ filter = '', values = {} }: Filter): BoundFilter {
   if (typeof filter !== 'string')
     throw invalidArgument('filter must be a string, for example "year >= {since}"')
   if (!isPlainObject(values)) throw invalidArgument('values must be an object')
@@ -33,13 +52,13 @@ export function filterOf({ filter = '', values = {} }: Filter): BoundFilter {
 /** A Date becomes its ISO 8601 string, which filters compare with a Timestamptz and with a Date stored in JSON. */
 function filterValue(given: unknown, what: string): FilterValue {
   const value = withoutDate(given, what)
-  if (isInt64(value)) return narrow(BigInt(value))
+  if (typeof value === 'bigint' || isInt64(value)) return narrow(BigInt(value))
   if (typeof value === 'string') return value.toWellFormed()
   if (typeof value === 'number' || typeof value === 'boolean') return value
   if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
   return Array.from(value, (item: unknown, at) => {
     if (typeof item === 'string') return item
-    return isInt64(item)
+    return typeof item === 'bigint' || isInt64(item)
       ? narrow(BigInt(item))
       : (JSON.parse(toJsonText(item, `item ${at} of ${what}`)) as FilterValue)
   })
@@ -60,10 +79,15 @@ export function byIds(schema: Schema, ids: readonly Id[]): Filter {
 }
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */
-export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | Filter): BoundFilter {
-  if (Array.isArray(rows)) return filterOf(byIds(schema, rows))
+export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | Matching): BoundFilter {
+  if (Array.isArray(rows)) return bindValues(byIds(schema, rows))
   checkOptions(what, rows, FILTER_OPTIONS)
-  return filterOf(rows as Filter)
+  const filter = filterOf(schema, rows as Matching)
+  if (filter.expression === '' && Object.hasOwn(rows, 'where'))
+    throw invalidArgument(
+      `${what} needs a condition in where; to select every row, pass { id: { ne: null } }`,
+    )
+  return filter
 }
 
 /** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */

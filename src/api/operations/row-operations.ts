@@ -16,7 +16,9 @@ import { primaryKeyOf } from '../../vector/schema.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { OrderBy } from '../schema-types.ts'
+import type { GroupCount } from '../where-types.ts'
 import type { CollectionCaller } from './collection-caller.ts'
+import { countBy, type GroupOptions } from './grouped-counts.ts'
 import {
   byIds,
   countOption,
@@ -50,6 +52,7 @@ export type RowOperations = {
   query(name: string, options: OrderedQuery): Promise<Row[]>
   scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
   count(name: string, options: Filter): Promise<number>
+  countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
   delete(name: string, rows: readonly Id[] | Filter): Promise<number | null>
 }
 
@@ -86,6 +89,15 @@ export function rowOperations(caller: CollectionCaller): RowOperations {
       checkOptions('count()', options, FILTER_OPTIONS)
       const [row] = await query(name, { fields: ['count(*)'], ...options })
       return row?.['count(*)'] as number
+    },
+    countBy(name, field, options) {
+      checkOptions('countBy()', options, [...FILTER_OPTIONS, 'limit'])
+      return caller.read(
+        'Query',
+        name,
+        (call, collection) => countBy(call, collection, field, options),
+        options,
+      )
     },
     write: (name, method, rows, required) => write(caller, name, method, rows, required),
     update: (name, rows, changes, required) => update(caller, name, rows, changes, required),
@@ -157,7 +169,7 @@ export function planQuery(collection: Collection, options: OrderedQuery): QueryR
       output: resolveQueryOutput(schema, fields, { zone, parts: [] }),
       orderBy: parseOrderBy(schema, order, 'orderBy'),
     })
-  const filter = withTimeZone(filterOf(options), zone)
+  const filter = withTimeZone(filterOf(schema, options), zone)
   // As in Milvus, -1 means no limit.
   const limit = numberOption('limit', options.limit) === -1 ? null : countOption('limit', options.limit, 1)
   if (limit === null && filter.expression === '' && output !== null)

@@ -182,7 +182,7 @@ function planResult({ schema, properties }: Collection, options: QueryOptions): 
 }
 
 function inputsOf(
-  { properties }: Collection,
+  { schema, properties }: Collection,
   field: Field,
   query: unknown,
   options: SearchOptions,
@@ -194,7 +194,7 @@ function inputsOf(
     : { kind: 'texts', length: 1, validity: null, offsets: Int32Array.of(0, values.length), values }
   return {
     queries: { kind: 'vectors', column },
-    filter: withTimeZone(filterOf(options), timeZoneOf(properties)),
+    filter: withTimeZone(filterOf(schema, options), timeZoneOf(properties)),
   }
 }
 

@@ -127,6 +127,7 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   scan: rows('read', 'Query'),
   update: rows('once', 'UpdateRows'),
   count: rows('read', 'Query'),
+  countBy: rows('read', 'Query'),
   delete: rows('once', 'Delete'),
 
   search: searches('Search'),

@@ -2,12 +2,14 @@
  * Compiles `a < 5`, `a < b` and `a in [..]` to the comparison that suits the columns' types. Incomparable
  * types throw a `FilterError` that names both.
  */
+
 import { Buffer } from 'node:buffer'
 import type { ScalarValue } from '../schema.ts'
-import { INT64_MAX, INT64_MIN } from './arithmetic.ts'
+import { fitsInt64, INT64_MAX, INT64_MIN, toSafe } from './arithmetic.ts'
 import type { Operand } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
 import { describeValue, foldComparison } from './fold-constants.ts'
+import { toUnique } from './json-members.ts'
 import type { Condition, Form, Source } from './plan.ts'
 import type { ComparisonOperator, List } from './syntax.ts'
 import { makeTextSet, makeWideSet } from './value-sets.ts'
@@ -67,7 +69,7 @@ function compareWithConstant(
   if (typeof value === 'boolean') return compareBoolean(operator, at, operand.source, value)
   if (operand.kind === 'number' && operand.isLong) return compareLong(operator, operand.source, value)
   const isSingle = operand.kind === 'number' && operand.isSingle
-  return compareDouble(operator, operand.source, isSingle ? Math.fround(Number(value)) : Number(value))
+  return compareDouble(operator, operand.source, isSingle ? Math.fround(Number(value)) : value)
 }
 
 export function kindOfValue(value: ScalarValue): 'text' | 'boolean' | 'number' {
@@ -88,9 +90,24 @@ function compareJson(
   const source: Source = { kind: 'json', field, path, type: kindOfValue(value) }
   if (typeof value === 'string') return compareText(operator, source, value)
   if (typeof value === 'boolean') return compareBoolean(operator, at, source, value)
-  // Doubles compare exactly with a safe integer, but not with a larger one.
-  if (typeof value === 'bigint') return compareLong(operator, source, value)
-  return compareDouble(operator, source, value)
+  if (!isLarge(value)) return compareDouble(operator, source, value)
+  const exact: Condition = { kind: 'exactJson', field, path, operator, values: new Set([toUnique(value)]) }
+  if (operator === '!=') return exact
+  // Rounding preserves order, so the inclusive comparison of doubles passes every match. An index can serve it.
+  const inclusive = operator === '<' ? '<=' : operator === '>' ? '>=' : operator
+  return { kind: 'and', operands: [compareDouble(inclusive, source, Number(value)), exact] }
+}
+
+/** Whether several integers round to the same double as the value. */
+function isLarge(value: ScalarValue): boolean {
+  return Math.abs(Number(value)) > Number.MAX_SAFE_INTEGER
+}
+
+/** The constant as a Float or Double column would hold it. NaN, which equals nothing, for an integer that no double equals. */
+export function asDouble(value: ScalarValue, isSingle: boolean): number {
+  const double = Number(value)
+  if (isSingle) return Math.fround(double)
+  return typeof value === 'bigint' && toUnique(double) !== toSafe(value) ? Number.NaN : double
 }
 
 function compareText(operator: ComparisonOperator, source: Source, text: string): Condition {
@@ -105,9 +122,17 @@ function compareBoolean(operator: ComparisonOperator, at: number, source: Source
 }
 
 /** Compiles a comparison to an inclusive range test, so that one loop serves all six operators. */
-export function compareDouble(operator: ComparisonOperator, source: Source, value: number): Condition {
-  const low = operator === '>' ? neighbour(value, 1) : operator.startsWith('<') ? -Infinity : value
-  const high = operator === '<' ? neighbour(value, -1) : operator.startsWith('>') ? Infinity : value
+export function compareDouble(
+  operator: ComparisonOperator,
+  source: Source,
+  value: number | bigint,
+): Condition {
+  const nearest = Number(value)
+  // The two differ for an integer that no double equals.
+  const below = nearest > value ? neighbour(nearest, -1) : nearest
+  const above = nearest < value ? neighbour(nearest, 1) : nearest
+  const low = operator === '>' ? neighbour(below, 1) : operator.startsWith('<') ? -Infinity : above
+  const high = operator === '<' ? neighbour(above, -1) : operator.startsWith('>') ? Infinity : below
   return { kind: 'doubleRange', source, low, high, isInside: operator !== '!=' }
 }
 
@@ -151,10 +176,18 @@ function compareSources(
   if (left.kind === 'boolean' && operator !== '==' && operator !== '!=') {
     throw new FilterError(`'${operator}' cannot compare booleans`, at, 'use == or !=')
   }
-  const areIntegers = [left, right].every((side) => side.kind === 'number' && side.isInteger)
-  const areLongs = areIntegers && [left, right].some((side) => side.kind === 'number' && side.isLong)
-  const form: Form = left.kind === 'text' ? 'texts' : areLongs ? 'longs' : 'doubles'
-  return { kind: 'compare', form, operator, left: left.source, right: right.source }
+  return {
+    kind: 'compare',
+    forms: [formOf(left), formOf(right)],
+    operator,
+    left: left.source,
+    right: right.source,
+  }
+}
+
+function formOf(operand: Comparable): Form {
+  if (operand.kind === 'text') return 'texts'
+  return operand.kind === 'number' && operand.isLong ? 'longs' : 'doubles'
 }
 
 /** Membership in an empty list is always false, even for null, and never unknown. */
@@ -174,10 +207,17 @@ export function compileMembership(operand: Operand, list: List): Condition {
       : operand.source
   if (kind === 'text')
     return { kind: 'textMember', source, set: makeTextSet(list.values as readonly string[]) }
-  const isLong =
-    operand.kind === 'number'
-      ? operand.isLong
-      : operand.kind === 'json' && list.values.some((value) => typeof value === 'bigint')
+  if (operand.kind === 'json' && list.values.some(isLarge)) {
+    const { field, path } = operand
+    const values = new Set((list.values as readonly (number | bigint)[]).map(toUnique))
+    const rounded: Condition = {
+      kind: 'wideMember',
+      source,
+      ...wideMembers(list.values.map(Number), false, false),
+    }
+    return { kind: 'and', operands: [rounded, { kind: 'exactJson', field, path, operator: '==', values }] }
+  }
+  const isLong = operand.kind === 'number' && operand.isLong
   const isSingle = operand.kind === 'number' && operand.isSingle
   return { kind: 'wideMember', source, ...wideMembers(list.values, isLong, isSingle) }
 }
@@ -194,21 +234,20 @@ export function wideMembers(
   isLong: boolean,
   isSingle: boolean,
 ): { readonly form: 'doubles' | 'longs'; readonly set: ReturnType<typeof makeWideSet> } {
-  if (!isLong) {
-    // Use a loop, because `from` with a mapping function is several times slower on a million items.
-    const doubles = new Float64Array(values.length)
-    for (let at = 0; at < values.length; at++) {
-      const value = Number(values[at])
-      // Adding 0 normalises -0, whose bits differ from those of 0.
-      doubles[at] = (isSingle ? Math.fround(value) : value) + 0
-    }
-    return { form: 'doubles', set: makeWideSet(doubles) }
-  }
-  const longs = new BigInt64Array(values.length)
+  const members = isLong ? new BigInt64Array(values.length) : new Float64Array(values.length)
   let count = 0
-  for (const value of values)
-    if (typeof value === 'bigint' || Number.isInteger(value)) longs[count++] = BigInt(value)
-  const set = makeWideSet(longs.subarray(0, count))
-  // No integer equals a fraction. Count it as a member that is never found, so that `contains_all` fails.
-  return { form: 'longs', set: count < values.length ? { ...set, size: set.size + 1 } : set }
+  for (const value of values) {
+    if (!isLong) {
+      // Adding 0 normalises -0, whose bits differ from those of 0.
+      const double = asDouble(value, isSingle) + 0
+      if (!Number.isNaN(double)) members[count++] = double
+    } else if (Number.isSafeInteger(value) || (isLarge(value) && fitsInt64(BigInt(value))))
+      members[count++] = BigInt(value)
+  }
+  const set = makeWideSet(members.subarray(0, count))
+  // A number that the column cannot hold counts as a member that is never found, so that `contains_all` fails.
+  return {
+    form: isLong ? 'longs' : 'doubles',
+    set: count < values.length ? { ...set, size: set.size + 1 } : set,
+  }
 }

@@ -4,6 +4,7 @@
  */
 
 import { DataType, type ScalarValue } from '../schema.ts'
+import { compileCaseless } from './caseless.ts'
 import {
   assertItems,
   compareDouble,
@@ -80,6 +81,7 @@ function compileNested(context: Context, syntax: Syntax): Condition {
     case 'call':
       if (syntax.name === 'text_match' || syntax.name === 'phrase_match')
         return compileTextMatch(context, syntax)
+      if (syntax.name === '$not' || syntax.name === '$caseless') return compileInternal(context, syntax)
       if (syntax.name === 'random_sample') return compileSample(context, syntax)
       if (syntax.name !== 'array_length') return compileContains(context, syntax)
       break
@@ -137,15 +139,35 @@ function compileLogical(context: Context, operator: 'and' | 'or', parts: readonl
   return sorted.length === 1 && only !== undefined ? only : { kind: operator, operands: sorted }
 }
 
+/** `$not(condition)` and `$caseless(field, {strings}, "mode")`, which the library generates. */
+function compileInternal(
+  context: Context,
+  { name, operands, at }: Syntax & { readonly kind: 'call' },
+): Condition {
+  const [first, wanted, mode] = operands
+  if (name === '$not' && first !== undefined)
+    return { kind: 'complement', operand: compileCondition(context, first) }
+  if (first === undefined || wanted?.kind !== 'list' || mode?.kind !== 'constant')
+    throw new FilterError(`${name} has invalid operands`, at, 'use the where option')
+  return compileCaseless(
+    textSource(compileOperand(context, first), at),
+    wanted.values.map(String),
+    String(mode.value),
+    at,
+  )
+}
+
 function compileLike(operand: Operand, pattern: string, at: number): Condition {
+  return { kind: 'like', source: textSource(operand, at), pattern: compilePattern(pattern, at) }
+}
+
+function textSource(operand: Operand, at: number): Source {
   if (operand.kind !== 'text' && operand.kind !== 'json') {
     throw new FilterError(`'like' needs a string, not ${operand.type}`, at, 'use a VarChar field')
   }
-  const source: Source =
-    operand.kind === 'json'
-      ? { kind: 'json', field: operand.field, path: operand.path, type: 'text' }
-      : operand.source
-  return { kind: 'like', source, pattern: compilePattern(pattern, at) }
+  return operand.kind === 'json'
+    ? { kind: 'json', field: operand.field, path: operand.path, type: 'text' }
+    : operand.source
 }
 
 /** For a JSON key, `is null` means that the key is missing or null. */

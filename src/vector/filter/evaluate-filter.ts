@@ -7,6 +7,8 @@ import assert from 'node:assert/strict'
 import { finish, type Task } from '../task.ts'
 import type { IndexedRows } from '../text/inverted-index.ts'
 import { BLOCK_ROWS, type Block } from './blocks.ts'
+import { testCaseless } from './caseless.ts'
+import { testExactJson } from './exact-numbers.ts'
 import { holds } from './fold-constants.ts'
 import { testJsonListEquals, testListEquals } from './list-equality.ts'
 import { testContains, testJsonContains } from './list-tests.ts'
@@ -80,6 +82,12 @@ function evaluate(condition: Condition, block: Block): Truths {
       negateTruths(truths)
       return truths
     }
+    case 'complement':
+      return evaluate(condition.operand, block).map((truth) => (truth === TRUE ? FALSE : TRUE))
+    case 'caseless':
+      return testCaseless(loadTexts(condition.text, block), condition.patterns)
+    case 'exactJson':
+      return testExactJson(condition, block)
     case 'isNull':
       return evaluateNull(condition.field, block)
     case 'sample':
@@ -176,9 +184,9 @@ function evaluateExists({ field, path }: Condition & { readonly kind: 'exists' }
 
 /** Compares two values of the same row. */
 function evaluateComparison(condition: Condition & { readonly kind: 'compare' }, block: Block): Truths {
-  const { form, operator, left, right } = condition
+  const { forms, operator, left, right } = condition
   const truths = makeTruths(block.count)
-  if (form === 'texts') {
+  if (forms[0] === 'texts' || forms[1] === 'texts') {
     const [first, second] = [loadTexts(left, block), loadTexts(right, block)]
     for (let row = 0; row < block.count; row++) {
       const [start, end] = [first.starts[row] as number, first.ends[row] as number]
@@ -188,7 +196,7 @@ function evaluateComparison(condition: Condition & { readonly kind: 'compare' },
     }
     return markUnknown(truths, eitherMissing(first.isMissing, second.isMissing))
   }
-  const [first, second] = [loadWide(form, left, block), loadWide(form, right, block)]
+  const [first, second] = [loadWide(forms[0], left, block), loadWide(forms[1], right, block)]
   for (let row = 0; row < block.count; row++) {
     const [value, other] = [first.values[row] as number | bigint, second.values[row] as number | bigint]
     truths[row] = holds(operator, value < other ? -1 : value > other ? 1 : 0) ? TRUE : FALSE

@@ -12,6 +12,8 @@ export type FunctionName =
   | 'random_sample'
   | 'text_match'
   | 'phrase_match'
+  | '$not'
+  | '$caseless'
 
 /** Milvus treats the `array_` and `json_` prefixes as synonyms for any field type. */
 const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
@@ -29,8 +31,9 @@ const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
 
 const UNSUPPORTED = /^(text_match_fuzzy|element_filter|match_\w+|bloom_\w+|st_\w+)$/
 
-/** Function names are case-insensitive. */
-export function functionNamed(written: string, at: number): FunctionName {
+/** Function names are case-insensitive. `isLowered` admits the internal functions of the library's `where` option. */
+export function functionNamed(written: string, at: number, isLowered: boolean): FunctionName {
+  if (isLowered && (written === '$not' || written === '$caseless')) return written
   const name = written.toLowerCase()
   const known = FUNCTIONS.get(name)
   if (known !== undefined) return known

@@ -4,12 +4,8 @@
  */
 import { Buffer } from 'node:buffer'
 import type { ScalarValue } from '../schema.ts'
-import { toSafe } from './arithmetic.ts'
 import { isJsonString, readBoolean, readNumber, readString, readToken, skipJson } from './read-json.ts'
 import { findText, makeTextSet, type TextSet } from './value-sets.ts'
-
-/** Integers with more digits are compared as doubles. */
-const EXACT_DIGITS_MAX = 40
 
 export type JsonMembers = {
   /** The number of distinct members. Each has an ordinal below it. */
@@ -33,7 +29,7 @@ export function ordinalOfMember({ texts, others }: JsonMembers, value: ScalarVal
 }
 
 /** Maps equal numbers to the same Map key, which is a bigint for an unsafe integer. */
-function toUnique(value: ScalarValue): ScalarValue {
+export function toUnique<Value extends ScalarValue>(value: Value): Value | bigint {
   return Number.isInteger(value) && !Number.isSafeInteger(value) ? BigInt(value) : value
 }
 
@@ -49,10 +45,15 @@ export function findJsonMember(
   if (others.size === 0) return -1
   const boolean = readBoolean(bytes, at)
   if (!Number.isNaN(boolean)) return others.get(boolean === 1) ?? -1
+  return others.get(readExactNumber(bytes, at, end)) ?? -1
+}
+
+/** The number at `at` in the form of `toUnique`, or NaN if there is none. */
+export function readExactNumber(bytes: Uint8Array, at: number, end: number): number | bigint {
   const number = readNumber(bytes, at, end)
-  if (Number.isNaN(number)) return -1
-  const isExact = Number.isSafeInteger(number) || !Number.isInteger(number)
-  return others.get(isExact ? number : readLarge(readToken(bytes, at, skipJson(bytes, at, end)))) ?? -1
+  if (Number.isSafeInteger(number) || !Number.isInteger(number)) return number
+  const token = readToken(bytes, at, skipJson(bytes, at, end))
+  return BigInt(/^-?\d+$/.test(token) ? token : number)
 }
 
 function findString(texts: TextSet, bytes: Uint8Array, start: number, end: number): number {
@@ -63,9 +64,4 @@ function findString(texts: TextSet, bytes: Uint8Array, start: number, end: numbe
     return findText(texts, text, 0, text.length)
   }
   return findText(texts, bytes, start + 1, end - 1)
-}
-
-function readLarge(token: string): number | bigint {
-  const isExact = /^-?\d+$/.test(token) && token.length <= EXACT_DIGITS_MAX
-  return toSafe(BigInt(isExact ? token : Number(token)))
 }

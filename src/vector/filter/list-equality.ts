@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer'
 import type { Column } from '../column.ts'
 import { DataType } from '../schema.ts'
 import type { Block } from './blocks.ts'
-import { assertItems } from './compile-comparison.ts'
+import { asDouble, assertItems } from './compile-comparison.ts'
 import type { Operand } from './compile-operands.ts'
 import { findJsonMember, makeJsonMembers, ordinalOfMember } from './json-members.ts'
 import type { Condition, ListItems } from './plan.ts'
@@ -41,8 +41,7 @@ function itemsOf(list: List, itemType: DataType, arrayType: string): ListItems {
       values: numbers.map((value) => (Number.isInteger(value) ? BigInt(value) : value)),
     }
   }
-  const doubles = values.map(Number)
-  return { form: 'doubles', values: itemType === DataType.float ? doubles.map(Math.fround) : doubles }
+  return { form: 'doubles', values: values.map((value) => asDouble(value, itemType === DataType.float)) }
 }
 
 export function testListEquals(

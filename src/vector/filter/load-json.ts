@@ -3,7 +3,6 @@
  * null or of another type.
  */
 import { Buffer } from 'node:buffer'
-import { INT64_MAX, INT64_MIN } from './arithmetic.ts'
 import type { TextBlock } from './blocks.ts'
 import type { Source } from './plan.ts'
 import {
@@ -11,12 +10,10 @@ import {
   firstItem,
   isJsonList,
   isJsonString,
-  isNumberStart,
   nextItem,
   readBoolean,
   readNumber,
   readString,
-  readToken,
   skipJson,
 } from './read-json.ts'
 
@@ -43,34 +40,6 @@ function countItems(bytes: Uint8Array, at: number, end: number): number {
   let count = 0
   for (let item = firstItem(bytes, at + 1, end); item >= 0; item = nextItem(bytes, item, end)) count++
   return count
-}
-
-/**
- * Exact for integers. A fraction is rounded down, which does not affect its comparison with a large integer.
- */
-export function loadJsonLongs(
-  { bytes, starts, ends, isMissing }: TextBlock,
-  { path }: JsonSource,
-  count: number,
-): { readonly values: BigInt64Array; readonly isMissing: Uint8Array } {
-  const values = new BigInt64Array(count)
-  const isAbsent = new Uint8Array(count)
-  for (let row = 0; row < count; row++) {
-    const end = ends[row] as number
-    const at = isMissing?.[row] === 1 ? -1 : findJson(bytes, starts[row] as number, end, path)
-    if (at < 0 || !isNumberStart(bytes[at])) isAbsent[row] = 1
-    else values[row] = readLong(readToken(bytes, at, skipJson(bytes, at, end)))
-  }
-  return { values, isMissing: isAbsent }
-}
-
-/** Clamps to the 64-bit range. */
-function readLong(token: string): bigint {
-  const number = Number(token)
-  if (number >= 2 ** 64) return INT64_MAX
-  if (number <= -(2 ** 64)) return INT64_MIN
-  const value = /^-?\d+$/.test(token) ? BigInt(token) : BigInt(Math.floor(number))
-  return value > INT64_MAX ? INT64_MAX : value < INT64_MIN ? INT64_MIN : value
 }
 
 /** Copies the strings, because escapes must be decoded. */

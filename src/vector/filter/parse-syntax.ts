@@ -34,6 +34,8 @@ type Templates = ReadonlyMap<string, TemplateValue>
 /** The gateway passes the request's time zone and a sampling seed with the template values, under these names. */
 export const TIME_ZONE_TEMPLATE = '$timezone'
 export const SEED_TEMPLATE = '$seed'
+/** Present if the filter was lowered from a `where` object and calls internal functions. */
+export const WHERE_TEMPLATE = '$where'
 
 const ARITHMETIC: Readonly<Record<string, number>> = {
   '|': 4,
@@ -362,7 +364,7 @@ class Parser {
   }
 
   #parseCall(written: string, at: number): Syntax {
-    const name = functionNamed(written, at)
+    const name = functionNamed(written, at, this.#templates.has(WHERE_TEMPLATE))
     this.#token.advance()
     const operands: Syntax[] = []
     while (!this.#token.isSymbol(')')) {
@@ -442,7 +444,8 @@ export function templateNode(name: string, value: TemplateValue, at: number): Co
     const what = `{${name}} has more than ${LIST_ITEMS_MAX} items`
     throw new FilterError(what, at, 'split it over several requests')
   }
-  for (const item of value) assertScalar(item, name, at)
+  // A list may have integers beyond 64 bits: a Double or a JSON number can equal one.
+  for (const item of value) if (typeof item !== 'bigint') assertScalar(item, name, at)
   return { kind: 'list', at, values: value }
 }
 

@@ -44,6 +44,23 @@ export type Condition =
   | { readonly kind: 'always'; readonly isTrue: boolean }
   | { readonly kind: 'and' | 'or'; readonly operands: readonly Condition[] }
   | { readonly kind: 'not'; readonly operand: Condition }
+  /** True unless the operand is true. Unlike `not`, it is never unknown. */
+  | { readonly kind: 'complement'; readonly operand: Condition }
+  /** A string matches one of the patterns. Ignoring case, every match starts with one of the `prefixes`, if there are any. */
+  | {
+      readonly kind: 'caseless'
+      readonly text: Source
+      readonly patterns: readonly RegExp[]
+      readonly prefixes: readonly string[] | null
+    }
+  /** Compares a JSON number without rounding. Only `==` can have several values, of which any matches. */
+  | {
+      readonly kind: 'exactJson'
+      readonly field: number
+      readonly path: JsonPath
+      readonly operator: ComparisonOperator
+      readonly values: ReadonlySet<number | bigint>
+    }
   | { readonly kind: 'isNull'; readonly field: number }
   | { readonly kind: 'sample'; readonly field: number; readonly share: number; readonly seed: number }
   | { readonly kind: 'exists'; readonly field: number; readonly path: JsonPath }
@@ -70,7 +87,8 @@ export type Condition =
     }
   | {
       readonly kind: 'compare'
-      readonly form: Form
+      /** Each side keeps its own form, so that an Int64 is not rounded to a double. */
+      readonly forms: readonly [Form, Form]
       readonly operator: ComparisonOperator
       readonly left: Source
       readonly right: Source
@@ -138,7 +156,8 @@ export type Filter = {
 
 /** The relative cost per row: 0 for a numeric comparison, up to 3 for reading JSON. */
 export function costOf(condition: Condition): number {
-  if (condition.kind === 'not') return costOf(condition.operand)
+  if (condition.kind === 'not' || condition.kind === 'complement') return costOf(condition.operand)
+  if (condition.kind === 'caseless') return 3
   if (condition.kind === 'and' || condition.kind === 'or') return 2
   if (condition.kind === 'textMatch') return condition.phrase === null ? 0 : 3
   const readsJson = 'path' in condition || ('source' in condition && condition.source.kind === 'json')

@@ -8,6 +8,7 @@ import {
   TIME_ZONE_TEMPLATE,
   templateNode,
   templateSize,
+  WHERE_TEMPLATE,
 } from './parse-syntax.ts'
 import type { Constant, List, Syntax } from './syntax.ts'
 
@@ -27,14 +28,16 @@ const filters = new Map<string, Prepared>()
 export function preparedSyntax(text: string, templates: ReadonlyMap<string, TemplateValue>): Syntax | null {
   if (templates.size === 0 || text.length > TEXT_CHARS_MAX || templates.has(TIME_ZONE_TEMPLATE))
     return parseSyntax(text, templates)
-  const known = filters.get(text)
+  // Whether the text may call internal functions is part of the key.
+  const key = `${Number(templates.has(WHERE_TEMPLATE))}${text}`
+  const known = filters.get(key)
   const bound = known === undefined ? null : bind(known, templates)
   if (bound !== null) return bound
   const uses = new Map<Syntax, string>()
   const syntax = parseSyntax(text, templates, uses)
   if (syntax !== null && isReusable({ syntax, uses }) && bind({ syntax, uses }, templates) !== null) {
     if (filters.size === FILTERS_MAX) filters.clear()
-    filters.set(text, { syntax, uses })
+    filters.set(key, { syntax, uses })
   }
   return syntax
 }

@@ -7,7 +7,7 @@ import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
 import { calculateFloat, calculateInteger, calculateSafeInteger } from './arithmetic.ts'
 import type { Block, DoubleBlock, LongBlock, Missing, TextBlock } from './blocks.ts'
 import { addInterval } from './interval.ts'
-import { loadJsonDoubles, loadJsonLongs, loadJsonTexts } from './load-json.ts'
+import { loadJsonDoubles, loadJsonTexts } from './load-json.ts'
 import type { Source } from './plan.ts'
 
 export function columnOf({ columns }: Rows, field: number): Column {
@@ -137,8 +137,6 @@ export function loadLongs(source: Source, block: Block): LongBlock {
       const { values } = sliceLongs(items, places.from, places.count)
       return { values: BigInt64Array.from(places.indices, (index) => values[index] ?? 0n), isMissing }
     }
-    case 'json':
-      return loadJsonLongs(loadTexts({ kind: 'column', field: source.field }, block), source, count)
     case 'arithmetic':
       assert(!source.isFloat)
       return calculateLongs(source, block)
@@ -146,7 +144,9 @@ export function loadLongs(source: Source, block: Block): LongBlock {
       const { values, isMissing } = loadLongs(source.source, block)
       return { values: values.map((time) => addInterval(time, source.interval) ?? time), isMissing }
     }
+    case 'json':
     case 'length':
+      assert(source.kind === 'length' || source.type === 'length', 'a JSON number is not loaded as a long')
       return toLongs(loadDoubles(source, block))
   }
 }

@@ -9,7 +9,7 @@ import type { ComparisonOperator } from './syntax.ts'
 import { FALSE, makeTruths, TRUE, type Truths, UNKNOWN } from './truth.ts'
 import { findText, hasBytesAt, type TextSet } from './value-sets.ts'
 
-function testTexts(
+export function testTexts(
   { bytes, starts, ends, isMissing }: TextBlock,
   passes: (bytes: Uint8Array, start: number, end: number) => boolean,
 ): Truths {

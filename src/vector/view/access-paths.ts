@@ -1,5 +1,7 @@
 /** The first stage of planning: finds the parts of a filter that the primary key and the scalar indexes can serve. */
+
 import type { Column } from '../column.ts'
+import { indexableSuperset } from '../filter/caseless.ts'
 import type { Condition } from '../filter/plan.ts'
 import { wideValuesOf } from '../filter/value-sets.ts'
 import {
@@ -40,6 +42,10 @@ export function accessPathOf(condition: Condition, sources: AccessSources): Acce
   if (condition.kind === 'always')
     return condition.isTrue ? null : { kind: 'or', operands: [], isExact: true }
   if (condition.kind === 'and') return conjunctionPath(conjunctsOf(condition), sources)
+  if (condition.kind === 'caseless') {
+    const path = accessPathOf(indexableSuperset(condition), sources)
+    return path && { ...path, isExact: false }
+  }
   if (condition.kind === 'or') {
     const operands = condition.operands.map((operand) => accessPathOf(operand, sources))
     if (!operands.every((operand) => operand !== null)) return null

@@ -90,6 +90,7 @@ function relax(condition: Condition, fields: readonly number[]): Condition {
 function readsValues(node: Condition | Source, field: number): boolean {
   if (node.kind === 'always' || node.kind === 'constant' || node.kind === 'isNull') return false
   if (node.kind === 'textMatch' && node.phrase === null) return false
+  if (node.kind === 'caseless') return readsValues(node.text, field)
   if ('operands' in node) return node.operands.some((operand) => readsValues(operand, field))
   if ('operand' in node) return readsValues(node.operand, field)
   if ('source' in node) return readsValues(node.source, field)

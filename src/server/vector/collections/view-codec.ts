@@ -13,7 +13,7 @@ import type { Column, Rows } from '../../../vector/column.ts'
 import { decodeRows, encodeRows } from '../../../vector/rows-codec.ts'
 import type { TermStatistics } from '../../../vector/text/bm25.ts'
 import type { ReadPlan } from '../../../vector/view/read-plan.ts'
-import type { RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
+import type { Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEYS_FIELD = 0
 /** Encodes a null `expansion`. Nodes before release 0.5 ignore the flag and need a number, which is their default. */
@@ -29,6 +29,7 @@ const isStatistics = objectWith({
   tokenCount: isCount,
   documentFrequencies: listOf(tupleOf(isString, isCount)),
 })
+const isGroups = listOf(tupleOf(() => true, isCount))
 const isPlan = objectWith({
   access: isString,
   indexes: listOf(isString),
@@ -78,6 +79,7 @@ const Kind = {
   failed: 6,
   termStatistics: 7,
   plan: 8,
+  groups: 10,
 } as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
@@ -89,6 +91,7 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
   if (reply.kind === 'refused' || reply.kind === 'failed') writer.byteString(utf8ToBytes(reply.message))
   else if (reply.kind === 'count') writer.varint(reply.count)
   else if (reply.kind === 'termStatistics') writer.byteString(utf8ToBytes(JSON.stringify(reply.statistics)))
+  else if (reply.kind === 'groups') writer.byteString(utf8ToBytes(toWideJson(reply.groups)))
   else if (reply.kind === 'living') writer.bytes(reply.bits)
   else {
     if (reply.kind === 'hits') {
@@ -121,6 +124,8 @@ function readResult(kind: number, reader: ByteReader): ViewReply {
         kind: 'termStatistics',
         statistics: readJson(reader, isStatistics) as TermStatistics,
       }
+    case Kind.groups:
+      return { kind: 'groups', groups: readJson(reader, isGroups) as Groups }
     case Kind.living:
       return { kind: 'living', bits: new Uint8Array(reader.bytes()) }
     case Kind.rows:

@@ -8,7 +8,7 @@ import type { Column, Rows } from '../../../vector/column.ts'
 import type { Bounds, Metric } from '../../../vector/distance/metric.ts'
 import type { FilterTemplates } from '../../../vector/filter/parse-filter.ts'
 import type { ScalarIndexDefinition } from '../../../vector/scalar-index/scalar-index.ts'
-import type { Field, Schema } from '../../../vector/schema.ts'
+import type { Field, ScalarValue, Schema } from '../../../vector/schema.ts'
 import type { TermStatistics } from '../../../vector/text/bm25.ts'
 import type { ReadPlan } from '../../../vector/view/read-plan.ts'
 import type { OrderKey } from '../../../vector/view/row-order.ts'
@@ -76,6 +76,13 @@ type RowsQuestion =
    * has no expression.
    */
   | { readonly kind: 'count'; readonly choice: RowChoice; readonly isStored?: true }
+  /** Counts rows for each value of a field or JSON path. Requires cluster version 6. */
+  | {
+      readonly kind: 'groups'
+      readonly choice: RowChoice
+      readonly field: number
+      readonly path: OrderKey['path']
+    }
   /** The rows with these keys. Missing keys are skipped. */
   | { readonly kind: 'keys'; readonly keys: Column; readonly fields: readonly number[] }
   /** Checks by key which rows of consecutive records are still live (`ShardView.livingRows`). */
@@ -100,6 +107,8 @@ type RowsQuestion =
       readonly fields: readonly number[]
     }
 
+export type Groups = readonly (readonly [value: ScalarValue | null, count: number])[]
+
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 
 /** A view also adds `plan` after a slow scan, which `ShardReader` logs and removes. */
@@ -108,6 +117,7 @@ export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
 type ReadResult =
   | { readonly kind: 'rows'; readonly rows: Rows }
   | { readonly kind: 'count'; readonly count: number }
+  | { readonly kind: 'groups'; readonly groups: Groups }
   | ({ readonly kind: 'hits' } & Hits)
   | { readonly kind: 'termStatistics'; readonly statistics: TermStatistics }
   /** One bit per requested key. */

@@ -1,12 +1,13 @@
 /** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 
 import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
-import { TIME_ZONE_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
+import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
 import { primaryKeyOf } from '../../../vector/schema.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { createKeyIndex } from '../../../vector/view/key-index.ts'
@@ -20,6 +21,7 @@ import {
   findCollection,
   type OfCollection,
   partitionOf,
+  requireVersion,
   requireVersion3,
 } from './call.ts'
 
@@ -54,6 +56,8 @@ export function choiceOf(
   partitions: readonly string[],
 ): RowChoice {
   if (values.has(TIME_ZONE_TEMPLATE)) requireVersion3(call, 'a filter with a timezone')
+  if (values.has(WHERE_TEMPLATE))
+    requireVersion(call, FEATURE_VERSIONS.typedFilters, 'a where with ne, notIn, not or ignoreCase')
   // The view checks the values when it compiles the expression.
   return { expression, values: values as never, partitions: partitionIdsOf(collection, partitions) }
 }
@@ -142,7 +146,7 @@ async function hitsOfShards(
   return isWhole || group === undefined ? hits : ask(withinGroups(request, group, hits.rows))
 }
 
-async function askAll(
+export async function askAll(
   { reader, signal, earlySequences }: Call,
   { id, shardCount }: Collection,
   request: ViewRequest,

@@ -44,6 +44,7 @@ import {
   type ViewReply,
   type ViewRequest,
 } from '../view-messages.ts'
+import { countGroups } from './count-groups.ts'
 import { DeletionCounts } from './deletion-counts.ts'
 import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import { KnownFilters } from './known-filters.ts'
@@ -388,6 +389,14 @@ function* answer(
   switch (request.kind) {
     case 'count':
       return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
+    case 'groups': {
+      const [field] = fieldsOf(hosted, [request.field], false)
+      if (field === undefined)
+        return { kind: 'refused', message: 'the replica does not have the new field yet; retry' }
+      return yield* view.read(choiceOf(hosted, request.choice), (read) =>
+        countGroups(read, field, request.path),
+      )
+    }
     case 'query': {
       const { choice, fields, limit, orderBy } = request
       const query = { fields: fieldsOf(hosted, fields), limit, orderBy, ...choiceOf(hosted, choice) }
