@@ -18,6 +18,8 @@ test('--at accepts common variants of ISO 8601, and reports the time zone that i
     ['Thu Dec  3 06:00:05 PM EST 2026', '2026-12-03T23:00:05.000Z', null],
     ['Thu Dec  3 18:00:05 +08 2026', '2026-12-03T10:00:05.000Z', null],
     ['12/17/2026 18:00', '2026-12-17T17:00:00.000Z', 'Europe/Berlin'],
+    ['12/17/26 18:00 -0100', '2026-12-17T19:00:00.000Z', null],
+    ['5 Dec 26 18:00 +0000', '2026-12-05T18:00:00.000Z', null],
     ['2026/12/01', '2026-11-30T23:00:00.000Z', 'Europe/Berlin'],
     ['2026-12-17', '2026-12-17T00:00:00.000Z', 'UTC'],
   ] as const
@@ -36,7 +38,16 @@ test('--at refuses text that could mean two times', (t) => {
   t.after(() => Object.assign(process.env, { TZ: 'Europe/Berlin' }))
   for (const text of ['01.12.2026', '1/12/2026 18:00 UTC', '2026-10-25 02:30', '2026-03-29 02:30'])
     assert.throws(() => parseTime(text), /is ambiguous/, text)
-  for (const text of ['2026-12-17 18:00 (JST)', 'JST Dec 17 2026 18:00'])
+  for (const day of ['05/12/26', '5.12.26', '05-12-26', '05 12 26', '12/12/26', '5, 12, 2026'])
+    for (const text of [`${day} 18:02:11 +0000`, `${day} 6:02 PM GMT-0500`, `18:02:11.1234 ${day}`])
+      assert.throws(() => parseTime(text), /is ambiguous|is not a timestamp/, text)
+  assert.throws(() => parseTime('05/12 18:02 2026'), /is ambiguous/)
+  for (const text of [
+    'Dec 5 18:00 +0000',
+    '12/17 18:00 +0000',
+    '2026-12-17 18:00 (JST)',
+    'JST Dec 17 2026 18:00',
+  ])
     assert.throws(() => parseTime(text), /is not a timestamp/, text)
   const date = 'Thu Dec 17 18:00:00 CST 2026'
   process.env['TZ'] = 'Asia/Shanghai'

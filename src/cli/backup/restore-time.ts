@@ -9,6 +9,9 @@ const WORD =
 const ZONE = /(?<![a-z])(GMT|UTC?|Z|[ECMP][SD]T)\b|:\d\d(\.\d+)?( ?[AP]M)? ?[+-]\d| [+-]\d\d:?\d\d$/i
 /** `Date.parse` assumes North America, but China, Cuba and the Philippines use these too. */
 const SHARED_ZONE = /\b(CST|CDT|PST)\b/i
+const MONTH = /jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec/i
+const TIME = /\d+(:\d+)+(\.\d+)?/
+const OFFSET = /(?<=\s|:\d\d(\.\d+)?|[AP]M|GMT|UTC?)[+-]\d+(:\d\d)?/i
 const DAY_MS = 86_400_000
 
 export type ParsedTime = {
@@ -33,9 +36,8 @@ export function parseTime(given: string): ParsedTime {
   const isPlausible =
     date === undefined ? isPlausibleText(text) : new Date(`${date}T00:00Z`).toJSON()?.startsWith(date)
   if (Number.isNaN(atMs) || !isPlausible) refuse(given, 'is not a timestamp')
-  const [, month = 0, day = 0] =
-    /(?<![\d:./-])(\d\d?)[./ -]+(\d\d?)[./ -]+\d{4}/.exec(text)?.map(Number) ?? []
-  if (month !== day && day <= 12) refuse(given, 'is ambiguous: the day and the month could be swapped')
+  if (date === undefined && hasAmbiguousOrder(text))
+    refuse(given, 'is ambiguous: the day, the month and the year could be in another order')
   const shared = SHARED_ZONE.exec(text)?.[0].toUpperCase()
   if (
     shared !== undefined &&
@@ -56,9 +58,30 @@ function refuse(text: string, problem: string): never {
   })
 }
 
+/** The numbers of the date, without those of the time and the offset. */
+function dateNumbersOf(text: string): readonly number[] {
+  return (text.replace(OFFSET, ' ').replace(TIME, ' ').match(/\d+/g) ?? []).map(Number)
+}
+
+/** Whether month/day/year, day/month/year and year/month/day yield more than one date. */
+function hasAmbiguousOrder(text: string): boolean {
+  if (MONTH.test(text)) return false
+  const [first = 0, second = 0, third = 0] = dateNumbersOf(text)
+  const readings = [
+    [third, first, second],
+    [third, second, first],
+    [first, second, third],
+  ] as const
+  const valid = readings.filter(([, month, day]) => month >= 1 && month <= 12 && day >= 1 && day <= 31)
+  return new Set(valid.map(String)).size > 1
+}
+
+/** Requires a year, because `Date.parse` assumes 2001 without one. */
 function isPlausibleText(text: string): boolean {
+  const numbers = dateNumbersOf(text)
   return (
     /\d{4}/.test(text) &&
+    (numbers.some((number) => number > 31) || numbers.length >= (MONTH.test(text) ? 2 : 3)) &&
     !text.includes('(') &&
     (text.match(/\p{L}+/gu) ?? []).every((word) => WORD.test(word))
   )
