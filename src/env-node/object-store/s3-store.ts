@@ -6,7 +6,7 @@
  * - The SDK's checksums are off, because older servers reject them. Content-MD5, which all support, protects
  *   uploads.
  * - With a custom endpoint it uses path-style URLs, because names like `bucket.host` rarely resolve there.
- * - Versions are unquoted ETags: Ceph requires that, and AWS accepts both forms.
+ * - Versions are unquoted ETags. In `If-Match`, Ceph requires that form, some servers require quotes, and AWS accepts both.
  * - A `put` response has no modification time, so its `Date` header is used: the same clock, in whole
  *   seconds.
  */
@@ -23,6 +23,7 @@ import {
   PutObjectCommand,
   S3Client,
   type S3ClientConfig,
+  type S3ServiceException,
   UploadPartCommand,
 } from '@aws-sdk/client-s3'
 import { type ByteRange, OBJECT_BYTES_MAX, type ObjectInfo } from '../../env/object-store.ts'
@@ -44,6 +45,8 @@ import { readBody } from './read-body.ts'
 /** Request signing needs a region, even if the server has none. */
 const CUSTOM_ENDPOINT_REGION = 'us-east-1'
 const CONNECT_MS_MAX = 5_000
+const BAD_REQUEST = 400
+const PRECONDITION_FAILED = 412
 
 export function createS3Driver(place: RemotePlace): ObjectDriver {
   return new S3Driver(place)
@@ -55,6 +58,8 @@ class S3Driver implements ObjectDriver {
   readonly #bucket: string
   readonly #location: string
   readonly #dates: AnswerDates
+  /** Whether this server needs quotes in `If-Match`. Null until a conditional write has succeeded. */
+  #quotesTags: boolean | null = null
 
   constructor(place: RemotePlace) {
     this.#client = new S3Client(configure(place))
@@ -66,16 +71,36 @@ class S3Driver implements ObjectDriver {
 
   async put(key: string, bytes: Buffer, options: PutOptions, abortSignal: AbortSignal): Promise<ObjectInfo> {
     const { condition, writeId } = options
-    const command = new PutObjectCommand({
+    const input = {
       ...this.#at(key),
       Body: bytes,
       ContentMD5: (await contentSum(bytes)).toString('base64'),
       Metadata: { [WRITE_ID_KEY]: writeId },
       ...(condition?.kind === 'ifAbsent' ? { IfNoneMatch: '*' } : {}),
-      ...(condition?.kind === 'ifVersion' ? { IfMatch: condition.version } : {}),
-    })
-    const answer = await this.#client.send(command, { abortSignal })
-    return describeTagged(key, bytes.length, answer.ETag, this.#dates.get(answer))
+    }
+    const send = async (IfMatch?: string): Promise<ObjectInfo> => {
+      const answer = await this.#client.send(new PutObjectCommand({ ...input, IfMatch }), { abortSignal })
+      return describeTagged(key, bytes.length, answer.ETag, this.#dates.get(answer))
+    }
+    return condition?.kind === 'ifVersion' ? this.#putIfMatch(condition.version, send) : send()
+  }
+
+  /** Tries both forms of the ETag until one has succeeded. That is safe, because a rejected request wrote nothing. */
+  async #putIfMatch(version: string, send: (tag: string) => Promise<ObjectInfo>): Promise<ObjectInfo> {
+    let rejection: unknown
+    for (const isQuoted of this.#quotesTags === null ? [false, true] : [this.#quotesTags]) {
+      try {
+        const info = await send(isQuoted ? `"${version}"` : version)
+        this.#quotesTags = isQuoted
+        return info
+      } catch (error) {
+        const status = (error as Partial<S3ServiceException>).$metadata?.httpStatusCode
+        if (status === PRECONDITION_FAILED) rejection = error
+        else if (status === BAD_REQUEST) rejection ??= error
+        else throw error
+      }
+    }
+    throw rejection
   }
 
   async get(

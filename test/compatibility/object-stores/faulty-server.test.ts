@@ -58,3 +58,21 @@ test('s3: DeleteObjects carries the Content-MD5 of its body', async (t) => {
   await store.delete(['a', 'b'])
   assert.deepEqual(matches, [true])
 })
+
+for (const quote of ['"', ''])
+  for (const status of [400, 412])
+    test(`s3: a server that needs If-Match: ${quote}ETAG${quote}, and answers ${status} to the other form`, async (t) => {
+      let [version, requests] = [1, 0]
+      const store = await storeOn(t, 's3://bucket?', (request, response) => {
+        requests += 1
+        const tag = request.resume().headers['if-match'] ?? ''
+        if (tag === `${quote}${version}${quote}`) response.writeHead(200, { etag: `"${++version}"` }).end()
+        else response.writeHead(tag.startsWith('"') === (quote !== '') ? 412 : status).end()
+      })
+      const replace = (old: string) => store.put('a', Buffer.of(1), { kind: 'ifVersion', version: old })
+      await assert.rejects(replace('0'), { name: 'objectChanged' })
+      assert.equal((await replace('1')).version, '2')
+      requests = 0
+      await assert.rejects(replace('1'), { name: 'objectChanged' })
+      assert.deepEqual([(await replace('2')).version, requests], ['3', 2])
+    })
