@@ -82,6 +82,9 @@ test('restricted users', async (t) => {
     await t.test('an ACL rule change ends blocking commands and subscriptions', (inner) =>
       checkChanges(inner, fixture),
     )
+    await t.test('a reader keeps its access through the documented schema change', (inner) =>
+      checkSchemaChange(inner, fixture, node),
+    )
   } finally {
     admin.disconnect()
     await root.close()
@@ -122,7 +125,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   )
   const reader = await user('reader', '+@read ~*', [['CollectionReadOnly', 'default', 'mine']])
   for (const name of await allowedOperations(reader, 'app:q', 'mine'))
-    assert.equal(OPERATIONS[name as 'list'].retry, 'read', name)
+    if (name !== 'create') assert.equal(OPERATIONS[name as 'list'].retry, 'read', name)
   const almostAdmin = await user('almost', `${ALL_COMMANDS} ~*`, [['All', '*', '*']])
   assert.deepEqual(
     await allowedOperations(almostAdmin, 'q', 'scratch'),
@@ -231,4 +234,37 @@ async function checkChanges(t: TestContext, { admin, user }: Fixture): Promise<v
   await admin.call('ACL', 'DELUSER', 'leaving')
   await assert.rejects(db.collections.get('mine').count(), { code: 'WRONGPASS' })
   await assert.rejects(db.keys.get('k'), { code: /WRONGPASS|NOAUTH/ })
+}
+
+async function checkSchemaChange(
+  t: TestContext,
+  { root, user }: Fixture,
+  node: Awaited<ReturnType<typeof startRbacNode>>,
+): Promise<void> {
+  const login = async (name: string, ...grants: GrantSpec[]): Promise<Database['collections']> => {
+    const db = await connect(await user(name, '-@all', grants))
+    t.after(() => db.close())
+    return db.collections
+  }
+  const options = { dimension: 2, schema: { body: 'string' }, indexes: ['body'] } as const
+  await root.collections.create('docs', options)
+  const reader = await login('viewer', ['CollectionReadOnly', 'default', 'docs'])
+  const docs = await reader.create('docs', options)
+  assert(await isDenied(reader.create('docs', { ...options, schema: { body: 'string', note: 'string?' } })))
+
+  const renames: GrantSpec = ['RenameCollection', '*', '*']
+  const rename = (collections: Database['collections']) =>
+    collections.rename('docs', 'docs_v1', { keepAlias: true })
+  assert(await isDenied(rename(await login('renamer', renames))))
+  await rename(await login('migrator', renames, ['CreateAlias', 'default', 'docs']))
+  assert.equal(await docs.count(), 0)
+
+  await (await root.collections.create('docs_v2', options)).insert([{ id: 1, body: 'new', vector: [1, 2] }])
+  const grant = { privilege: 'CollectionReadOnly', db_name: 'default', collection_name: 'docs_v2' }
+  await succeeded(node.root.grantPrivilegeV2({ role: 'viewer', ...grant }))
+  await root.collections.setAlias('docs', 'docs_v2')
+  await root.collections.drop('docs_v1')
+  assert.equal(await (await reader.create('docs', options)).count(), 1)
+  await succeeded(node.root.releaseCollection({ collection_name: 'docs_v2' }))
+  assert(await isDenied(reader.create('docs', options)))
 }

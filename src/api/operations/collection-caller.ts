@@ -86,7 +86,7 @@ export class CollectionCaller {
   runNamed(
     method: string,
     name: string,
-    names: Readonly<Record<string, string>>,
+    names: Readonly<Record<string, string | boolean>>,
     action: Action<OfCollection, void>,
   ): Promise<void> {
     const target = { ...this.targetOf(method, name), ...names }

@@ -69,7 +69,8 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
       if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
       if (definition.columns !== null) await ensureColumns(caller, name, found.schema, definition.columns)
       if (definition.indexes.length > 0) await ensureIndexes(caller, name, definition.indexes)
-      await load(name)
+      // An unchanged, loaded collection needs no privilege beyond a reader's.
+      if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
     },
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>

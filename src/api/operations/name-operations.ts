@@ -24,7 +24,7 @@ export function nameOperations(caller: CollectionCaller): NameOperations {
       checkOptions('rename()', options, ['keepAlias'])
       const { keepAlias: keepsAlias = false } = options
       if (typeof keepsAlias !== 'boolean') throw invalidArgument('keepAlias must be a boolean')
-      const names = { oldName: from, newName: validName('collection', to), newDBName: '' }
+      const names = { oldName: from, newName: validName('collection', to), newDBName: '', keepsAlias }
       return caller.runNamed('RenameCollection', from, names, async (call, target) => {
         const name = nameOf(call, target)
         const receipt = receiptFor(call, 'rename()')

@@ -134,12 +134,18 @@ function mayAlter(
 
 function mayRename(
   subject: Subject,
-  request: OfDatabase & { readonly oldName: string; readonly newName: string; readonly newDBName: string },
+  request: OfDatabase & {
+    readonly oldName: string
+    readonly newName: string
+    readonly newDBName: string
+    readonly keepsAlias?: boolean
+  },
 ): boolean {
   const { rights } = subject
   const from = resolve(subject, request.db_name, request.oldName)
   const to = { database: request.newDBName || from.database, collection: request.newName }
   return (
+    (request.keepsAlias !== true || rights.allows('CreateAlias', from.database, from.collection)) &&
     [from, to].every(({ database }) => rights.allows('RenameCollection', database)) &&
     (['CreateCollection', 'DropCollection'] as const).every(
       (one) => rights.allows(one, from.database) || !rights.allows(one, to.database),
@@ -200,7 +206,11 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
     custom('CreateCollection', mayAlter, 'To set a TTL, also `Delete` or `DropCollection`'),
   ),
   'DropCollection TruncateCollection': onDatabase('DropCollection'),
-  RenameCollection: custom('RenameCollection', mayRename, 'In both databases'),
+  RenameCollection: custom(
+    'RenameCollection',
+    mayRename,
+    'In both databases. With `keepAlias`, also `CreateAlias`',
+  ),
   ShowCollections: custom<OfDatabase & { readonly collection_names?: readonly string[] }>(
     'login',
     (subject, { db_name, collection_names = [] }) =>
