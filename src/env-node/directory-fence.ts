@@ -5,7 +5,13 @@
  * Failure model: a detected loss is permanent, even if the directory is moved back.
  */
 import { type StorageError, storageError } from '../base/errors/errors.ts'
-import { type FileIdentity, identifyFile, isDisplaced, staleError } from './file-identity.ts'
+import {
+  type FileIdentity,
+  identifyFile,
+  isDisplaced,
+  staleError,
+  type TokenIdentity,
+} from './file-identity.ts'
 
 export class DirectoryFence {
   readonly directory: string
@@ -37,14 +43,16 @@ export class DirectoryFence {
     if (!this.#files.has(path)) this.#files.set(path, await identifyFile(path))
   }
 
+  /** From now on, the directory is lost if another process replaces the token. */
+  watchToken(file: TokenIdentity): void {
+    this.#files.set(file.path, file)
+  }
+
   /** Resolves with the loss, or with null while this process owns the path. Never rejects. */
   async check(): Promise<StorageError | null> {
     for (const file of this.#files.values()) {
       if (this.#loss !== null || !(await isDisplaced(file))) continue
-      this.#loss ??= storageError('dataDirectoryLost', {
-        message: `the data directory was deleted, moved or replaced while in use: ${file.path} is no longer the original`,
-        context: { directory: this.directory },
-      })
+      this.#loss ??= lossOf(this.directory, file)
       this.#lost.resolve(this.#loss)
     }
     return this.#loss
@@ -55,4 +63,17 @@ export class DirectoryFence {
     const loss = await this.check()
     if (loss !== null) throw staleError(loss.message)
   }
+}
+
+function lossOf(directory: string, file: FileIdentity): StorageError {
+  if ('token' in file)
+    return storageError('dataDirectoryLost', {
+      message: `another process took over the data directory ${directory} through a mount that does not share locks`,
+      hint: 'Open the directory from one host or container only. Others can connect to its ports.',
+      context: { directory, isTakenOver: true },
+    })
+  return storageError('dataDirectoryLost', {
+    message: `the data directory was deleted, moved or replaced while in use: ${file.path} is no longer the original`,
+    context: { directory },
+  })
 }

@@ -3,7 +3,7 @@
  *
  * The operating system releases the lock however the process ends, so there is no stale lock to remove and
  * PID reuse is harmless. The lock belongs to a descriptor (`file-lock.ts`). It also excludes releases up to 0.4, which take a
- * POSIX lock on the same file through SQLite.
+ * POSIX lock on the same file through SQLite. `owner-record.ts` covers mounts that do not share locks.
  *
  * A separate file records the holder's PID for the error message of a second process. It is only a hint and
  * may be stale.
@@ -16,6 +16,7 @@ import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { DirectoryFence } from './directory-fence.ts'
 import { tryLockFile, unlockFile } from './file-lock.ts'
+import { claimOwnership } from './owner-record.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
 /** The lock files are dot files, so that a directory that contains only them counts as empty. */
@@ -59,12 +60,18 @@ export async function lockDataDirectory(
   const fence = new DirectoryFence(directory)
   await fence.watch(path)
   const held = [(await takeDescriptorLock(directory)) ?? (await takePosixLock(directory))]
-  const release = (): void => held.pop()?.()
+  const release = (): void => {
+    while (held.length > 0) held.pop()?.()
+  }
   try {
     await fence.verify()
     // A node whose lock file was deleted keeps its WAL segment locked until it has stopped.
     if (walDirectory !== undefined && (await hasLockedFile(join(directory, walDirectory))))
       throw await inUse(directory)
+    const ownership = await claimOwnership(directory)
+    if (ownership === null) throw await inUse(directory, ' through another mount')
+    held.push(() => ownership.release())
+    if (ownership.identity !== null) fence.watchToken(ownership.identity)
     await writeHolder(directory, { processId, isEmbedded })
   } catch (error) {
     release()
@@ -175,11 +182,11 @@ async function readHolder(directory: string): Promise<LockHolder | null> {
   }
 }
 
-async function inUse(directory: string): Promise<StorageError> {
+async function inUse(directory: string, how = ''): Promise<StorageError> {
   const holder = await readHolder(directory)
   const who = holder === null ? 'another process' : `process ${holder.processId}`
   return storageError('dataDirectoryInUse', {
-    message: `${who} uses the data directory ${directory}`,
+    message: `${who} uses the data directory ${directory}${how}`,
     context: { directory, holder: holder?.processId ?? null },
   })
 }

@@ -1,9 +1,14 @@
 /** Tells a file from another that later takes its path. Keep the file open, or its inode number can be reused. */
-import { type BigIntStats, closeSync, constants, fstatSync, openSync, statSync } from 'node:fs'
-import { stat } from 'node:fs/promises'
+import { type BigIntStats, closeSync, constants, fstatSync, openSync, readFileSync, statSync } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
 import { constants as system } from 'node:os'
 
-export type FileIdentity = { readonly path: string; readonly dev: bigint; readonly ino: bigint }
+type InodeIdentity = { readonly path: string; readonly dev: bigint; readonly ino: bigint }
+/** A file that begins with its owner's token. Only another token displaces it; a deletion does not. */
+export type TokenIdentity = { readonly path: string; readonly token: string }
+export type FileIdentity = InodeIdentity | TokenIdentity
+
+export const TOKEN_LENGTH = 16
 
 /** Other errors, such as EIO, do not prove a change. They are disk failures, which the caller's own I/O reports. */
 const GONE: readonly unknown[] = ['ENOENT', 'ENOTDIR', 'ELOOP', 'ESTALE']
@@ -16,6 +21,11 @@ export async function identifyFile(path: string): Promise<FileIdentity> {
 
 /** Whether the path now names another file, or none. */
 export function isDisplaced(file: FileIdentity): Promise<boolean> {
+  if ('token' in file)
+    return readFile(file.path, 'utf8').then(
+      (text) => hasOtherToken(file, text),
+      () => false,
+    )
   return stat(file.path, EXACT).then((found) => differs(file, found), isGone)
 }
 
@@ -27,10 +37,15 @@ export function verifyFiles(files: readonly FileIdentity[]): void {
 
 function isDisplacedSync(file: FileIdentity): boolean {
   try {
+    if ('token' in file) return hasOtherToken(file, readFileSync(file.path, 'utf8'))
     return differs(file, statSync(file.path, EXACT))
   } catch (error) {
-    return isGone(error)
+    return !('token' in file) && isGone(error)
   }
+}
+
+function hasOtherToken({ token }: TokenIdentity, text: string): boolean {
+  return text.length >= TOKEN_LENGTH && !text.startsWith(token)
 }
 
 /** Matches the results of `pinDirectory`, which mean nothing to the reader of an error message. */
@@ -43,19 +58,32 @@ export type PinnedDirectory = {
   close(): void
 }
 
+export type RevocablePin = PinnedDirectory & {
+  /** Makes `path` lead nowhere, if the host has `/proc`. `close` must still be called. */
+  revoke(): void
+}
+
 /**
  * Returns a path that keeps naming this directory after a rename, and never names its replacement. It is for native code that
  * creates and deletes files by path in its own threads. A host without such paths gets the original one.
  */
-export function pinDirectory(directory: string): PinnedDirectory {
+export function pinDirectory(directory: string): RevocablePin {
   const descriptor = openSync(directory, constants.O_RDONLY | constants.O_DIRECTORY)
-  const close = (): void => closeSync(descriptor)
+  const held = [descriptor]
+  const close = (): void => {
+    for (const one of held.splice(0)) closeSync(one)
+  }
+  const revoke = (): void => {
+    close()
+    // Node.js has no dup2. A new descriptor takes the lowest free number, so this keeps another directory from taking it.
+    while ((held.at(-1) ?? -1) < descriptor) held.push(openSync('/dev/null', 'r'))
+  }
   const { dev, ino } = fstatSync(descriptor, EXACT)
   const path = process.platform === 'darwin' ? `/.vol/${dev}/${ino}` : `/proc/self/fd/${descriptor}`
-  return { path: resolves({ path: `${path}/.`, dev, ino }) ? path : directory, close }
+  return { path: resolves({ path: `${path}/.`, dev, ino }) ? path : directory, revoke, close }
 }
 
-function resolves(file: FileIdentity): boolean {
+function resolves(file: InodeIdentity): boolean {
   try {
     return !differs(file, statSync(file.path, EXACT))
   } catch {
@@ -63,7 +91,7 @@ function resolves(file: FileIdentity): boolean {
   }
 }
 
-function differs(file: FileIdentity, found: BigIntStats): boolean {
+function differs(file: InodeIdentity, found: BigIntStats): boolean {
   return file.ino !== found.ino || file.dev !== found.dev
 }
 

@@ -5,11 +5,12 @@
  * Failure model: a failed start leaves no thread behind. A node that has failed is replaced by the next `open()`.
  */
 
-import { realpathSync, rmSync } from 'node:fs'
-import { basename, dirname, join, resolve } from 'node:path'
+import { rmSync } from 'node:fs'
+import { resolve } from 'node:path'
 import type { Database, Endpoints, LogEntry, OpenOptions } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
+import { realPathOf } from '../env-node/real-path.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import { createDatabase } from './handles.ts'
 import { NodeThread } from './node-thread.ts'
@@ -46,10 +47,14 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
   if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
   if (typeof shared !== 'boolean') throw invalidArgument('shared must be a boolean')
   const isTemporary = options.dataDir === TEMPORARY
-  const dataDir = absolutePathOf(isTemporary ? createTemporaryDirectory() : options.dataDir)
-  const nodeOptions = { ...given, dataDir, isTemporary, shared: shared && !isTemporary && dataDir !== '' }
+  const directory = absolutePathOf(isTemporary ? createTemporaryDirectory() : options.dataDir)
+  const nodeOptions = {
+    ...given,
+    dataDir: directory,
+    isTemporary,
+    shared: shared && !isTemporary && directory !== '',
+  }
   const Shared = nodeOptions.shared ? (await import('./shared/shared-transport.ts')).SharedTransport : null
-  const directory = realPathOf(dataDir)
   const known = nodes.get(directory)
   if (known !== undefined) await stopIfDisplaced(known)
   let node = nodes.get(directory)
@@ -176,22 +181,10 @@ function attach(node: OpenNode, handle: Handle): Transport {
   }
 }
 
-/** Resolves the path at the call, because the application may change its working directory while the node starts. */
+/** Resolves the path at the call, because the application may later change its working directory or a symlink. */
 function absolutePathOf(path: string): string {
   // The node refuses an empty path.
-  return path === '' ? path : resolve(path)
-}
-
-/**
- * Resolves the real path of a directory that, like its parents, may not exist yet. An unusable path is reported later, by
- * the node.
- */
-function realPathOf(path: string): string {
-  try {
-    return realpathSync.native(path)
-  } catch {
-    return path === dirname(path) ? path : join(realPathOf(dirname(path)), basename(path))
-  }
+  return path === '' ? path : realPathOf(resolve(path))
 }
 
 /** Rewrites an error about the data directory for library users, because the node's own hint addresses a server operator. */

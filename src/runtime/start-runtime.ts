@@ -14,6 +14,7 @@ import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
+import { realPathOf } from '../env-node/real-path.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
 import { findNotReady, makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
@@ -92,9 +93,9 @@ async function start(
   { processId, isPretty, listeners = ALL_LISTENERS, ...host }: RuntimeHost,
   defer: (cleanup: Cleanup) => void,
 ): Promise<Omit<Runtime, 'stop'>> {
-  const { values } = resolved
   const [password, backupKey] = [await loadPassword(resolved), await loadBackupKey(resolved)]
   const fence = await lockDirectory(resolved, processId, !listeners.peer, defer)
+  const values = { ...resolved.values, 'data-dir': fence.directory }
   const measurements = createMeasurements({ monotonicMs: () => performance.now() })
   const diagnostics = new Diagnostics(resolved, host.logger)
   const logger = countingLogger(diagnostics.logger, measurements.errors)
@@ -169,7 +170,7 @@ async function lockDirectory(
   isEmbedded: boolean,
   defer: (cleanup: Cleanup) => void,
 ): Promise<DirectoryFence> {
-  const directory = resolve(resolved.values['data-dir'])
+  const directory = realPathOf(resolve(resolved.values['data-dir']))
   const { lock } = await acquireDataDirectory(directory, processId, isEmbedded).catch((thrown: unknown) => {
     throw explainDirectory(thrown, resolved)
   })

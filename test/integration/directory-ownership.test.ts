@@ -1,14 +1,15 @@
 /** A data directory has one writer, whatever happens to its path. src/env-node/directory-fence.test.ts has more cases. */
 import assert from 'node:assert/strict'
-import { cpSync, existsSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { type Database, open } from '../../src/index.ts'
+import { connect, type Database, open } from '../../src/index.ts'
 import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import { listTree } from '../support/list-tree.ts'
 import {
   ANY_PORTS,
   isListening,
+  readEndpointsJson,
   runHoldfast,
   startNodeProcess,
   temporaryDirectory,
@@ -88,3 +89,22 @@ test('a server whose directory was deleted exits without changing the directory 
   assert.doesNotMatch(old.err(), /shutdown failed|unhandled error/)
   assert.deepEqual(listTree(dataDir), before)
 })
+
+for (const kind of ['embedded', 'shared', 'server'])
+  test(`a database keeps its directory while a symlink in its path is replaced (${kind})`, async (t) => {
+    const root = await temporaryDirectory(t)
+    const [link, dataDir] = [join(root, 'current'), join(root, 'current/data')]
+    for (const name of ['v1', 'v2']) mkdirSync(join(root, name))
+    symlinkSync('v1', link)
+    if (kind === 'server') await startNodeProcess(t, dataDir)
+    const db = await (kind === 'server'
+      ? connect(`holdfast://127.0.0.1:${(await readEndpointsJson(dataDir)).redis.port}`)
+      : open({ dataDir, shared: kind === 'shared' }))
+    t.after(() => db.close())
+    rmSync(link)
+    assert.equal(await db.keys.command('INCR', 'n'), 1)
+    symlinkSync('v2', link)
+    assert.equal(await db.keys.command('INCR', 'n'), 2)
+    await db.close()
+    assert.deepEqual(readdirSync(link), [])
+  })

@@ -5,6 +5,7 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeDisk } from '../../env-node/node-disk.ts'
 import { createNodeLogger } from '../../env-node/node-logger.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
+import { realPathOf } from '../../env-node/real-path.ts'
 import { acquireDataDirectory } from '../../runtime/data-directory.ts'
 import type { RestoreWorld } from '../../server/backup/restore-node.ts'
 import type { CommandContext } from '../command-context.ts'
@@ -14,7 +15,7 @@ export async function inDataDirectory<Result>(
   context: CommandContext,
   work: (world: RestoreWorld) => Promise<Result>,
 ): Promise<Result> {
-  const directory = resolve(path)
+  const directory = realPathOf(resolve(path))
   const { lock } = await acquireDataDirectory(directory, context.processId)
   const logger = createNodeLogger({ level: 'warning', isPretty: process.stderr.isTTY === true })
   const disk = createNodeDisk({ directory, fence: lock.fence })

@@ -11,6 +11,7 @@ import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import { listenHttp } from '../../env-node/http-server.ts'
 import { createNodeLogger, type NodeLogger } from '../../env-node/node-logger.ts'
+import { realPathOf } from '../../env-node/real-path.ts'
 import { acquireDataDirectory } from '../../runtime/data-directory.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { explainFailure } from '../../runtime/explain-failure.ts'
@@ -68,7 +69,7 @@ export async function runNode(
   const isPretty = logsText(resolved)
   const logger = createNodeLogger({ level: values['log-level'], isPretty })
   endOnUncaught(logger, context)
-  const run = { resolved, context, logger, isPretty, signals }
+  const run = { resolved: withRealDirectory(resolved), context, logger, isPretty, signals }
   const first = await serve(run, values['restore-on-corruption'])
   if (typeof first === 'number') return idleIfRemoved(run, first)
   const { fallBackToBackup } = await import('./backup-fallback.ts')
@@ -79,6 +80,13 @@ export async function runNode(
   if ((await Promise.race([restoring, signals.requested])) !== undefined) return EXIT_OK
   // Fall back to a backup at most once per process; otherwise a failing disk would lose writes repeatedly.
   return idleIfRemoved(run, (await serve(run, false)) as number)
+}
+
+/** A quarantine, a fallback and the restart after them must reach the same directory, even if a symlink has changed. */
+function withRealDirectory(resolved: ResolvedOptions): ResolvedOptions {
+  const given = resolve(resolved.values['data-dir'])
+  const real = realPathOf(given)
+  return real === given ? resolved : { ...resolved, values: { ...resolved.values, 'data-dir': real } }
 }
 
 async function idleIfRemoved({ resolved, logger, signals }: Run, exitCode: number): Promise<number> {

@@ -14,7 +14,7 @@ import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { DirectoryFence } from '../directory-fence.ts'
-import { type PinnedDirectory, pinDirectory } from '../file-identity.ts'
+import { pinDirectory, type RevocablePin } from '../file-identity.ts'
 import { readFreeSpace } from '../free-space.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness } from './engine-files.ts'
@@ -60,6 +60,7 @@ class RocksStore implements EngineStore, EngineSpace {
   readonly #isTemporary: boolean
   readonly #log: Logger | undefined
   readonly #fence: DirectoryFence | undefined
+  readonly #pins = new Set<RevocablePin>()
   /** The names of the engines that are open, or are being opened or destroyed. */
   readonly #inUse = new Set<string>()
   readonly #engines = new Map<string, RocksEngine>()
@@ -70,6 +71,10 @@ class RocksStore implements EngineStore, EngineSpace {
     this.#isTemporary = options.isTemporary === true
     this.#log = options.log
     this.#fence = options.fence
+    // After a takeover the successor uses these very directories, and RocksDB would delete its files when it closes.
+    void this.#fence?.lost.then(({ context }) => {
+      if (context['isTakenOver'] === true) for (const pinned of this.#pins) pinned.revoke()
+    })
     assert(this.#flushBytes > 0)
   }
 
@@ -170,16 +175,18 @@ class RocksStore implements EngineStore, EngineSpace {
     await rm(join(this.#directory, DESTROYED_PREFIX + name), { recursive: true, force: true })
     // RocksDB's flushes, compactions and close create and delete files by path.
     const pinned = pinDirectory(folder)
+    this.#pins.add(pinned)
     try {
       await this.#fence?.verify()
       return await this.#openPinned(name, pinned, made !== undefined)
     } catch (error) {
+      this.#pins.delete(pinned)
       pinned.close()
       throw error
     }
   }
 
-  async #openPinned(name: string, pinned: PinnedDirectory, isNew: boolean): Promise<Engine> {
+  async #openPinned(name: string, pinned: RevocablePin, isNew: boolean): Promise<Engine> {
     const folder = pinned.path
     const { witness, isUnreadable } = await readWitness(folder)
     if (isUnreadable)
@@ -213,6 +220,7 @@ class RocksStore implements EngineStore, EngineSpace {
         witness: present,
         fence: this.#fence,
         onClosed: () => {
+          this.#pins.delete(pinned)
           pinned.close()
           this.#inUse.delete(name)
           this.#engines.delete(name)
