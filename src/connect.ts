@@ -44,11 +44,15 @@ export type { AtomicOperation, CommitResult, Revision } from './api/atomic-types
 export { HoldfastError } from './api/holdfast-error.ts'
 export { json, optionalJson } from './api/json-fields.ts'
 export type {
+  BatchOptions,
+  BatchProgress,
   Job,
   JobInfo,
   JobOptions,
   JobState,
   Queue,
+  QueueOptions,
+  QueueSettings,
   QueueStats,
   Queues,
   QueueWorker,

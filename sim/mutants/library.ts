@@ -76,6 +76,6 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'cron-tick-fires-twice',
     'a tick advances its schedule in the entry that adds its job',
-    edit('src/kv/types/queue/schedules.ts', 'link(queue, { ...schedule, nextMs })', 'link(queue, schedule)'),
+    edit('src/kv/types/queue/schedules.ts', '{ ...schedule, nextMs,', '{ ...schedule,'),
   ),
 ]

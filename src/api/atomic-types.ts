@@ -1,6 +1,6 @@
 /** The types of `db.atomic()`. Part of the public API: see docs/guide/atomic.md. */
 
-import type { Job, JobOptions } from './queue-types.ts'
+import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'
 
@@ -8,7 +8,7 @@ import type { Argument, CommandReply, Id, Row } from './value-types.ts'
 export type Revision = number | null
 
 /**
- * `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue` and `complete`, in order.
+ * `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue`, `enqueueBatch` and `complete`, in order.
  * `failedChecks` lists the keys whose revisions differed.
  */
 export type CommitResult =
@@ -70,6 +70,17 @@ export interface AtomicOperation {
     queue: string | { readonly name: string; readonly add: (data: T) => unknown },
     data: NoInfer<T>,
     options?: JobOptions,
+  ): this
+  /**
+   * Adds a batch, as `queue.addBatch` does; its reply is the ID of the final job.
+   *
+   * @example
+   * await db.atomic().enqueueBatch(mail, [{ to: 'sales' }], { final: { to: 'audit' } }).complete(job).commit()
+   */
+  enqueueBatch<T = unknown>(
+    queue: string | { readonly name: string; readonly add: (data: T) => unknown },
+    items: readonly NoInfer<T>[],
+    options: BatchOptions<NoInfer<T>>,
   ): this
   /**
    * Completes the job of a handler. If its lease is lost, `commit` rejects with `leaseLost` and writes nothing.

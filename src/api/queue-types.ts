@@ -5,7 +5,7 @@ import type { ReadOptions } from './value-types.ts'
 
 export interface Queues {
   /**
-   * `name` is the queue's key, such as `{app}:embed`. The first job or schedule creates it.
+   * `name` is the queue's key, such as `{app}:embed`. The first job, schedule or setting creates it.
    *
    * @example
    * const mail = db.queues.get<{ to: string }>('{app}:mail')
@@ -21,13 +21,33 @@ export interface Queues {
 export interface Queue<T = Json> {
   readonly name: string
   /**
-   * Adds a job. Resolves with its ID, which is unique in the queue, once it is durable.
+   * Adds a job. Resolves with its ID, which is unique across queues, once it is durable.
    *
    * @example
    * const id = await mail.add({ to: 'ada' }, { delayMs: 60_000, dedupeKey: 'welcome:7' })
    * @throws `valueTooLarge` above 1 MiB of JSON; `WRONGTYPE` if the key is not a queue.
    */
   add(data: T, options?: JobOptions): Promise<string>
+  /**
+   * Atomically adds one job for each item, and a final job that runs when all of them have completed, failed or been removed.
+   * Resolves with the ID of the final job, whose `batch` has the counts.
+   *
+   * @example
+   * const id = await mail.addBatch([{ to: 'sales' }, { to: 'support' }], { final: { to: 'audit' } })
+   * const progress = (await mail.get(id))?.batch
+   * @throws `parameterInvalid` for a bad option, and the errors of an atomic commit.
+   */
+  addBatch(items: readonly T[], options: BatchOptions<T>): Promise<string>
+  /**
+   * Changes the limits that apply across all workers. An omitted option keeps its value, and null removes a limit.
+   *
+   * @example
+   * await mail.configure({ rate: { max: 100, perMs: 1_000 }, groupConcurrency: 2 })
+   * @throws `parameterInvalid` for a bad option; nothing changes then.
+   */
+  configure(options: QueueOptions): Promise<void>
+  /** Reads what `configure` has set. */
+  settings(options?: ReadOptions): Promise<QueueSettings>
   /**
    * Starts a worker. A handler that returns completes its job; one that throws or times out is retried.
    *
@@ -45,7 +65,7 @@ export interface Queue<T = Json> {
    */
   get(id: string, options: ReadOptions): Promise<JobInfo<WithTextDates<T>> | null>
   get(id: string): Promise<JobInfo<WithTextDates<T>> | null>
-  /** Iterates over the jobs in a state. A job that changes meanwhile can be missed or repeated. */
+  /** Iterates over the jobs in a state. It omits new jobs, and can miss or repeat a job that changes meanwhile. */
   scan(state: JobState, options: ReadOptions): AsyncIterable<JobInfo<WithTextDates<T>>>
   scan(state: JobState): AsyncIterable<JobInfo<WithTextDates<T>>>
   /**
@@ -63,6 +83,14 @@ export interface Queue<T = Json> {
    * await mail.remove(job.id)
    */
   remove(id: string): Promise<boolean>
+  /**
+   * Deletes the jobs in a state, in several steps, and resolves with their number. Waiting final jobs stay, and report their
+   * batches. A job that is added or changes meanwhile may stay too.
+   *
+   * @example
+   * const removed = await mail.clear('failed')
+   */
+  clear(state: JobState): Promise<number>
   /**
    * Counts the jobs in each state.
    *
@@ -86,8 +114,8 @@ export interface Queue<T = Json> {
 
 export type JobState = 'waiting' | 'delayed' | 'active' | 'failed'
 /**
- * A job behind another of its `orderKey` counts as waiting, but not towards `oldestWaitingMs`, which covers expired
- * leases, due ticks and the 100 lowest priorities in use.
+ * A job that waits for its `orderKey`, its batch or `groupConcurrency` counts as waiting, but not towards `oldestWaitingMs`,
+ * which covers expired leases, due ticks, the 100 lowest priorities in use and the next 100 groups.
  */
 export type QueueStats = Record<JobState | 'completed' | 'oldestWaitingMs', number>
 
@@ -107,7 +135,32 @@ export type JobOptions = {
    * finally fails, the next joins the back of the queue, so keys take turns. Up to 1,024 bytes.
    */
   readonly orderKey?: string | undefined
+  /** Groups, such as tenants, take turns within a priority. The jobs without a group share one turn. Up to 1,024 bytes. */
+  readonly group?: string | undefined
 }
+
+/** The job options apply to every job of the batch, including the final one. */
+export type BatchOptions<T = Json> = Omit<JobOptions, 'dedupeKey'> & {
+  /** The data of the final job. */
+  readonly final: T
+}
+
+/** The counts no longer change once they add up to `total`. */
+export type BatchProgress = Readonly<Record<'total' | 'completed' | 'failed' | 'removed', number>>
+
+/** Null means no limit. */
+export type QueueSettings = {
+  /** Workers claim at most `max` jobs, including retries, in any window of `perMs`. */
+  readonly rate: { readonly max: number; readonly perMs: number } | null
+  /** The maximum number of active jobs. */
+  readonly concurrency: number | null
+  /** The maximum number of active jobs in each group. It does not limit the jobs without a group. */
+  readonly groupConcurrency: number | null
+  /** Workers claim no job of a paused queue. Active jobs continue, and jobs can be added. */
+  readonly paused: boolean
+}
+
+export type QueueOptions = { readonly [Name in keyof QueueSettings]?: QueueSettings[Name] | undefined }
 
 export type WorkOptions = {
   /** The number of handlers that run at once. Default: 1. */
@@ -132,6 +185,9 @@ export type JobInfo<T = Json> = {
   readonly runAt: Date
   /** The error of the latest failed attempt. */
   readonly error: string | null
+  readonly group?: string
+  /** Only in the final job of a batch. */
+  readonly batch?: BatchProgress
 }
 
 export interface Job<T = Json> extends JobInfo<T> {
@@ -160,12 +216,12 @@ export interface Job<T = Json> extends JobInfo<T> {
 export interface QueueWorker extends AsyncDisposable {
   /**
    * Stops claiming and waits for the handlers. After `graceMs` (default 25 s) it aborts them and releases their jobs. That
-   * uses no attempt.
+   * uses no attempt. If no node answers, it resolves 200 ms after the grace period, or after 1 s if that is later.
    */
   stop(options?: { readonly graceMs?: number | undefined }): Promise<void>
 }
 
-export type ScheduleOptions<T = Json> = {
+export type ScheduleOptions<T = Json> = Pick<JobOptions, 'maxAttempts' | 'priority' | 'group'> & {
   /** Five fields, or six with leading seconds. */
   readonly cron: string
   /** An IANA name. Default: UTC. */
@@ -173,10 +229,12 @@ export type ScheduleOptions<T = Json> = {
   readonly data: T
 }
 
-export type ScheduleInfo<T = Json> = {
+export type ScheduleInfo<T = Json> = Pick<JobOptions, 'maxAttempts' | 'priority' | 'group'> & {
   readonly name: string
   readonly cron: string
   readonly timeZone: string
   readonly data: T
   readonly nextAt: Date
+  /** The job of the latest run, if it has failed or is being retried. */
+  readonly failure?: { readonly id: string; readonly attempt: number; readonly error: string }
 }

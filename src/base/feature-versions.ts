@@ -82,4 +82,6 @@ export const FEATURE_VERSIONS = {
   correctedAnalyzers: 6,
   /** Shard reads with grouped counts, and the negated and case-insensitive conditions of `where`. */
   typedFilters: 6,
+  /** Queue limits, groups, batches, crash isolation, and job IDs that are unique across queues. */
+  queueControls: 6,
 } as const

@@ -7,11 +7,20 @@ import { COMMAND_READ_BYTES_MAX, type MachineView } from '../base/machine.ts'
 import { NO_EXPIRY, recordType, ValueType } from './record.ts'
 import { u64Bytes } from './record-keys.ts'
 import { KvTransaction } from './transaction.ts'
+import { unpack } from './types/aggregate/packing.ts'
 import type { Tree } from './types/aggregate/tree.ts'
 import { hashOf } from './types/hash/hashes.ts'
 import { List } from './types/list/list.ts'
 import { JobQueue } from './types/queue/queue.ts'
-import { parseJob, parseSchedule, Section, scheduleDataKey } from './types/queue/queue-records.ts'
+import {
+  BATCH_COUNTS,
+  formatId as formatJobId,
+  parseJob,
+  parseSchedule,
+  SETTINGS,
+  Section,
+  scheduleDataKey,
+} from './types/queue/queue-records.ts'
 import { nameOf, setOf } from './types/set/sets.ts'
 import { scoreOf } from './types/sorted-set/scores.ts'
 import { SortedSet } from './types/sorted-set/sorted-set.ts'
@@ -126,21 +135,42 @@ function replayGroup(
 /** Jobs keep their IDs. An active job becomes waiting and gets its attempt back, and the count of completed jobs restarts. */
 function replayQueue(queue: JobQueue, key: ByteString): Command[] {
   const commands = Array.from(elementsOf(queue.jobs), (element) => {
-    const { id, section, runAtMs, priority, maxAttempts, attempt, error, dedupeKey, orderKey } =
-      parseJob(element)
+    const job = parseJob(element)
+    const { section, runAtMs, priority, maxAttempts, attempt, error, dedupeKey, orderKey, batch } = job
+    const membership = [
+      job.group === '' ? [] : ['GROUP', job.group],
+      job.finalId === 0 ? [] : ['FINAL', job.finalId],
+      batch === null ? [] : ['BATCH', BATCH_COUNTS.map((name) => batch[name]).join()],
+    ].flat()
+    const command = job.idSuffix === 0 && membership.length === 0 ? 'HOLDFAST.QADD' : 'HOLDFAST.QENQUEUE'
     return [
-      ['HOLDFAST.QADD', key, queue.data(u64Bytes(id)), 'ID', id, 'AT', runAtMs, 'PRIORITY', priority],
+      [
+        command,
+        key,
+        queue.data(u64Bytes(job.id)),
+        'ID',
+        formatJobId(job),
+        'AT',
+        runAtMs,
+        'PRIORITY',
+        priority,
+      ],
+      membership,
       ['ATTEMPTS', maxAttempts, 'USED', section === Section.leased ? attempt - 1 : attempt],
       [section === Section.failed ? 'FAILED' : 'ERROR', error],
       dedupeKey === '' ? [] : ['DEDUPE', dedupeKey],
       orderKey === '' ? [] : ['ORDER', orderKey],
     ].flatMap((words) => words.map(String))
   })
-  const { from, to } = queue.range(Section.schedule)
+  const settings = SETTINGS.flatMap((name) =>
+    queue.controls[name] === 0 ? [] : [name, String(queue.controls[name])],
+  )
+  if (settings.length > 0) commands.unshift(['HOLDFAST.QCONFIGURE', key, ...settings])
+  const { from, to } = queue.index.range(Section.schedule)
   for (let rank = from; rank < to; rank++) {
-    const { name, cron, timeZone, nextMs } = parseSchedule(queue.index.at(rank))
+    const { name, cron, timeZone, nextMs, options } = parseSchedule(queue.index.at(rank))
     const data = queue.data(scheduleDataKey(name))
-    commands.push(['HOLDFAST.QSCHEDULE', key, name, cron, timeZone, String(nextMs), data])
+    commands.push(['HOLDFAST.QSCHEDULE', key, name, cron, timeZone, String(nextMs), data, ...unpack(options)])
   }
   return commands
 }

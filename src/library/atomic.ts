@@ -10,12 +10,12 @@ import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-type
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { toJsonText } from '../api/json-text.ts'
 import type { Check, RowChange } from '../api/operations/atomic-operations.ts'
-import type { Job, JobOptions } from '../api/queue-types.ts'
+import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { declaredFields } from './collections.ts'
 import { decodeReply, encodeArgument, encodeCommand, refuseTtl } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
-import { checkText, encodeJob } from './queues/queue-calls.ts'
+import { addCommand, batchCommands } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
 import { trace } from './tracing.ts'
@@ -29,6 +29,8 @@ export class AtomicBuilder implements AtomicOperation {
   readonly #checkedKeys: Argument[] = []
   readonly #checks: Check[] = []
   readonly #commands: ByteString[][] = []
+  /** The positions of the commands that continue a batch. The caller sees one command and one reply for each batch. */
+  readonly #continuations = new Set<number>()
   readonly #changes: RowChange[] = []
   readonly #leases = new Set<Lease>()
   /** An invalid TTL rejects `commit()`, as does any command that fails. */
@@ -80,8 +82,15 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   enqueue(queue: Named, data: unknown, options?: JobOptions): this {
-    const name = checkText('the name of a queue', nameOf(queue, 'queue'))
-    return this.command('holdfast.qadd', name, ...encodeJob(data, options))
+    return this.command(...addCommand(nameOf(queue, 'queue'), data, options))
+  }
+
+  enqueueBatch(queue: Named, items: readonly unknown[], options: BatchOptions<unknown>): this {
+    for (const [at, command] of batchCommands(nameOf(queue, 'queue'), items, options).entries()) {
+      if (at > 0) this.#continuations.add(this.#commands.length)
+      this.#commands.push(encodeCommand(command))
+    }
+    return this
   }
 
   complete(job: Job<unknown>): this {
@@ -107,13 +116,17 @@ export class AtomicBuilder implements AtomicOperation {
     )
     switch (result.kind) {
       case 'committed':
-        return { ok: true, replies: result.replies.map(decodeReply) }
+        return {
+          ok: true,
+          replies: result.replies.filter((_, at) => !this.#continuations.has(at)).map(decodeReply),
+        }
       case 'checksFailed':
         return { ok: false, failedChecks: result.positions.map((at) => this.#checkedKeys[at] as Argument) }
       case 'commandFailed': {
         const { code, message } = errorOf(result.error)
         const name = bytesToUtf8(this.#commands[result.position]?.[0] ?? '').toUpperCase()
-        const failed = `command ${result.position + 1} of the commit (${name}) failed, so nothing was written`
+        const hidden = [...this.#continuations].filter((at) => at <= result.position).length
+        const failed = `command ${result.position + 1 - hidden} of the commit (${name}) failed, so nothing was written`
         throw new HoldfastError({ code, message: `${failed}: ${message}` })
       }
       case 'error':

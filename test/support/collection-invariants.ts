@@ -73,7 +73,8 @@ function item(bytes: ByteString): ByteString {
 
 /** Derives the index and the payload keys from the jobs and schedules, and compares them with the stored ones. */
 function countQueue(members: Members, body: ByteString): number {
-  const [payloads = [], jobs = [], index = []] = items(body.slice(24)).map((root) => readTree(members, root))
+  const parts = items(body.slice(24))
+  const [payloads = [], jobs = [], index = []] = parts.slice(0, 3).map((root) => readTree(members, root))
   const schedules = index.filter((entry) => entry.startsWith('\x08'))
   const expected = schedules.flatMap((entry, at) => {
     const [name = '', numbers = ''] = items(entry.slice(1))
@@ -84,18 +85,56 @@ function countQueue(members: Members, body: ByteString): number {
   const stored = new Set(index)
   for (const [at, job] of jobs.entries()) {
     const [id, section, payload] = [job.slice(0, 8), job.charAt(8), payloads[schedules.length + at] ?? '']
-    const [dedupeKey = '', orderKey = ''] = items(job.slice(49))
+    const [dedupeKey = '', orderKey = '', , , , group = ''] = items(job.slice(49))
     assert(id <= body.slice(8, 16), 'a job ID exceeds the counter')
     assert(payload.startsWith(id) && payload.length === 8 + uint(job, 45, 4), 'a job has a wrong payload')
-    const priority = section === '\x01' ? job.slice(41, 45) : ''
+    assert(section !== (group === '' ? '\x0a' : '\x01'), 'a ready job is in the wrong section')
+    const priority = { '\x01': job.slice(41, 45), '\x0a': item(group) + job.slice(41, 45) }[section] ?? ''
     expected.push(section + (section === '\x03' ? item(orderKey) : priority + job.slice(9, 17)) + id)
     if (section === '\x03') assert(stored.has(`\x06${item(orderKey)}`), 'a job is blocked by no other job')
-    else if (orderKey !== '' && section !== '\x05') expected.push(`\x06${item(orderKey)}`)
+    else if (orderKey !== '' && section !== '\x05' && section !== '\x0b')
+      expected.push(`\x06${item(orderKey)}`)
     if (dedupeKey !== '') expected.push(`\x07${item(dedupeKey)}${id}`)
     assert(dedupeKey === '' || uint(job, 17, 8) === 0, 'a started job has a deduplication key')
   }
-  assert.deepEqual(index, expected.sort(), 'the index of a queue')
+  checkBatches(jobs)
+  const groups = groupEntries(jobs, index, parts[5] ? uint(parts[5], 0, 8) : Infinity)
+  const starts = index.filter((entry) => entry.startsWith('\x0e'))
+  assert.deepEqual(index, [...expected, ...groups, ...starts].sort(), 'the index of a queue')
   return jobs.length
+}
+
+/** The records and turns of the groups. Only the position of a turn cannot be derived from the jobs. */
+function groupEntries(
+  jobs: readonly ByteString[],
+  index: readonly ByteString[],
+  limit: number,
+): ByteString[] {
+  const live = jobs.filter((job) => '\x04\x0a'.includes(job.charAt(8)))
+  return [...Map.groupBy(live, (job) => items(job.slice(49))[5] ?? '')].flatMap(([group, members]) => {
+    if (group === '') return []
+    const key = `\x0c${item(group)}`
+    const numbers = index.find((entry) => entry.startsWith(key))?.slice(key.length, key.length + 12) ?? ''
+    const leases = members.filter((job) => job.charAt(8) === '\x04').length
+    assert.equal(uint(numbers, 0, 4), leases, 'the leases of a group')
+    const head = index.find((entry) => entry.startsWith(`\x0a${item(group)}`))?.slice(key.length)
+    if (head === undefined || leases >= limit) return [key + numbers]
+    const turn = `\x0d${head.slice(0, 4)}${numbers.slice(4)}${head.slice(4)}`
+    return [key + numbers + turn, turn]
+  })
+}
+
+/** A final job waits exactly for the jobs that its counts do not cover. */
+function checkBatches(jobs: readonly ByteString[]): void {
+  const unfinished = Map.groupBy(
+    jobs.filter((job) => job.charAt(8) !== '\x05'),
+    (job) => items(job.slice(49))[6],
+  )
+  for (const final of jobs.filter((job) => job.charAt(8) === '\x0b')) {
+    const counts = items(final.slice(49))[7] ?? ''
+    const open = uint(counts, 0, 4) - uint(counts, 4, 4) - uint(counts, 8, 4) - uint(counts, 12, 4)
+    assert.equal(unfinished.get(final.slice(0, 8))?.length, open, 'the unfinished jobs of a batch')
+  }
 }
 
 /** `value`: version, count and body. `garbagePages`: the subtrees of this version that await garbage collection. */

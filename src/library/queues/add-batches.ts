@@ -12,8 +12,8 @@ const BATCH_BYTES = 256 * 1024
 type Batch = PromiseWithResolvers<Reply> & { readonly args: ByteString[]; count: number; bytes: number }
 
 export type BatchingTransport = Transport & {
-  /** `job`: the arguments of QADD after the key. */
-  addJob(key: ByteString, job: readonly ByteString[]): Promise<Reply>
+  /** `command`: QADD or QENQUEUE with one job. */
+  addJob(command: readonly ByteString[]): Promise<Reply>
 }
 
 export function batchAdds(transport: Transport): BatchingTransport {
@@ -34,12 +34,18 @@ export function batchAdds(transport: Transport): BatchingTransport {
     wait: (args, signal) => transport.wait(args, signal),
     subscribe: (request, signal) => transport.subscribe(request, signal),
     close: () => flushed().close(),
-    async addJob(key, job) {
+    async addJob([name = '', key = '', ...job]) {
       const bytes = job.reduce((sum, { length }) => sum + length, 0)
-      if (open?.args[1] !== key || open.count === BATCH_JOBS || open.bytes + bytes > BATCH_BYTES) flush()
+      if (
+        open?.args[0] !== name ||
+        open.args[1] !== key ||
+        open.count === BATCH_JOBS ||
+        open.bytes + bytes > BATCH_BYTES
+      )
+        flush()
       if (open === null) process.nextTick(flush)
       else open.args.push('job')
-      open ??= { ...Promise.withResolvers<Reply>(), args: ['holdfast.qadd', key], count: 0, bytes: 0 }
+      open ??= { ...Promise.withResolvers<Reply>(), args: [name, key], count: 0, bytes: 0 }
       const [batch, position] = [open, open.count++]
       batch.args.push(...job)
       batch.bytes += bytes

@@ -17,8 +17,9 @@ export function loadCron(): Promise<typeof Croner> {
 export async function nextTickMs(cron: string, timeZone: string, afterMs: number): Promise<number | null> {
   const { Cron } = await loadCron()
   try {
-    // By default, a time in a list or a range would be skipped or repeated when daylight saving changes.
-    const pattern = new Cron(cron, { timezone: timeZone, fixedTimeRule: 'no-wildcard' })
+    // By default, a time in a list or a range would be skipped or repeated when daylight saving changes, and a
+    // step from a number, such as 0/5, would be refused.
+    const pattern = new Cron(cron, { timezone: timeZone, fixedTimeRule: 'no-wildcard', sloppyRanges: true })
     return pattern.nextRun(new Date(afterMs))?.getTime() ?? null
   } catch (error) {
     throw invalidArgument(

@@ -4,26 +4,47 @@
  *
  * Failure model: an error is reported, and the source checks the queue again after a backoff.
  */
+import assert from 'node:assert/strict'
 import { backoff } from '../../base/backoff.ts'
 import { delay } from '../../client/client-env.ts'
 import { encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 import { nextTickMs } from './cron.ts'
-import { type JobReply, type Outlook, type QueueCall, queueCall, readStats } from './queue-calls.ts'
+import {
+  hasCode,
+  type JobReply,
+  type Outlook,
+  type QueueCall,
+  queueCall,
+  readOutlook,
+} from './queue-calls.ts'
 
 /** An idle worker reads the queue this often, in case its wait is stuck or the cluster's clock has jumped. */
 const IDLE_MS_MAX = 30_000
 const RETRY_MS_MIN = 200
 const RETRY_MS_MAX = 5_000
+/** How often a worker that had to fall back to QCLAIM tries QLEASE again. */
+const UPGRADE_POLL_MS = 30_000
 
 type DueSchedule = [name: string, cron: string, timeZone: string, revision: number]
-type ClaimReply = [timeMs: number, nextMs: number | null, token: number, jobs: JobReply[], due: DueSchedule[]]
+/** Describes the last job of a claim. */
+export type Risk = 'suspect' | 'last-attempt' | null
+type ClaimReply = [
+  timeMs: number,
+  nextMs: number | null,
+  token: number,
+  jobs: JobReply[],
+  due: DueSchedule[],
+  risk?: Risk,
+]
 
 export type JobSink = {
   readonly leaseMs: number
   /** Null if the claim need not wait. */
   readonly beforeClaim: () => Promise<void> | null
-  readonly start: (job: JobReply, token: number, claimedMs: number) => void
+  readonly accept: (job: JobReply, token: number, claimedMs: number, risk: Risk) => void
+  /** Starts the accepted jobs. */
+  readonly start: () => Promise<void>
   readonly report: (error: unknown) => void
   /** Called when `isDue` becomes true. */
   readonly wake: () => void
@@ -40,6 +61,7 @@ export class JobSource {
   #resumeMs = 0
   /** After a schedule failed to fire, for example on a full disk, claims continue but ignore schedules until this time. */
   #fireFromMs = Number.NEGATIVE_INFINITY
+  #fallbackUntilMs = Number.NEGATIVE_INFINITY
   #failures = 0
   #watch: AbortController | null = null
 
@@ -57,13 +79,21 @@ export class JobSource {
 
   /** Claims up to `count` jobs, or reads the queue to learn whether a claim is worthwhile. Never rejects. */
   async poll(count: number): Promise<void> {
+    assert(count > 0, 'a worker without a free slot polls')
     if (this.#step === 'backOff') return
     this.unwatch()
+    let claim: ClaimReply
+    let claimedMs: number
     try {
-      this.#plan(await (this.#step === 'check' ? readStats(this.#call) : this.#claim(count)))
+      if (this.#step === 'check') return this.#plan(await readOutlook(this.#call))
+      const renewal = this.#sink.beforeClaim()
+      if (renewal !== null) await renewal
+      claimedMs = this.#nowMs
+      claim = await this.#sendClaim(count)
     } catch (error) {
-      this.#backOff(error)
+      return this.#backOff(error)
     }
+    await this.#deliver(claim, claimedMs)
   }
 
   /** Arranges a call of `wake`. */
@@ -98,17 +128,29 @@ export class JobSource {
     return this.#transport.env.clock.monotonicMs()
   }
 
-  async #claim(count: number): Promise<Outlook> {
-    const sink = this.#sink
-    const renewal = sink.beforeClaim()
-    if (renewal !== null) await renewal
-    const claimedMs = this.#nowMs
-    const [timeMs, nextMs, token, jobs, due] = await this.#call<ClaimReply>('qclaim', count, sink.leaseMs)
+  async #deliver(
+    [timeMs, nextMs, token, jobs, due, risk = null]: ClaimReply,
+    claimedMs: number,
+  ): Promise<void> {
+    const receivedMs = this.#nowMs
     this.#failures = 0
-    for (const job of jobs) sink.start(job, token, claimedMs)
+    for (const job of jobs) this.#sink.accept(job, token, claimedMs, job === jobs.at(-1) ? risk : null)
+    await this.#sink.start()
     if (due.length > 0 && this.#nowMs >= this.#fireFromMs)
       await Promise.all(due.map((schedule) => this.#fire(schedule, timeMs)))
-    return { timeMs, nextMs }
+    this.#plan({ timeMs: timeMs + (this.#nowMs - receivedMs), nextMs })
+  }
+
+  /** Falls back to QCLAIM at cluster version 5, and for a user whose ACL lists only that version's commands. */
+  async #sendClaim(count: number): Promise<ClaimReply> {
+    const { leaseMs } = this.#sink
+    try {
+      if (this.#nowMs >= this.#fallbackUntilMs) return await this.#call('qlease', count, leaseMs)
+    } catch (error) {
+      if (!hasCode(error, 'clusterVersionTooLow') && !hasCode(error, 'NOPERM')) throw error
+      this.#fallbackUntilMs = this.#nowMs + UPGRADE_POLL_MS
+    }
+    return this.#call('qclaim', count, leaseMs)
   }
 
   async #fire([name, cron, timeZone, revision]: DueSchedule, timeMs: number): Promise<void> {

@@ -4,8 +4,8 @@ import type { Argument } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Job } from '../../api/queue-types.ts'
-import { ERROR_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
-import { checkDuration, type JobReply, jobInfoOf, type QueueCall } from './queue-calls.ts'
+import { ERROR_BYTES_MAX, JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { BATCH_JOBS, checkDuration, type JobReply, jobInfoOf, type QueueCall } from './queue-calls.ts'
 
 const leases = new WeakMap<object, Lease>()
 
@@ -21,6 +21,8 @@ export class Lease {
   readonly dataLength: number
   /** The monotonic time at which the worker sent the claim or the last answered renewal. */
   renewedMs: number
+  /** The node has refused a renewal. */
+  isLost: boolean = false
   /** A commit, `defer` or `fail` has succeeded. */
   isSettled: boolean = false
   /** The error of the latest commit, `defer` or `fail` that did not succeed. */
@@ -87,4 +89,31 @@ export function describeError(error: unknown): string {
   // An error from another realm, such as a Jest test, is not an instance of this realm's Error.
   const message: unknown = error instanceof Error || types.isNativeError(error) ? error.message : error
   return (typeof message === 'string' && message !== '' ? message : inspect(error)).slice(0, ERROR_BYTES_MAX)
+}
+
+/** Bounded by data too, because the node reads the pages of the jobs that it deletes. */
+export function batchesOf(leases: readonly Lease[]): Lease[][] {
+  const batches: Lease[][] = []
+  let length = 0
+  for (const lease of leases) {
+    const last = batches.at(-1)
+    length += lease.dataLength
+    if (last !== undefined && last.length < BATCH_JOBS && length <= JOB_DATA_BYTES_MAX) last.push(lease)
+    else {
+      batches.push([lease])
+      length = lease.dataLength
+    }
+  }
+  return batches
+}
+
+export function tokensOf(leases: readonly Lease[]): (string | number)[] {
+  return leases.flatMap(({ job }) => [job.id, job.token])
+}
+
+export function leaseLost(): HoldfastError {
+  return new HoldfastError({
+    code: 'leaseLost',
+    message: 'the lease on the job has expired, or the job was removed',
+  })
 }

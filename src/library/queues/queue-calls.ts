@@ -5,7 +5,7 @@ import type { Argument } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { toJsonText } from '../../api/json-text.ts'
-import type { JobInfo, JobOptions, JobState, QueueStats } from '../../api/queue-types.ts'
+import type { BatchOptions, JobInfo, JobOptions, JobState, QueueOptions } from '../../api/queue-types.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Reply } from '../../kv/reply.ts'
 import {
@@ -14,13 +14,13 @@ import {
   NAME_BYTES_MAX,
   TIME_MS_MAX,
 } from '../../kv/types/queue/queue-limits.ts'
-import { parseStats } from '../../kv/types/queue/queue-stats.ts'
 import { parseExactJson } from '../../milvus/json/exact-json.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 
 /** Keeps the apply time of one command to a few milliseconds. */
 export const BATCH_JOBS = 256
+const SHARED_OPTIONS = ['delayMs', 'runAt', 'priority', 'maxAttempts', 'orderKey', 'group']
 
 /** Sends a command for one queue. `command` is its name without `holdfast.`. */
 export type QueueCall = <Result>(command: string, ...args: Argument[]) => Promise<Result>
@@ -31,6 +31,8 @@ export type JobReply = [
   attempt: number,
   runAtMs: number,
   error: string | null,
+  group?: string | null,
+  batch?: [total: number, completed: number, failed: number, removed: number] | null,
 ]
 /** The cluster's time, and the earliest time at which a claim has work to do. */
 export type Outlook = { readonly timeMs: number; readonly nextMs: number | null }
@@ -44,14 +46,32 @@ export function queueCall(
     decodeReply(await send(encodeCommand([`holdfast.${command}`, name, ...args]))) as never
 }
 
-export async function readStats(call: QueueCall): Promise<Outlook & { readonly stats: QueueStats }> {
+export async function readOutlook(call: QueueCall): Promise<Outlook> {
   const flat = await call<unknown[]>('qstats')
   const field = (name: string): number => flat[flat.indexOf(name) + 1] as number
-  return { stats: parseStats(flat), timeMs: field('time-ms'), nextMs: field('next-ms') }
+  return { timeMs: field('time-ms'), nextMs: field('next-ms') }
 }
 
-export function jobInfoOf([id, text, state, attempt, runAtMs, error]: JobReply): JobInfo<unknown> {
-  return { id, data: parseData(text), state, attempt, runAt: new Date(runAtMs), error }
+export function jobInfoOf([
+  id,
+  text,
+  state,
+  attempt,
+  runAtMs,
+  error,
+  group,
+  batch,
+]: JobReply): JobInfo<unknown> {
+  return {
+    id,
+    data: parseData(text),
+    state,
+    attempt,
+    runAt: new Date(runAtMs),
+    error,
+    ...(group && { group }),
+    ...(batch && { batch: { total: batch[0], completed: batch[1], failed: batch[2], removed: batch[3] } }),
+  }
 }
 
 /** A Redis client can add data that is not JSON. It reads as a string, so that it stops neither a scan nor a worker. */
@@ -80,11 +100,44 @@ export function encodeData(data: unknown): string {
   return text
 }
 
-/** The arguments of QADD after the key. */
-export function encodeJob(data: unknown, options: JobOptions = {}): Argument[] {
-  checkOptions('a job', options, ['delayMs', 'runAt', 'priority', 'maxAttempts', 'dedupeKey', 'orderKey'])
-  const { delayMs, runAt, priority, maxAttempts, dedupeKey, orderKey } = options
-  const args: Argument[] = [encodeData(data)]
+/** The command that adds one job. QADD also works at cluster version 5. */
+export function addCommand(queue: string, data: unknown, options: JobOptions = {}): Argument[] {
+  checkOptions('a job', options, [...SHARED_OPTIONS, 'dedupeKey'])
+  const name = options.group === undefined ? 'holdfast.qadd' : 'holdfast.qenqueue'
+  return [name, checkText('the name of a queue', queue), encodeData(data), ...encodeJobOptions(options)]
+}
+
+/** The commands of one commit that add a batch. The first adds the final job; the others are small, so the node can yield. */
+export function batchCommands(
+  queue: string,
+  items: readonly unknown[],
+  options: BatchOptions<unknown>,
+): Argument[][] {
+  if (!Array.isArray(items)) throw invalidArgument('the jobs of a batch must be an array of their data')
+  checkOptions('a batch', options, ['final', ...SHARED_OPTIONS])
+  if (options.final === undefined)
+    throw invalidArgument("a batch needs the option 'final': the data of its final job")
+  const start = ['holdfast.qenqueue', checkText('the name of a queue', queue)]
+  const shared = encodeJobOptions(options)
+  const commands = [[...start, encodeData(options.final), ...shared, 'batch', items.length]]
+  let [count, length] = [BATCH_JOBS, 0]
+  for (const item of items) {
+    const data = encodeData(item)
+    const job = [data, ...shared, 'final', 'last']
+    length += data.length
+    if (count++ < BATCH_JOBS && length <= JOB_DATA_BYTES_MAX) commands.at(-1)?.push('job', ...job)
+    else {
+      commands.push([...start, ...job])
+      count = 1
+      length = data.length
+    }
+  }
+  return commands
+}
+
+export function encodeJobOptions(options: JobOptions): Argument[] {
+  const { delayMs, runAt, priority, maxAttempts, dedupeKey, orderKey, group } = options
+  const args: Argument[] = []
   if (delayMs !== undefined) args.push('delay', checkDuration('delayMs', delayMs))
   if (runAt !== undefined) {
     if (delayMs !== undefined) throw invalidArgument('a job takes either delayMs or runAt')
@@ -96,7 +149,35 @@ export function encodeJob(data: unknown, options: JobOptions = {}): Argument[] {
   if (maxAttempts !== undefined) args.push('attempts', checkInteger('maxAttempts', maxAttempts, 1))
   if (dedupeKey !== undefined) args.push('dedupe', checkText('dedupeKey', dedupeKey))
   if (orderKey !== undefined) args.push('order', checkText('orderKey', orderKey))
+  if (group !== undefined) args.push('group', checkText('group', group))
   return args
+}
+
+/** The arguments of QCONFIGURE after the key. */
+export function encodeSettings(options: QueueOptions): Argument[] {
+  checkOptions('configure()', options, ['rate', 'concurrency', 'groupConcurrency', 'paused'])
+  const { rate, concurrency, groupConcurrency, paused } = options
+  const limit = (what: string, value: number | null): number =>
+    value === null ? 0 : checkInteger(what, value, 1)
+  const args: Argument[] = []
+  if (rate === null) args.push('rate-max', 0, 'rate-ms', 0)
+  else if (rate !== undefined) {
+    checkOptions('rate', rate, ['max', 'perMs'])
+    args.push('rate-max', checkInteger('rate.max', rate.max, 1))
+    args.push('rate-ms', checkDuration('rate.perMs', rate.perMs, 1))
+  }
+  if (concurrency !== undefined) args.push('concurrency', limit('concurrency', concurrency))
+  if (groupConcurrency !== undefined)
+    args.push('group-concurrency', limit('groupConcurrency', groupConcurrency))
+  if (paused !== undefined) {
+    if (typeof paused !== 'boolean') throw invalidArgument('paused must be true or false')
+    args.push('paused', Number(paused))
+  }
+  return args
+}
+
+export function hasCode(error: unknown, code: string): error is HoldfastError {
+  return error instanceof HoldfastError && error.code === code
 }
 
 export function checkInteger(what: string, value: number, min: number): number {

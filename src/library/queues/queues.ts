@@ -1,31 +1,42 @@
 /** `db.queues`: the handles of queues. */
 
+import assert from 'node:assert/strict'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { JobState, Queue, Queues, ScheduleOptions } from '../../api/queue-types.ts'
+import type { JobState, Queue, Queues, ScheduleInfo, ScheduleOptions } from '../../api/queue-types.ts'
 import type { ReadOptions } from '../../api/value-types.ts'
 import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
-import { JOB_STATES } from '../../kv/types/queue/queue-stats.ts'
+import {
+  JOB_STATES,
+  parseSettings,
+  parseStats,
+  type ScheduleReply,
+  statOf,
+} from '../../kv/types/queue/queue-stats.ts'
 import { abortable, signalOf } from '../abortable.ts'
+import { AtomicBuilder } from '../atomic.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
+import { queueControlsMissing } from '../reply-error.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
 import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
+import { Isolation } from './isolation.ts'
 import {
+  addCommand,
   checkText,
   encodeData,
-  encodeJob,
+  encodeJobOptions,
+  encodeSettings,
+  hasCode,
   type JobReply,
   jobInfoOf,
   parseData,
   type QueueCall,
   queueCall,
-  readStats,
+  readOutlook,
 } from './queue-calls.ts'
 import { JobWorker } from './worker.ts'
-
-type ScheduleReply = [name: string, cron: string, timeZone: string, nextMs: number, data: string]
 
 export type QueueHandles = {
   readonly queues: Queues
@@ -36,6 +47,7 @@ export type QueueHandles = {
 /** Workers use `node`, which bypasses the commit order of `transport`, so that claims and commits do not wait for each other. */
 export function createQueues(transport: BatchingTransport, node: Transport): QueueHandles {
   const workers = new Set<JobWorker>()
+  const isolation = new Isolation()
   let isClosing = false
   const get = (name: string): Queue<unknown> => ({
     ...traced<Omit<Queue<unknown>, 'work'>>(
@@ -44,15 +56,13 @@ export function createQueues(transport: BatchingTransport, node: Transport): Que
         ...createQueue(transport, checkText('the name of a queue', name)),
         name,
         add: async (data, options) =>
-          decodeReply(
-            await transport.addJob(encodeArgument(name), encodeJob(data, options).map(encodeArgument)),
-          ) as string,
+          decodeReply(await transport.addJob(addCommand(name, data, options).map(encodeArgument))) as string,
       },
       name,
     ),
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
-      const worker = new JobWorker(node, name, handler, options)
+      const worker = new JobWorker(node, name, handler, options, isolation)
       workers.add(worker)
       void worker.stopped.then(() => workers.delete(worker))
       return worker
@@ -71,33 +81,71 @@ function createQueue(transport: Transport, queue: string): Omit<Queue<unknown>, 
   const call = queueCall(transport, queue)
   const reader = (options?: ReadOptions): QueueCall => queueCall(abortable(transport, options), queue)
   return {
+    async addBatch(items, options) {
+      const result = await new AtomicBuilder(transport).enqueueBatch(queue, items, options).commit()
+      assert(result.ok, 'a commit without checks has failed a check')
+      return result.replies[0] as string
+    },
+    async configure(options) {
+      const args = encodeSettings(options)
+      if (args.length > 0) await call('qconfigure', ...args)
+    },
+    settings: async (options) => parseSettings(await reader(options)('qstats')),
+    clear: (state) => clear(call, state),
     async get(id: string, options?: ReadOptions) {
       const job = await reader(options)<JobReply | null>('qget', checkText('the ID', id))
       return job === null ? null : jobInfoOf(job)
     },
     async *scan(state: JobState, options?: ReadOptions) {
-      if (!JOB_STATES.includes(state))
-        throw invalidArgument("the state must be 'waiting', 'delayed', 'active' or 'failed'")
+      checkState(state)
       const readPage: QueueCall = (...args) => trace('queue.scan', queue, () => reader(options)(...args))
-      for await (const job of list<JobReply>(readPage, state)) {
+      for await (const job of listJobs(readPage, state, () => reader(options)('qstats'))) {
         signalOf(options)?.throwIfAborted()
         yield jobInfoOf(job)
       }
     },
     retry: async (id) => (await call('qretry', checkText('the ID', id))) === 1,
     remove: async (id) => (await call('qremove', checkText('the ID', id))) === 1,
-    stats: async (options) => (await readStats(reader(options))).stats,
+    stats: async (options) => parseStats(await reader(options)('qstats')),
     schedule: (name, options) => schedule(call, name, options),
     unschedule: async (name) => (await call('qunschedule', checkText('the name', name))) === 1,
     async schedules(options) {
       const found = []
-      for await (const [name, cron, timeZone, nextMs, text] of list<ScheduleReply>(
-        reader(options),
-        'schedules',
-      ))
-        found.push({ name, cron, timeZone, data: parseData(text), nextAt: new Date(nextMs) })
+      for await (const reply of list<ScheduleReply>(reader(options), 'schedules'))
+        found.push(scheduleInfoOf(reply))
       return found
     },
+  }
+}
+
+function checkState(state: JobState): void {
+  if (!JOB_STATES.includes(state))
+    throw invalidArgument("the state must be 'waiting', 'delayed', 'active' or 'failed'")
+}
+
+async function clear(call: QueueCall, state: JobState): Promise<number> {
+  checkState(state)
+  let [cursor, total] = ['0', 0]
+  do {
+    const [next, removed]: [string, number] = await call('qclear', state, cursor)
+    total += removed
+    cursor = next
+  } while (cursor !== '0')
+  return total
+}
+
+/** Ends even if the caller retries or adds a job for each one that it reads: such jobs join the end of the list. */
+async function* listJobs(
+  call: QueueCall,
+  state: JobState,
+  readStats: () => Promise<unknown[]>,
+): AsyncGenerator<JobReply> {
+  const stats = await readStats()
+  const lastId = statOf(stats, 'last-id') || Infinity
+  let remaining = state === 'failed' ? statOf(stats, state) : Infinity
+  for await (const job of list<JobReply>(call, state)) {
+    if (remaining-- === 0) return
+    if (Number.parseInt(job[0], 10) <= lastId) yield job
   }
 }
 
@@ -110,13 +158,34 @@ async function* list<Item>(call: QueueCall, state: string): AsyncGenerator<Item>
   } while (cursor !== '0')
 }
 
+function scheduleInfoOf(reply: ScheduleReply): ScheduleInfo<unknown> {
+  const [name, cron, timeZone, nextMs, text, words = [], failure] = reply
+  const [attempts, priority, group] = ['attempts', 'priority', 'group'].map((option) =>
+    words.find((_, at) => at % 2 === 1 && words[at - 1] === option),
+  )
+  return {
+    name,
+    cron,
+    timeZone,
+    data: parseData(text),
+    nextAt: new Date(nextMs),
+    ...(attempts && { maxAttempts: Number(attempts) }),
+    ...(priority && { priority: Number(priority) }),
+    ...(group && { group }),
+    ...(failure && { failure: { id: failure[0], attempt: failure[1], error: failure[2] } }),
+  }
+}
+
 async function schedule(call: QueueCall, name: string, options: ScheduleOptions<unknown>): Promise<void> {
-  checkOptions('schedule()', options, ['cron', 'timeZone', 'data'])
+  checkOptions('schedule()', options, ['cron', 'timeZone', 'data', 'maxAttempts', 'priority', 'group'])
   checkText('the name', name, SCHEDULE_NAME_BYTES_MAX)
   const [cron, timeZone] = [checkText('cron', options.cron), checkText('timeZone', options.timeZone ?? 'UTC')]
-  const data = encodeData(options.data)
+  const job = [encodeData(options.data), ...encodeJobOptions(options)]
   // Use the cluster's time, because this host's clock may be wrong.
-  const nextMs = await nextTickMs(cron, timeZone, (await readStats(call)).timeMs)
+  const nextMs = await nextTickMs(cron, timeZone, (await readOutlook(call)).timeMs)
   if (nextMs === null) throw invalidArgument(`the cron pattern '${cron}' has no next time`)
-  await call('qschedule', name, cron, timeZone, nextMs, data)
+  await call('qschedule', name, cron, timeZone, nextMs, ...job).catch((error: unknown) => {
+    // A node of release 0.5 knows the command, but not its options.
+    throw hasCode(error, 'ERR') && error.message.startsWith('wrong number') ? queueControlsMissing() : error
+  })
 }

@@ -1,28 +1,38 @@
 /**
  * Runs the handlers of one queue. Each round sends the completions of the handlers that have returned together with one claim
- * for the free slots, so that they share a log entry. Renewals run on a timer, outside the call order.
+ * for the free slots, so that they share a log entry.
+ *
+ * Invariants: a held lease is in at most one of `#claimed`, `#running` and `#returned`. Claimed and running jobs never exceed
+ * the concurrency. A suspect runs only while the worker holds no other lease.
  *
  * Failure model: errors go to `onError` and never stop the worker. If it cannot settle a job, it stops renewing the lease, and
  * the job runs again.
  */
 
+import assert from 'node:assert/strict'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Job, JobInfo, QueueWorker, WorkOptions } from '../../api/queue-types.ts'
 import { backoff } from '../../base/backoff.ts'
-import type { ClientEnv } from '../../client/client-env.ts'
+import { type ClientEnv, delay } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
-import { OVERSIZED_WRITE } from '../../env/memory.ts'
-import { JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
-import { JobSource } from './job-source.ts'
-import { describeError, Lease } from './lease.ts'
-import { BATCH_JOBS, checkDuration, checkInteger, type QueueCall, queueCall } from './queue-calls.ts'
+import type { Isolation } from './isolation.ts'
+import { isShortage, printError, ShortageBackoff } from './job-errors.ts'
+import { JobSource, type Risk } from './job-source.ts'
+import { batchesOf, describeError, Lease, leaseLost, tokensOf } from './lease.ts'
+import { LeaseRenewer } from './lease-renewer.ts'
+import { BATCH_JOBS, checkDuration, checkInteger, hasCode, type QueueCall, queueCall } from './queue-calls.ts'
 
 const HOUR_MS = 3_600_000
 const TIMER_MS_MAX = 24 * 24 * HOUR_MS
 const LEASE_MS_MIN = 10
+/** `stop()` waits for releases until this long after the grace period, and for at least `STOP_MS_MIN` in all. */
+const RELEASE_MS = 200
+const STOP_MS_MIN = 1_000
+/** After handlers have computed for this share of a lease, the worker renews before it starts another. */
+const COMPUTE_SHARE = 0.1
 
 type Outcome = 'returned' | 'stopped' | { readonly error: unknown }
 
@@ -31,27 +41,36 @@ export class JobWorker implements QueueWorker {
   readonly #name: string
   readonly #env: ClientEnv
   readonly #call: QueueCall
-  readonly #unorderedCall: QueueCall
   readonly #handler: (job: Job<unknown>) => unknown
   readonly #options: WorkOptions
   readonly #concurrency: number
   readonly #leaseMs: number
   readonly #timeoutMs: number
   readonly #source: JobSource
+  readonly #renewer: LeaseRenewer
+  readonly #isolation: Isolation
+  readonly #shortage = new ShortageBackoff()
+  readonly #stopping = new AbortController()
+  /** The jobs that wait for their handlers to start. */
+  readonly #claimed: Lease[] = []
   /** The jobs whose handlers occupy a slot, with their timeouts. */
   readonly #running = new Map<Lease, Timer>()
-  /** The running jobs, and those whose completion or release is not acknowledged yet. */
+  /** Every job from its claim until its completion or release is acknowledged. */
   readonly #held = new Set<Lease>()
   readonly #returned: Lease[] = []
-  #renewal: Timer | null = null
-  #isStopping = false
-  #wake = (): void => {}
+  /** A held job that may have crashed its previous worker. The worker claims nothing meanwhile. */
+  #suspect: Lease | null = null
+  /** The number of handlers to start in one tick. It grows while they do not compute for long. */
+  #burst = 1
+  #resume = (): void => {}
+  readonly #wake = (): void => this.#resume()
 
   constructor(
     transport: Transport,
     name: string,
     handler: (job: Job<unknown>) => unknown,
     options: WorkOptions,
+    isolation: Isolation,
   ) {
     checkOptions('work()', options, ['concurrency', 'leaseMs', 'timeoutMs', 'backoffMs', 'onError'])
     if (typeof handler !== 'function') throw invalidArgument('work() takes a handler function')
@@ -69,15 +88,26 @@ export class JobWorker implements QueueWorker {
       name,
       (args) => transport.attempt?.(args, () => !this.#isStopping) ?? transport.call('command', args),
     )
-    this.#unorderedCall = queueCall(transport, name, (args) => transport.call('unorderedCommand', args))
+    this.#renewer = new LeaseRenewer({
+      clock: this.#env.clock,
+      call: queueCall(transport, name, (args) => transport.call('unorderedCommand', args)),
+      leaseMs: this.#leaseMs,
+      held: this.#held,
+      onLost: (lease) => this.#onLost(lease),
+      report: (error) => this.#report(error),
+    })
+    this.#isolation = isolation
     this.#handler = handler
     this.#options = options
     this.#source = new JobSource(transport, name, {
       leaseMs: this.#leaseMs,
-      beforeClaim: () => this.#renewIfLate(),
-      start: (job, token, claimedMs) => this.#start(new Lease(name, this.#call, job, token, claimedMs)),
+      // After a stall or a late reply, the worker's own claim would otherwise expire its leases.
+      beforeClaim: () => this.#renewer.renewIfLate(),
+      accept: (job, token, claimedMs, risk) =>
+        this.#accept(new Lease(name, this.#call, job, token, claimedMs), risk),
+      start: () => this.#startClaimed(),
       report: (error) => this.#report(error),
-      wake: () => this.#wake(),
+      wake: this.#wake,
     })
     this.stopped = this.#run()
   }
@@ -91,10 +121,16 @@ export class JobWorker implements QueueWorker {
         this.#end(lease, 'stopped')
       }
     })
-    this.#isStopping = true
+    this.#stopping.abort()
     this.#source.unwatch()
     this.#wake()
-    await this.stopped
+    // If the node is unreachable, the releases continue in the background until their deadline.
+    const waiting = new AbortController()
+    await Promise.race([
+      this.stopped,
+      delay(this.#env, Math.max(graceMs + RELEASE_MS, STOP_MS_MIN), waiting.signal),
+    ])
+    waiting.abort()
     grace.cancel()
   }
 
@@ -102,26 +138,94 @@ export class JobWorker implements QueueWorker {
     return this.stop()
   }
 
+  get #isStopping(): boolean {
+    return this.#stopping.signal.aborted
+  }
+
   async #run(): Promise<void> {
-    this.#scheduleRenewal()
     while (!this.#isStopping || this.#held.size > 0) {
-      const free = this.#isStopping ? 0 : Math.min(BATCH_JOBS, this.#concurrency - this.#running.size)
+      assert(this.#claimed.length === 0, 'a round begins before the previous claim has started')
+      assert(this.#running.size + this.#returned.length <= this.#held.size, 'a job has lost its lease record')
+      this.#advanceSuspect()
+      const mayClaim = !this.#isStopping && this.#suspect === null
+      const free = mayClaim ? Math.min(BATCH_JOBS, this.#concurrency - this.#running.size) : 0
       if (this.#returned.length > 0 || (free > 0 && this.#source.isDue)) {
-        const completions = batchesOf(this.#returned.splice(0)).map((batch) => this.#complete(batch))
-        await Promise.all(free > 0 ? [...completions, this.#source.poll(free)] : completions)
+        await Promise.all([this.#completeReturned(), free > 0 && this.#source.poll(free)])
       } else {
         if (free > 0) this.#source.watch()
-        await new Promise<void>((resolve) => (this.#wake = resolve))
+        await new Promise<void>((resolve) => (this.#resume = resolve))
       }
       // Let the handlers that need no more I/O return, so that they join this round.
-      await new Promise((resolve) => process.nextTick(resolve))
+      await nextTick()
     }
-    this.#renewal?.cancel()
+    assert(this.#running.size === 0 && this.#suspect === null, 'a stopped worker has a job')
+    this.#renewer.stop()
+  }
+
+  #accept(lease: Lease, risk: Risk): void {
+    assert(this.#suspect === null, 'a worker has claimed beside a suspect')
+    this.#held.add(lease)
+    this.#renewer.schedule()
+    if (risk === 'suspect') this.#suspect = lease
+    else this.#claimed.push(lease)
+    // This job runs alone anyway, so a crash can fail it without another run.
+    if (risk === 'last-attempt' && this.#concurrency === 1) void this.#declareAlone(lease)
+  }
+
+  /** Starts handlers in bursts, because no renewal or completion is sent while they compute. */
+  async #startClaimed(): Promise<void> {
+    const { clock } = this.#env
+    let [started, checkedMs] = [0, this.#claimed[0]?.renewedMs ?? 0]
+    for (let lease = this.#claimed.shift(); lease !== undefined; lease = this.#claimed.shift()) {
+      if (started === this.#burst) {
+        await nextTick()
+        this.#burst = Math.min(2 * started, BATCH_JOBS)
+        started = 0
+      }
+      if (clock.monotonicMs() - checkedMs >= this.#leaseMs * COMPUTE_SHARE) {
+        await Promise.all([
+          this.#completeReturned(),
+          this.#renewer.renew().catch((error: unknown) => this.#report(error)),
+        ])
+        checkedMs = clock.monotonicMs()
+        this.#burst = 1
+        started = 0
+      }
+      this.#start(lease)
+      started += 1
+    }
+  }
+
+  #advanceSuspect(): void {
+    const suspect = this.#suspect
+    if (suspect === null || this.#isolation.isHeldBy(suspect)) return
+    if (this.#isStopping || suspect.isLost) {
+      this.#suspect = null
+      void this.#release(suspect, 'stopped')
+    } else if (this.#held.size === 1 && this.#isolation.tryAcquire(suspect, this.#wake))
+      void this.#startSuspect(suspect)
+  }
+
+  async #startSuspect(lease: Lease): Promise<void> {
+    const delayMs = await this.#declareAlone(lease)
+    if (delayMs === null) return this.#release(lease, 'stopped')
+    if (delayMs > 0) await delay(this.#env, Math.min(delayMs, TIMER_MS_MAX), this.#stopping.signal)
+    assert(this.#held.size === 1, 'a suspect does not run alone')
+    this.#start(lease)
+  }
+
+  /** Resolves with the delay that the rate limit requires, or with null after an error. */
+  #declareAlone({ job }: Lease): Promise<number | null> {
+    return this.#call<number>('qstart', job.id, job.token).catch((error: unknown) => {
+      if (!hasCode(error, 'leaseLost')) this.#report(error, job)
+      return null
+    })
   }
 
   #start(lease: Lease): void {
-    this.#held.add(lease)
-    if (this.#isStopping) return void this.#settle(lease, 'stopped')
+    assert(this.#held.has(lease) && !this.#running.has(lease), 'a job starts without a lease, or twice')
+    assert(this.#running.size + this.#claimed.length < this.#concurrency, 'a worker exceeds its concurrency')
+    if (this.#isStopping || lease.isLost) return void this.#release(lease, 'stopped')
     const timeout = this.#env.clock.setTimer(this.#timeoutMs, () => {
       const message = `the handler timed out after ${this.#timeoutMs} ms`
       const error = new HoldfastError({ code: 'deadlineExceeded', message })
@@ -149,6 +253,7 @@ export class JobWorker implements QueueWorker {
   #end(lease: Lease, outcome: Outcome): void {
     this.#running.get(lease)?.cancel()
     if (this.#running.delete(lease)) void this.#settle(lease, outcome)
+    this.#renewer.renewIfOverdue()
   }
 
   async #settle(lease: Lease, ended: Outcome): Promise<void> {
@@ -157,7 +262,7 @@ export class JobWorker implements QueueWorker {
     // Completing the job after an unsuccessful commit would lose the commit's effects.
     const outcome = ended === 'returned' && !isSettled && failure !== null ? { error: failure } : ended
     if (typeof outcome === 'object') this.#report(outcome.error, job)
-    if (isSettled) this.#held.delete(lease)
+    if (isSettled) this.#drop(lease)
     else if (outcome === 'returned') this.#returned.push(lease)
     else void this.#release(lease, outcome)
     this.#wake()
@@ -170,15 +275,27 @@ export class JobWorker implements QueueWorker {
         const { error } = outcome
         const delayMs = this.#backoffMs(lease.job, error)
         const causes = [error, (error as Error | null)?.cause, lease.failure]
-        if (causes.some(isShortage)) await lease.release('defer', delayMs)
+        if (causes.some(isShortage))
+          await lease.release(
+            'defer',
+            Math.max(delayMs, this.#shortage.nextDelayMs(this.#env.clock.monotonicMs())),
+          )
         else await lease.release('retry', delayMs, describeError(error))
       }
     } catch (error) {
       // A lease that is already lost needs no release.
       if (!hasCode(error, 'leaseLost')) this.#report(error, lease.job)
     }
-    this.#held.delete(lease)
+    this.#drop(lease)
     this.#wake()
+  }
+
+  #drop(lease: Lease): void {
+    assert(!this.#running.has(lease), 'a running job is settled')
+    const wasHeld = this.#held.delete(lease)
+    assert(wasHeld, 'a job is settled twice')
+    if (this.#suspect === lease) this.#suspect = null
+    this.#isolation.release(lease)
   }
 
   #backoffMs(job: Job<unknown>, error: unknown): number {
@@ -191,6 +308,10 @@ export class JobWorker implements QueueWorker {
     return Math.ceil(backoff(1_000, HOUR_MS, job.attempt - 1) * (1 - this.#env.random() / 4))
   }
 
+  #completeReturned(): Promise<unknown> {
+    return Promise.all(batchesOf(this.#returned.splice(0)).map((batch) => this.#complete(batch)))
+  }
+
   async #complete(batch: readonly Lease[]): Promise<void> {
     try {
       const results = await this.#call<number[]>('qcomplete', 'each', ...tokensOf(batch))
@@ -198,87 +319,24 @@ export class JobWorker implements QueueWorker {
     } catch (error) {
       for (const { job } of batch) this.#report(error, job)
     }
-    for (const lease of batch) this.#held.delete(lease)
+    for (const lease of batch) this.#drop(lease)
   }
 
-  #scheduleRenewal(): void {
-    let isRenewing = false
-    const tick = (): void => {
-      this.#renewal = this.#env.clock.setTimer(this.#leaseMs / 3, tick)
-      if (isRenewing) return
-      isRenewing = true
-      void this.#renew()
-        .catch((error: unknown) => this.#report(error))
-        .finally(() => (isRenewing = false))
-    }
-    tick()
-  }
-
-  /** After a stall or a late reply, the worker's own claim would otherwise expire its leases. */
-  #renewIfLate(): Promise<void> | null {
-    const lateMs = this.#env.clock.monotonicMs() - this.#leaseMs / 2
-    return [...this.#held].some(({ isSettled, renewedMs }) => !isSettled && renewedMs < lateMs)
-      ? this.#renew()
-      : null
-  }
-
-  async #renew(): Promise<void> {
-    const startMs = this.#env.clock.monotonicMs()
-    const renewals = batchesOf([...this.#held].filter(({ isSettled }) => !isSettled)).map(async (batch) => {
-      const results = await this.#unorderedCall<number[]>('qrenew', this.#leaseMs, ...tokensOf(batch))
-      for (const [at, lease] of batch.entries()) {
-        lease.renewedMs = startMs
-        // The handler's own commit also ends the lease, and its reply can arrive after this one.
-        const isOpen = this.#running.has(lease) && !lease.isSettled && lease.settling === null
-        if (results[at] === 0 && isOpen) lease.abort(leaseLost())
-      }
-    })
-    await Promise.all(renewals)
+  #onLost(lease: Lease): void {
+    lease.isLost = true
+    // The handler's own commit also ends the lease, and its reply can arrive after that of the renewal.
+    if (this.#running.has(lease) && !lease.isSettled && lease.settling === null) lease.abort(leaseLost())
+    this.#wake()
   }
 
   #report(error: unknown, job?: JobInfo<unknown>): void {
     const { onError } = this.#options
-    const subject = job === undefined ? 'worker' : `job ${job.id}, attempt ${job.attempt}`
     // Run the callback in a microtask, so that an exception in it cannot leave a job unsettled.
     if (onError) queueMicrotask(() => onError(error, job))
-    // oxlint-disable-next-line no-console -- unlike process.stderr, the console survives a closed pipe
-    else console.error('holdfast: queue %s: %s:', this.#name, subject, error)
+    else printError(this.#name, error, job)
   }
 }
 
-/** Bounded by data too, because the node reads the pages of the jobs that it deletes. */
-function batchesOf(leases: readonly Lease[]): Lease[][] {
-  const batches: Lease[][] = []
-  let length = 0
-  for (const lease of leases) {
-    const last = batches.at(-1)
-    length += lease.dataLength
-    if (last !== undefined && last.length < BATCH_JOBS && length <= JOB_DATA_BYTES_MAX) last.push(lease)
-    else {
-      batches.push([lease])
-      length = lease.dataLength
-    }
-  }
-  return batches
-}
-
-function tokensOf(leases: readonly Lease[]): (string | number)[] {
-  return leases.flatMap(({ job }) => [job.id, job.token])
-}
-
-function hasCode(error: unknown, code: string): boolean {
-  return error instanceof HoldfastError && error.code === code
-}
-
-/** A shortage is not the job's fault, so it uses no attempt. An oversized write uses one, because it may never fit. */
-function isShortage(error: unknown): boolean {
-  if (hasCode(error, 'memoryExhausted')) return !(error as Error).message.includes(OVERSIZED_WRITE)
-  return hasCode(error, 'diskFull')
-}
-
-function leaseLost(): HoldfastError {
-  return new HoldfastError({
-    code: 'leaseLost',
-    message: 'the lease on the job has expired, or the job was removed',
-  })
+function nextTick(): Promise<void> {
+  return new Promise((resolve) => process.nextTick(resolve))
 }

@@ -126,13 +126,14 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     'geoadd hexpire hexpireat hpersist hpexpire hpexpireat hsetex',
     'holdfast.qadd holdfast.qcomplete holdfast.qfire holdfast.qrelease holdfast.qremove holdfast.qrenew',
     'holdfast.qretry holdfast.qschedule holdfast.qunschedule',
+    'holdfast.qclear holdfast.qconfigure holdfast.qenqueue holdfast.qstart',
     subcommands('xgroup', 'create createconsumer delconsumer destroy setid'),
   ],
   [
     keys(readWrite),
     'blmpop blpop brpop bzmpop bzpopmax bzpopmin decr decrby eval evalsha fcall getdel getex getset hincrby',
     'hincrbyfloat incr incrby incrbyfloat lmpop lpop move rpop setbit spop zincrby zmpop zpopmax zpopmin',
-    'hgetdel hgetex holdfast.qclaim',
+    'hgetdel hgetex holdfast.qclaim holdfast.qlease',
   ],
   [keys(read, write), 'copy georadius georadiusbymember'],
   [

@@ -317,6 +317,67 @@ export const QUEUE_CASES: Cases = {
     assert.equal(await db.keys.has(queue.name), false)
   },
 
+  'a batch commits with its parent job, takes turns with another group, and reports to its final job': async (
+    db,
+  ) => {
+    const queue = db.queues.get<number | string>('{q}:batch')
+    const items = [...Array(300).keys()]
+    // @ts-expect-error the final job's data does not match the queue's type
+    db.atomic().enqueueBatch(queue, items, { final: true })
+    const result = await db
+      .atomic()
+      .enqueueBatch(queue, items, { final: 'large', group: 'é' })
+      .enqueue('{q}:other', 1)
+      .commit()
+    assert(result.ok && new Set(result.replies).size === 2 && result.replies.length === 2)
+    const large = result.replies[0] as string
+    await queue.addBatch(['a', 'bad'], { final: 'small', group: 'small' })
+    const { worker, next } = manualWorker(queue as Queue)
+    const ran: Job[] = []
+    while (ran.length < 6) {
+      const { job, finish } = await next()
+      if (ran.push(job) === 6) await queue.configure({ paused: true })
+      if (job.data === 'bad') await job.fail('no')
+      finish()
+    }
+    assert.deepEqual(
+      ran.map(({ data }) => data),
+      [0, 'a', 1, 'bad', 2, 'small'],
+    )
+    assert.deepEqual([ran[0]?.group, ran[5]?.batch], ['é', { total: 2, completed: 1, failed: 1, removed: 0 }])
+    assert.deepEqual((await queue.get(large))?.batch, { total: 300, completed: 3, failed: 0, removed: 0 })
+    assert.deepEqual([await queue.clear('waiting'), await queue.clear('failed')], [297, 1])
+    await queue.addBatch([], { final: 'empty' })
+    await queue.configure({ paused: false })
+    const { job, finish } = await next()
+    assert.deepEqual([job.id, job.batch?.removed], [large, 297])
+    finish()
+    assert.equal((await next()).job.batch?.total, 0)
+    await worker.stop({ graceMs: 0 })
+  },
+
+  'configure() merges its options, and invalid limits or batches change nothing': async (db) => {
+    const queue = db.queues.get<unknown>('{q}:limits')
+    const [rate, invalid] = [{ max: 5, perMs: 100 }, { code: 'parameterInvalid' }]
+    await queue.configure({ rate, concurrency: 3 })
+    await queue.configure({ concurrency: null, groupConcurrency: 2 })
+    for (const options of [
+      { rate: 5 },
+      { rate: { max: 1 } },
+      { concurrency: 0 },
+      { groupConcurrency: 1.5 },
+      { paused: 1 },
+      { pause: true },
+    ])
+      await assert.rejects(queue.configure({ paused: true, ...options } as never), invalid)
+    for (const options of [undefined, {}, { final: 1, dedupeKey: 'k' }, { final: 1, group: '' }])
+      await assert.rejects(queue.addBatch([1], options as never), invalid)
+    await assert.rejects(queue.addBatch([1, undefined], { final: 1 }), invalid)
+    await assert.rejects(queue.clear('completed' as never), invalid)
+    assert.deepEqual(await queue.settings(), { rate, concurrency: null, groupConcurrency: 2, paused: false })
+    assert.equal((await queue.stats()).waiting, 0)
+  },
+
   'a worker reports a key of another type, and recovers with a job of 1 MiB': async (db) => {
     const queue = db.queues.get('{q}:wrong')
     await db.keys.set(queue.name, 'text')

@@ -2,23 +2,26 @@
  * The commands that read a queue. A delayed job counts as waiting once it is due, even if no claim has promoted it. Logical
  * time does not advance in an idle group, so these reads use `transaction.nowMs`, which needs no log entry.
  */
-import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
-import { INVALID_CURSOR, SYNTAX_ERROR } from '../../errors.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { SYNTAX_ERROR } from '../../errors.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { checkTimeout } from '../aggregate/arguments.ts'
 import { fail, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
-import { skipPacked } from '../aggregate/packing.ts'
+import { skipPacked, unpack } from '../aggregate/packing.ts'
 import type { RankRange } from '../aggregate/tree.ts'
 import { type JobQueue, openQueue } from './queue.ts'
-import { bounded, identifier } from './queue-arguments.ts'
+import { bounded, formatCursor, parseCursor } from './queue-arguments.ts'
 import { BATCH_JOBS_MAX, JOB_DATA_BYTES_MAX } from './queue-limits.ts'
 import {
+  BATCH_COUNTS,
+  formatId,
   POSITIONS_PER_MS,
   parseSchedule,
   READY_PREFIX_BYTES,
+  SETTINGS,
   Section,
   type StoredJob,
   scheduleDataKey,
@@ -30,22 +33,32 @@ const BAD_STATE = error('ERR the state must be waiting, delayed, active, failed 
 const PAGE_SCHEDULES_MAX = 16
 /** The search for the oldest job examines this many distinct priorities: the lowest, whose jobs wait longest. */
 const EXAMINED_PRIORITIES_MAX = 100
+/** It also examines the first job of this many groups: those that have waited longest for a turn. */
+const EXAMINED_GROUPS_MAX = 100
+const TURN_JOB_POSITION_AT = READY_PREFIX_BYTES + 8
 
-/** The first jobs of a range that fit one reply (at least one), with their payloads in memory. */
-export function loadBatch(queue: JobQueue, range: RankRange): StoredJob[] {
-  let bytes = 0
-  const jobs = queue.jobsIn(range).filter((job, at) => {
-    bytes += job.dataBytes + job.error.length
-    return at === 0 || bytes <= JOB_DATA_BYTES_MAX
-  })
+/** Returns a test of whether each further job fits one reply. The first always does. */
+export function replyBudget(): (job: StoredJob) => boolean {
+  let [count, bytes] = [0, 0]
+  return (job) => {
+    bytes += job.dataBytes + job.error.length + job.group.length
+    return count++ === 0 || bytes <= JOB_DATA_BYTES_MAX
+  }
+}
+
+/** The first jobs that fit one reply, with their payloads in memory. */
+export function loadBatch(queue: JobQueue, candidates: readonly StoredJob[]): StoredJob[] {
+  const jobs = candidates.filter(replyBudget())
   queue.payloads.prefetch(jobs.map(({ id }) => u64Bytes(id)))
   return jobs
 }
 
 export function jobReply(queue: JobQueue, job: StoredJob): Reply {
-  const { id, attempt, runAtMs } = job
+  const { id, attempt, runAtMs, group, batch } = job
   const state = stateOf(job, queue.transaction.nowMs)
-  return [String(id), queue.data(u64Bytes(id)), state, attempt, runAtMs, job.error === '' ? null : job.error]
+  const reply = [formatId(job), queue.data(u64Bytes(id)), state, attempt, runAtMs, job.error || null]
+  if (group === '' && batch === null) return reply
+  return [...reply, group || null, batch && BATCH_COUNTS.map((name) => batch[name])]
 }
 
 function stateOf({ section, position }: StoredJob, nowMs: number): string {
@@ -56,52 +69,61 @@ function stateOf({ section, position }: StoredJob, nowMs: number): string {
 
 /** The index ranges of a state, in ascending order. */
 function rangesOf(queue: JobQueue, state: string): readonly RankRange[] {
-  if (state === 'active') return [queue.range(Section.leased)]
-  if (state === 'failed') return [queue.range(Section.failed)]
-  if (state === 'schedules') return [queue.range(Section.schedule)]
-  const due = queue.range(Section.delayed, undefined, queue.transaction.nowMs)
-  const blocked = queue.range(Section.blocked)
+  if (state === 'active') return [queue.index.range(Section.leased)]
+  if (state === 'failed') return [queue.index.range(Section.failed)]
+  if (state === 'schedules') return [queue.index.range(Section.schedule)]
+  const due = queue.index.range(Section.delayed, undefined, queue.transaction.nowMs)
+  const blocked = queue.index.range(Section.blocked)
   if (state === 'delayed') return [{ from: due.to, to: blocked.from }]
-  return state === 'waiting' ? [{ from: 0, to: due.to }, blocked] : fail(BAD_STATE)
+  if (state !== 'waiting') fail(BAD_STATE)
+  return [
+    { from: 0, to: due.to },
+    blocked,
+    queue.index.range(Section.grouped),
+    queue.index.range(Section.final),
+  ]
 }
 
 /** QGET key id */
 export function qget(transaction: KvTransaction, args: Args): Reply {
   const queue = openQueue(transaction, args[1])
-  const job = queue.job(identifier(args[2]))
+  const job = queue.find(args[2])
   return job === null ? null : jobReply(queue, job)
 }
 
-/** QLIST key state [cursor [count]]. The cursor is 0 at both ends, and otherwise the key of the next index entry in hex. */
+/** QLIST key state [cursor [count]] */
 export function qlist(transaction: KvTransaction, args: Args): Reply {
   if (args.length > 5) fail(SYNTAX_ERROR)
-  const [state, cursor] = [args[2].toLowerCase(), args.at(3) ?? '0']
-  if (!/^[0-9a-f]{1,4096}$/.test(cursor)) fail(INVALID_CURSOR)
+  const [state, start] = [args[2].toLowerCase(), parseCursor(args.at(3) ?? '0')]
   const count = bounded('the count', args.at(4) ?? '100', 1, BATCH_JOBS_MAX)
   const queue = openQueue(transaction, args[1])
   const ranges = rangesOf(queue, state)
   const rangeFrom = (rank: number): RankRange | undefined =>
     ranges.map(({ from, to }) => ({ from: Math.max(from, rank), to })).find(({ from, to }) => from < to)
-  const start = String.fromCharCode(...(cursor.match(/../g) ?? []).map((byte) => Number.parseInt(byte, 16)))
   const range = rangeFrom(queue.index.rankOf(start))
   if (range === undefined) return ['0', []]
   const page = { from: range.from, to: Math.min(range.to, range.from + count) }
   const items =
     state === 'schedules'
       ? listSchedules(queue, page)
-      : loadBatch(queue, page).map((job) => jobReply(queue, job))
+      : loadBatch(queue, queue.jobsIn(page)).map((job) => jobReply(queue, job))
   const rest = rangeFrom(page.from + items.length)
   if (rest === undefined) return ['0', items]
   const next = queue.index.at(rest.from)
   const key = state === 'schedules' ? next.slice(0, skipPacked(next, 1)) : next
-  return [bytesToBuffer(key).toString('hex'), items]
+  return [formatCursor(key), items]
 }
 
 function listSchedules(queue: JobQueue, { from, to }: RankRange): Reply[] {
   const entries = queue.index.slice(from, Math.min(to, from + PAGE_SCHEDULES_MAX))
   return mapTogether(queue.transaction, entries, (entry) => {
-    const { name, cron, timeZone, nextMs } = parseSchedule(entry)
-    return [name, cron, timeZone, nextMs, queue.data(scheduleDataKey(name))]
+    const { name, cron, timeZone, nextMs, options, lastId, previousId } = parseSchedule(entry)
+    const reply = [name, cron, timeZone, nextMs, queue.data(scheduleDataKey(name))]
+    // A tick that has completed hides the failure of the one before it, but a tick that has not finished does not.
+    const last = lastId === 0 ? null : queue.job(lastId)
+    const job = last?.error === '' ? queue.job(previousId) : last
+    const failure = job?.error ? [formatId(job), job.attempt, job.error] : null
+    return options === '' && failure === null ? reply : [...reply, unpack(options), failure]
   })
 }
 
@@ -112,6 +134,11 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
     state,
     rangesOf(queue, state).reduce((sum, { from, to }) => sum + to - from, 0),
   ]
+  const controls = (): (readonly [ByteString, number])[] => [
+    ...SETTINGS.map((name) => [name, queue.controls[name]] as const),
+    count('schedules'),
+    ['last-id', queue.lastPosition],
+  ]
   return {
     kind: 'map',
     entries: [
@@ -120,6 +147,7 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
       ['oldest-waiting-ms', oldestWaitingMs(queue)],
       ['time-ms', transaction.nowMs],
       ['next-ms', queue.nextMs()],
+      ...(queue.hasControls ? controls() : []),
     ],
   }
 }
@@ -128,11 +156,19 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
 function oldestWaitingMs(queue: JobQueue): number {
   const { index, transaction } = queue
   let sinceMs = queue.nextDueMs() ?? transaction.nowMs
-  let rank = queue.range(Section.ready).to
+  let rank = queue.index.range(Section.ready).to
   for (let examined = 0; rank > 0 && examined < EXAMINED_PRIORITIES_MAX; examined++) {
     rank = index.rankOf(index.at(rank - 1).slice(0, READY_PREFIX_BYTES))
     sinceMs = Math.min(sinceMs, Math.floor(readU64(index.at(rank), READY_PREFIX_BYTES) / POSITIONS_PER_MS))
   }
+  const turns = index.range(Section.turn, EXAMINED_GROUPS_MAX)
+  const lastTurns = index.range(Section.turn).to
+  // The last turn has the lowest priority, which can starve.
+  for (const turn of [
+    ...index.slice(turns.from, turns.to),
+    ...index.slice(Math.max(turns.to, lastTurns - 1), lastTurns),
+  ])
+    sinceMs = Math.min(sinceMs, Math.floor(readU64(turn, TURN_JOB_POSITION_AT) / POSITIONS_PER_MS))
   return Math.max(0, transaction.nowMs - sinceMs)
 }
 

@@ -4,12 +4,16 @@ import { error, isError, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
-import { type NewJob, openQueue } from './queue.ts'
-import { bounded, checkedName, checkJobCount, identifier, refusalOfData } from './queue-arguments.ts'
+import { type JobQueue, type NewJob, openQueue } from './queue.ts'
+import { bounded, checkedName, checkJobCount, refusalOfData } from './queue-arguments.ts'
 import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
-import { positionAt, Section } from './queue-records.ts'
+import { BATCH_COUNTS, batchCountsOf, formatId, positionAt, Section } from './queue-records.ts'
 
 const ID_IN_USE = error('ERR the queue already has a job with this ID')
+const DEDUPE_IN_BATCH = error('ERR a job of a batch cannot have a deduplication key')
+const NESTED_BATCH = error('ERR a final job cannot belong to another batch')
+/** The `finalId` of FINAL LAST, until the job is added. */
+const LAST_FINAL = -1
 
 /**
  * QADD key data [DELAY ms | AT ms] [PRIORITY n] [ATTEMPTS n] [DEDUPE key] [ORDER key] [JOB data …]
@@ -18,22 +22,42 @@ const ID_IN_USE = error('ERR the queue already has a job with this ID')
  * A restore also passes ID id, USED attempts, and ERROR message or FAILED message.
  */
 export function qadd(transaction: KvTransaction, args: Args): Reply {
-  const jobs = parseJobs(transaction, args)
-  const queue = openQueue(transaction, args[1])
+  const jobs = parseJobs(transaction, args, parseOption)
+  return addJobs(openQueue(transaction, args[1]), jobs)
+}
+
+/**
+ * QENQUEUE is QADD with the options GROUP name, BATCH total, and FINAL (id | LAST). It has its own name because a gateway of
+ * cluster version 5 forwards any option of QADD.
+ */
+export function qenqueue(transaction: KvTransaction, args: Args): Reply {
+  const jobs = parseJobs(transaction, args, parseEnqueueOption)
+  for (const { batch, finalId, dedupeKey, data } of jobs) {
+    if (batch === undefined && finalId === undefined) continue
+    if (batch !== undefined && finalId !== undefined) return NESTED_BATCH
+    // A batch that lacks a job would never finish.
+    const refusal = dedupeKey === undefined ? refusalOfData(transaction, data) : DEDUPE_IN_BATCH
+    if (refusal !== null) return refusal
+  }
+  return addJobs(openQueue(transaction, args[1]), jobs)
+}
+
+function addJobs(queue: JobQueue, jobs: readonly NewJob[]): Reply {
   queue.prefetchKeys(jobs)
-  const replies = jobs.map((job) => {
+  const replies = jobs.map((given) => {
+    const job = given.finalId === LAST_FINAL ? { ...given, finalId: queue.controls.lastFinalId } : given
     const isInUse = job.id !== undefined && queue.job(job.id) !== null
-    return isInUse ? ID_IN_USE : (refusalOfData(transaction, job.data) ?? String(queue.add(job)))
+    return isInUse ? ID_IN_USE : (refusalOfData(queue.transaction, job.data) ?? formatId(queue.add(job)))
   })
   if (!replies.every(isError)) queue.save('qadd')
   return replies.length === 1 ? (replies[0] as Reply) : replies
 }
 
-function parseJobs(transaction: KvTransaction, args: Args): readonly NewJob[] {
+function parseJobs(transaction: KvTransaction, args: Args, parse: typeof parseOption): readonly NewJob[] {
   const jobs: NewJob[] = [{ data: args[2] }]
   for (let at = 3; at < args.length; at += 2) {
     const [name, value] = [(args[at] as string).toLowerCase(), args[at + 1] ?? fail(SYNTAX_ERROR)]
-    if (name !== 'job') Object.assign(jobs.at(-1) as NewJob, parseOption(transaction, name, value))
+    if (name !== 'job') Object.assign(jobs.at(-1) as NewJob, parse(transaction, name, value))
     else checkJobCount(jobs.push({ data: value }))
   }
   return jobs
@@ -54,7 +78,7 @@ function parseOption({ timeMs }: KvTransaction, name: string, value: string): Pa
     case 'order':
       return { orderKey: checkedName('ORDER', value) }
     case 'id':
-      return { id: bounded('ID', value, 1, positionAt(TIME_MS_MAX)) }
+      return { id: bounded('ID', value, 1, positionAt(TIME_MS_MAX)), idSuffix: 0 }
     case 'used':
       return { attempt: bounded('USED', value, 0, INT32_MAX) }
     case 'error':
@@ -66,10 +90,32 @@ function parseOption({ timeMs }: KvTransaction, name: string, value: string): Pa
   }
 }
 
+export function parseEnqueueOption(transaction: KvTransaction, name: string, value: string): Partial<NewJob> {
+  switch (name) {
+    case 'group':
+      return { group: checkedName('GROUP', value) }
+    case 'batch': {
+      const counts = value.split(',', BATCH_COUNTS.length)
+      return { batch: batchCountsOf(counts.map((count) => bounded('BATCH', count, 0, INT32_MAX))) }
+    }
+    case 'final':
+      return { finalId: value.toLowerCase() === 'last' ? LAST_FINAL : parseId('FINAL', value).id }
+    case 'id':
+      return parseId('ID', value)
+    default:
+      return parseOption(transaction, name, value)
+  }
+}
+
+function parseId(what: string, text: string): { readonly id: number; readonly idSuffix: number } {
+  const [, id, suffix = '0'] = /^(\d+)(?:\.0(\d{15}))?$/.exec(text) ?? []
+  return { id: bounded(what, id, 1, positionAt(TIME_MS_MAX)), idSuffix: Number(suffix) }
+}
+
 /** QRETRY key id */
 export function qretry(transaction: KvTransaction, args: Args): Reply {
   const queue = openQueue(transaction, args[1])
-  const job = queue.job(identifier(args[2]))
+  const job = queue.find(args[2])
   if (job?.section !== Section.failed) return 0
   queue.retry(job)
   queue.save('qretry')
@@ -79,9 +125,9 @@ export function qretry(transaction: KvTransaction, args: Args): Reply {
 /** QREMOVE key id */
 export function qremove(transaction: KvTransaction, args: Args): Reply {
   const queue = openQueue(transaction, args[1])
-  const job = queue.job(identifier(args[2]))
+  const job = queue.find(args[2])
   if (job === null) return 0
-  queue.remove(job)
+  queue.remove(job, 'removed')
   queue.save('qremove')
   return 1
 }

@@ -1,5 +1,6 @@
 /** Argument parsers of the queue commands. */
-import type { ByteString } from '../../../base/bytes.ts'
+import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { INVALID_CURSOR } from '../../errors.ts'
 import { parseInteger } from '../../integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
@@ -34,4 +35,14 @@ export function checkJobCount(count: number): void {
 export function refusalOfData({ limits }: KvTransaction, data: ByteString): ErrorReply | null {
   const bytesMax = Math.min(JOB_DATA_BYTES_MAX, limits.maxValueBytes)
   return data.length > bytesMax ? error(`ERR the data of a job is limited to ${bytesMax} bytes`) : null
+}
+
+/** A cursor is 0 at both ends, and otherwise the key of an index entry in hex. */
+export function parseCursor(cursor: ByteString): ByteString {
+  if (!/^[0-9a-f]{1,4096}$/.test(cursor)) fail(INVALID_CURSOR)
+  return String.fromCharCode(...(cursor.match(/../g) ?? []).map((byte) => Number.parseInt(byte, 16)))
+}
+
+export function formatCursor(key: ByteString): ByteString {
+  return bytesToBuffer(key).toString('hex')
 }

@@ -3,12 +3,15 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandFlag } from '../../command-info.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { commandGroup, GROW, keysAt, READ, WRITE } from '../aggregate/define-command.ts'
+import { qclear, qconfigure } from './administration.ts'
+import { qclaim, qlease } from './claims.ts'
 import { qget, qlist, qstats, qwait } from './inspection.ts'
-import { qadd, qremove, qretry } from './jobs.ts'
-import { qclaim, qcomplete, qrelease, qrenew } from './leases.ts'
+import { qadd, qenqueue, qremove, qretry } from './jobs.ts'
+import { qcomplete, qrelease, qrenew, qstart } from './leases.ts'
 import { qfire, qschedule, qunschedule } from './schedules.ts'
 
-const define = commandGroup('queue', '', FEATURE_VERSIONS.queues)
+const { queues, queueControls } = FEATURE_VERSIONS
+const SCHEDULE_ARITY = 7
 /** The ACL categories are those of Redis, which has none for queues. */
 const KEYS = { ...keysAt(1, 1), categories: [] }
 
@@ -28,7 +31,7 @@ const ROWS: readonly Row[] = [
   ['qrelease', -6, WRITE, qrelease, 'Retries, defers or fails a leased job.'],
   ['qretry', 3, WRITE, qretry, 'Requeues a failed job.'],
   ['qremove', 3, WRITE, qremove, 'Deletes a job in any state.'],
-  ['qschedule', 7, GROW, qschedule, 'Creates or updates a cron schedule.'],
+  ['qschedule', -SCHEDULE_ARITY, GROW, qschedule, 'Creates or updates a cron schedule.'],
   ['qunschedule', 3, WRITE, qunschedule, 'Deletes a schedule.'],
   ['qfire', 5, GROW, qfire, 'Adds the job of a due schedule, and advances the schedule.'],
   ['qget', 3, READ, qget, 'Returns a job.'],
@@ -37,6 +40,23 @@ const ROWS: readonly Row[] = [
   ['qwait', 4, [...READ, 'blocking'], qwait, 'Waits for a ready job or an earlier due time.'],
 ]
 
-export const QUEUE_COMMANDS: readonly KvCommandSpec[] = ROWS.map(([name, arity, flags, run, summary]) =>
-  define(`holdfast.${name}`, arity, flags, ['0.5.0', 'O(log N) per job', summary], run, KEYS),
-)
+const CONTROL_ROWS: readonly Row[] = [
+  ['qenqueue', -3, GROW, qenqueue, 'Adds jobs, also to groups and batches.'],
+  ['qlease', 4, WRITE, qlease, 'Leases the next jobs, with crash isolation.'],
+  ['qstart', 4, WRITE, qstart, 'Declares that a leased job runs alone in its worker.'],
+  ['qconfigure', -4, WRITE, qconfigure, 'Sets the limits of a queue, or pauses it.'],
+  ['qclear', 4, WRITE, qclear, 'Deletes a page of the jobs in a state.'],
+]
+
+function specOf([name, arity, flags, run, summary]: Row, since: string, version: number): KvCommandSpec {
+  const define = commandGroup('queue', '', version)
+  const spec = define(`holdfast.${name}`, arity, flags, [since, 'O(log N) per job', summary], run, KEYS)
+  if (run !== qschedule) return spec
+  // A gateway of cluster version 5 refuses the options by their arity, so it never forwards this form.
+  return { ...spec, minimumVersion: (args) => (args.length > SCHEDULE_ARITY ? queueControls : queues) }
+}
+
+export const QUEUE_COMMANDS: readonly KvCommandSpec[] = [
+  ...ROWS.map((row) => specOf(row, '0.5.0', queues)),
+  ...CONTROL_ROWS.map((row) => specOf(row, '0.6.0', queueControls)),
+]

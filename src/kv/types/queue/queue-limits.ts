@@ -2,7 +2,7 @@
 
 /** The size of one job's data, and of all data in one reply: a deduplication session stores the reply of a claim. */
 export const JOB_DATA_BYTES_MAX = 1024 * 1024
-/** The length of a deduplication key, an order key or a cron pattern. */
+/** The length of a deduplication key, an order key, a group or a cron pattern. */
 export const NAME_BYTES_MAX = 1_024
 export const SCHEDULE_NAME_BYTES_MAX = 256
 /** A longer error message is truncated. */
@@ -13,3 +13,8 @@ export const BATCH_JOBS_MAX = 1_000
 export const TIME_MS_MAX = 2 ** 47
 /** Bounds priorities and attempts. */
 export const INT32_MAX = 2 ** 31 - 1
+export const DEFAULT_MAX_ATTEMPTS = 20
+/** The time that a worker gets to reconnect and renew a lease that may have ended during an outage. */
+export const LEASE_GRACE_MS = 3_000
+/** An idle worker claims within this time of the end of a lease. A later claim suggests an outage. */
+export const PROMPT_CLAIM_MS = 100

@@ -1,6 +1,7 @@
 /** The elements of a queue's trees. The format is in docs/internals/formats/queues.md. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
+import { hashKey } from '../../slot.ts'
 import { pack, packOne, unpack } from '../aggregate/packing.ts'
 import { INT32_MAX } from './queue-limits.ts'
 
@@ -13,8 +14,9 @@ export function positionAt(timeMs: number): number {
   return Math.min(timeMs * POSITIONS_PER_MS, 8e15)
 }
 
-/** The first byte of an index entry. Every job has one entry in one of the first five sections. */
+/** The first byte of an index entry. Every job has one entry in the section of its state. */
 export const Section = {
+  /** Ready jobs without a group. */
   ready: '\x01',
   delayed: '\x02',
   /** Jobs behind another job of their order key. */
@@ -27,11 +29,45 @@ export const Section = {
   schedule: '\x08',
   /** The schedules by their next time. */
   tick: '\x09',
+  /** Ready jobs, by group. */
+  grouped: '\x0a',
+  /** Final jobs whose batches have not finished. */
+  final: '\x0b',
+  /** The groups that have a ready or leased job. */
+  group: '\x0c',
+  /** The groups that may start a job, in the order of their turns. */
+  turn: '\x0d',
+  /** The recent starts, for the rate limit. */
+  start: '\x0e',
 } as const
 export type Section = (typeof Section)[keyof typeof Section]
 
+export const JobFlag = {
+  /** The lease comes from QLEASE, so it gets a grace period after an outage. */
+  allowsGrace: 1,
+  inGrace: 2,
+  /** The worker may not have started the job, or may run others too, so the job is not to blame if the lease expires. */
+  shared: 4,
+  /** The job may have crashed its worker, and runs alone next. */
+  suspect: 8,
+} as const
+
+export const BATCH_COUNTS = ['total', 'completed', 'failed', 'removed'] as const
+export type BatchCounts = Record<(typeof BATCH_COUNTS)[number], number>
+
+export function batchCountsOf([
+  total = 0,
+  completed = 0,
+  failed = 0,
+  removed = 0,
+]: readonly number[]): BatchCounts {
+  return { total, completed, failed, removed }
+}
+
 export type StoredJob = {
   readonly id: number
+  /** Distinguishes the ID from those of other queues. 0 below cluster version 6. */
+  readonly idSuffix: number
   section: Section
   /** The sort key in the section: a position if ready, the due time if delayed, the end of the lease, or the time of failure. */
   position: number
@@ -47,18 +83,67 @@ export type StoredJob = {
   dedupeKey: ByteString
   readonly orderKey: ByteString
   error: ByteString
+  /** Bits of `JobFlag`. */
+  flags: number
+  readonly group: ByteString
+  /** The final job of this job's batch, or 0. */
+  readonly finalId: number
+  /** Only in a final job. */
+  readonly batch: BatchCounts | null
+}
+
+/** A 48-bit hash of the queue's name. */
+export function idSuffixOf(database: number, key: ByteString): number {
+  return 1 + hashKey(`${database} ${key}`) * 0x1_0000 + (hashKey(`${key} ${database}`) & 0xffff)
+}
+
+/** The suffix is a fraction below 0.03, so a program that converts the ID to a double still gets the integer. */
+export function formatId({ id, idSuffix }: StoredJob): ByteString {
+  return idSuffix === 0 ? String(id) : `${id}.${String(idSuffix).padStart(16, '0')}`
+}
+
+/** Omits trailing empty items, so that an element without them has the format of cluster version 5. */
+function packOptional(items: readonly ByteString[]): ByteString {
+  return pack(items.slice(0, items.findLastIndex((item) => item !== '') + 1))
+}
+
+function optionalU64(value: number): ByteString {
+  return value === 0 ? '' : u64Bytes(value)
+}
+
+function numberOf(item: ByteString = ''): number {
+  return item === '' ? 0 : readU64(item, 0)
 }
 
 export function encodeJob(job: StoredJob): ByteString {
   const times = u64Bytes(job.position) + u64Bytes(job.token) + u64Bytes(job.runAtMs)
   const counts = u32Bytes(job.attempt) + u32Bytes(job.maxAttempts) + rankOf(job) + u32Bytes(job.dataBytes)
-  return u64Bytes(job.id) + job.section + times + counts + pack([job.dedupeKey, job.orderKey, job.error])
+  const { flags, batch } = job
+  const optional = packOptional([
+    optionalU64(job.idSuffix),
+    flags === 0 ? '' : String.fromCharCode(flags),
+    job.group,
+    optionalU64(job.finalId),
+    batch === null ? '' : BATCH_COUNTS.map((name) => u32Bytes(batch[name])).join(''),
+  ])
+  return (
+    u64Bytes(job.id) +
+    job.section +
+    times +
+    counts +
+    pack([job.dedupeKey, job.orderKey, job.error]) +
+    optional
+  )
 }
 
 export function parseJob(element: ByteString): StoredJob {
-  const [dedupeKey = '', orderKey = '', error = ''] = unpack(element, 49)
+  const [dedupeKey = '', orderKey = '', error = '', idSuffix, flags, group = '', finalId, batch] = unpack(
+    element,
+    49,
+  )
   return {
     id: readU64(element, 0),
+    idSuffix: numberOf(idSuffix),
     section: element.charAt(8) as Section,
     position: readU64(element, 9),
     token: readU64(element, 17),
@@ -70,6 +155,10 @@ export function parseJob(element: ByteString): StoredJob {
     dedupeKey,
     orderKey,
     error,
+    flags: flags ? flags.charCodeAt(0) : 0,
+    group,
+    finalId: numberOf(finalId),
+    batch: batch ? batchCountsOf(BATCH_COUNTS.map((_, at) => readU32(batch, 4 * at))) : null,
   }
 }
 
@@ -84,7 +173,13 @@ export const READY_PREFIX_BYTES = 5
 export function indexEntryOf(job: StoredJob): ByteString {
   const { section, position, id } = job
   if (section === Section.blocked) return named(section, job.orderKey) + u64Bytes(id)
+  if (section === Section.grouped)
+    return named(section, job.group) + rankOf(job) + u64Bytes(position) + u64Bytes(id)
   return (section === Section.ready ? section + rankOf(job) : section) + u64Bytes(position) + u64Bytes(id)
+}
+
+export function readySectionOf({ group }: StoredJob): Section {
+  return group === '' ? Section.ready : Section.grouped
 }
 
 export function idOfEntry(entry: ByteString): number {
@@ -104,18 +199,52 @@ export type StoredSchedule = {
   /** Only workers interpret the pattern and the time zone: time zone data must not decide the result of a command. */
   readonly cron: ByteString
   readonly timeZone: ByteString
+  /** The packed names and values of the options of its jobs. */
+  readonly options: ByteString
+  /** The jobs of the two latest ticks, or 0. No other job of the schedule is unfinished, unless a user has retried it. */
+  readonly lastId: number
+  readonly previousId: number
 }
 
-export function encodeSchedule({ name, revision, nextMs, cron, timeZone }: StoredSchedule): ByteString {
-  return Section.schedule + pack([name, u64Bytes(revision) + u64Bytes(nextMs), cron, timeZone])
+export function encodeSchedule(schedule: StoredSchedule): ByteString {
+  const { name, revision, nextMs, cron, timeZone, options, lastId, previousId } = schedule
+  const optional = packOptional([options, optionalU64(lastId), optionalU64(previousId)])
+  return Section.schedule + pack([name, u64Bytes(revision) + u64Bytes(nextMs), cron, timeZone]) + optional
 }
 
 export function parseSchedule(entry: ByteString): StoredSchedule {
-  const [name = '', numbers = '', cron = '', timeZone = ''] = unpack(entry, 1)
-  return { name, revision: readU64(numbers, 0), nextMs: readU64(numbers, 8), cron, timeZone }
+  const [name = '', numbers = '', cron = '', timeZone = '', options = '', last, previous] = unpack(entry, 1)
+  const [revision, nextMs] = [readU64(numbers, 0), readU64(numbers, 8)]
+  return {
+    name,
+    revision,
+    nextMs,
+    cron,
+    timeZone,
+    options,
+    lastId: numberOf(last),
+    previousId: numberOf(previous),
+  }
 }
 
 /** The key of a schedule's data in the payload tree. No job has the ID 0. */
 export function scheduleDataKey(name: ByteString): ByteString {
   return u64Bytes(0) + packOne(name)
+}
+
+/** The names of the settings in QCONFIGURE and QSTATS. 0 turns a setting off. */
+export const SETTINGS = ['paused', 'concurrency', 'group-concurrency', 'rate-max', 'rate-ms'] as const
+const CONTROLS = [...SETTINGS, 'ungroupedTurn', 'lastFinalId'] as const
+
+/** The settings, the turn of the jobs without a group, and the final job that was added last. */
+export type Controls = Record<(typeof CONTROLS)[number], number>
+
+export function encodeControls(controls: Controls): ByteString {
+  return packOptional(CONTROLS.map((name) => optionalU64(controls[name])))
+}
+
+export function parseControls(items: readonly ByteString[]): Controls {
+  const controls = {} as Controls
+  for (const [at, name] of CONTROLS.entries()) controls[name] = numberOf(items[at])
+  return controls
 }

@@ -4,35 +4,12 @@ import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { gunzipSync } from 'node:zlib'
-import {
-  createKvClient,
-  type KvClient,
-  showReply,
-  TEST_START_MS,
-} from '../../../../test/support/kv-client.ts'
+import { createKvClient, showReply, TEST_START_MS } from '../../../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
+import { STATES, start } from '../../../../test/support/queue-client.ts'
 import { RecordReplay } from '../../replay-records.ts'
-import { isError, type MapReply, type Reply } from '../../reply.ts'
+import { isError, type Reply } from '../../reply.ts'
 import { QUEUE_COMMANDS } from './queue-commands.ts'
-
-type Job = [id: string, data: string, state: string, attempt: number, runAtMs: number, error: string | null]
-type Claim = [timeMs: number, nextMs: number | null, token: number, jobs: Job[], schedules: string[][]]
-const STATES = ['waiting', 'delayed', 'active', 'failed']
-
-function start(client: KvClient = createKvClient({ isCold: true }), key = 'q') {
-  const q = (name: string, ...args: unknown[]): Reply =>
-    client.call(`holdfast.q${name}`, key, ...args.map(String))
-  const claim = (count = 100) => {
-    const [, nextMs, token, jobs, schedules] = q('claim', count, 1_000) as Claim
-    return { nextMs, token, jobs, schedules, data: jobs.map((job) => job[1]) }
-  }
-  const list = (state: string, cursor = '0'): Job[] => {
-    const [next, jobs] = q('list', state, cursor, 7) as [string, Job[]]
-    return next === '0' ? jobs : [...jobs, ...list(state, next)]
-  }
-  const stats = (): Record<string, number> => Object.fromEntries((q('stats') as MapReply).entries)
-  return { client, q, claim, list, stats }
-}
 
 test('a token is valid until a claim expires the lease, which uses an attempt', () => {
   const { client, q, claim, list } = start()
@@ -134,13 +111,14 @@ test('only the commands that add are refused on a full disk', () => {
   const refused = QUEUE_COMMANDS.filter(({ info }) => info.flags.includes('denyoom')).map(
     ({ info }) => info.name,
   )
-  assert.deepEqual(refused, ['holdfast.qadd', 'holdfast.qschedule', 'holdfast.qfire'])
+  assert.deepEqual(refused, ['holdfast.qadd', 'holdfast.qschedule', 'holdfast.qfire', 'holdfast.qenqueue'])
 })
 
 /** Runs seeded random commands. The format fixture holds the records of seed 1, so these steps must not change. */
 function randomQueue(seed: number, isCold: boolean): ReturnType<typeof start> {
   const queue = start(createKvClient({ isCold }))
   const { client, q, claim } = queue
+  client.machineVersion = 5
   let draws = 0
   const below = (end: number): number =>
     createHash('sha1').update(`${seed} ${draws++}`).digest().readUInt32BE() % end
@@ -236,7 +214,7 @@ test('a job behind 100,000 of another order key is in the first claim, and each 
     .flat()
     .slice(1)
   for (let at = 0; at < 100; at++) q('add', ...add)
-  assert.equal(q('add', 'other', 'order', 'b'), String(TEST_START_MS * 1_000 + 100_000))
+  assert.equal(Number(q('add', 'other', 'order', 'b')), TEST_START_MS * 1_000 + 100_000)
   const { data, jobs, token } = claim()
   assert.deepEqual(data, ['bulk', 'other'])
   q('add', 'next', 'order', 'c')

@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { ValueType } from '../../record.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
@@ -14,19 +15,30 @@ import { mapTogether } from '../aggregate/control-flow.ts'
 import { pack, unpack } from '../aggregate/packing.ts'
 import { Pages } from '../aggregate/pages.ts'
 import { type RankRange, Tree } from '../aggregate/tree.ts'
+import { Dispatcher } from './dispatcher.ts'
+import { identifier } from './queue-arguments.ts'
+import { QueueIndex } from './queue-index.ts'
+import { DEFAULT_MAX_ATTEMPTS } from './queue-limits.ts'
 import {
+  type BatchCounts,
+  type Controls,
+  encodeControls,
   encodeJob,
+  formatId,
   idOfEntry,
+  idSuffixOf,
   indexEntryOf,
   named,
+  parseControls,
   parseJob,
   positionAt,
+  readySectionOf,
   Section,
   type StoredJob,
 } from './queue-records.ts'
 
 const COUNTERS_BYTES = 16
-const DEFAULT_MAX_ATTEMPTS = 20
+const WITHOUT_ORDER_KEY: readonly Section[] = [Section.blocked, Section.failed, Section.final]
 
 export type NewJob = Partial<StoredJob> & { readonly data: ByteString }
 
@@ -35,23 +47,49 @@ export class JobQueue {
   /** Separate from `jobs`, so that a change of state does not rewrite the data. */
   readonly payloads: Tree
   readonly jobs: Tree
-  readonly index: Tree
+  readonly index: QueueIndex
+  readonly controls: Controls
+  readonly dispatcher: Dispatcher
   completed: number
   /** The highest ID or position assigned. */
   #lastPosition: number
+  #idSuffix: number | undefined
   readonly #pages: Pages
 
   constructor(transaction: KvTransaction, entry: KeyEntry) {
     const pages = new Pages(new AggregateKey(transaction, entry, ValueType.queue))
     const { body } = pages
-    const [payloads = null, jobs = null, index = null] = body === null ? [] : unpack(body, COUNTERS_BYTES)
+    const [payloads = null, jobs = null, index = null, ...controls] =
+      body === null ? [] : unpack(body, COUNTERS_BYTES)
     this.transaction = transaction
     this.#pages = pages
     this.payloads = new Tree(pages, payloads, 'ordered')
     this.jobs = new Tree(pages, jobs, 'ordered')
-    this.index = new Tree(pages, index, 'ordered')
+    this.index = new QueueIndex(pages, index, 'ordered')
+    this.controls = parseControls(controls)
+    this.dispatcher = new Dispatcher(this.index, this.controls, () => this.#nextPosition())
     this.#lastPosition = body === null ? 0 : readU64(body, 0)
     this.completed = body === null ? 0 : readU64(body, 8)
+  }
+
+  /** Below this cluster version, records and replies keep the format of version 5. */
+  get hasControls(): boolean {
+    return this.transaction.machineVersion >= FEATURE_VERSIONS.queueControls
+  }
+
+  get lastPosition(): number {
+    return this.#lastPosition
+  }
+
+  /** Finds a job by the ID that a client gives, with or without its suffix. */
+  find(id: ByteString = ''): StoredJob | null {
+    const dot = id.indexOf('.')
+    const job = this.job(identifier(dot < 0 ? id : id.slice(0, dot)))
+    return job === null || dot < 0 || formatId(job) === id ? job : null
+  }
+
+  jobOf(entry: ByteString): StoredJob {
+    return this.job(idOfEntry(entry)) ?? assert.fail('the index of a queue names a missing job')
   }
 
   job(id: number): StoredJob | null {
@@ -61,7 +99,7 @@ export class JobQueue {
 
   /** The jobs of a range of the index. */
   jobsIn({ from, to }: RankRange): StoredJob[] {
-    return mapTogether(this.transaction, this.index.slice(from, to), (entry) => this.#jobOf(entry))
+    return mapTogether(this.transaction, this.index.slice(from, to), (entry) => this.jobOf(entry))
   }
 
   /** `key`: an encoded ID, or a `scheduleDataKey`. */
@@ -69,44 +107,34 @@ export class JobQueue {
     return (this.payloads.find(key) ?? assert.fail('a payload is missing')).slice(key.length)
   }
 
-  /** The first `limit` entries of a section. In a section that is sorted by time, `untilMs` excludes the later ones. */
-  range(section: Section, limit: number = Number.POSITIVE_INFINITY, untilMs?: number): RankRange {
-    const from = this.index.rankOf(section)
-    const end =
-      untilMs === undefined ? String.fromCharCode(section.charCodeAt(0) + 1) : section + u64Bytes(untilMs + 1)
-    return { from, to: Math.min(from + limit, this.index.rankOf(end)) }
-  }
-
-  /** The first index entry with a prefix. */
-  first(prefix: ByteString): ByteString | null {
-    const rank = this.index.rankOf(prefix)
-    const entry = rank < this.index.count ? this.index.at(rank) : ''
-    return entry.startsWith(prefix) ? entry : null
-  }
-
-  /** The earliest time at which a claim has work to do: 0 if a job is ready, null if never. */
+  /** The earliest time at which a claim has work to do: 0 if a job can start, null if never. */
   nextMs(): number | null {
-    return this.first(Section.ready) === null ? this.nextDueMs() : 0
+    const startMs = this.dispatcher.nextStartMs(this.transaction.nowMs)
+    if (startMs === null) return this.nextDueMs()
+    return startMs === 0 ? 0 : Math.min(startMs, this.nextDueMs() ?? startMs)
   }
 
   /** The earliest end of a delay or a lease, or tick of a schedule. */
   nextDueMs(): number | null {
     const times = [Section.delayed, Section.leased, Section.tick].flatMap((section) => {
-      const entry = this.first(section)
+      const entry = this.index.first(section)
       return entry === null ? [] : [readU64(entry, 1)]
     })
     return times.length === 0 ? null : Math.min(...times)
   }
 
-  /** Returns the ID of the new job, or of the job that has absorbed the data. */
-  add(given: NewJob): number {
+  /** Returns the new job, or the job that has absorbed the data. */
+  add(given: NewJob): StoredJob {
     const { data, dedupeKey = '', orderKey = '' } = given
     const duplicate = dedupeKey === '' ? null : this.index.find(named(Section.dedupe, dedupeKey))
-    if (duplicate !== null) return this.#replaceData(this.#jobOf(duplicate), data)
+    if (duplicate !== null) return this.#replaceData(this.jobOf(duplicate), data)
     const id = given.id ?? this.#nextPosition()
     this.#lastPosition = Math.max(this.#lastPosition, id)
+    const { database, key } = this.#pages.key.entry
+    this.#idSuffix ??= this.hasControls ? idSuffixOf(database, key) : 0
     const job: StoredJob = {
       id,
+      idSuffix: given.idSuffix ?? this.#idSuffix,
       section: Section.failed,
       position: this.transaction.timeMs,
       token: 0,
@@ -118,23 +146,32 @@ export class JobQueue {
       dedupeKey,
       orderKey,
       error: given.error ?? '',
+      flags: 0,
+      group: given.group ?? '',
+      finalId: given.finalId ?? 0,
+      batch: given.batch ?? null,
     }
-    if (given.section !== Section.failed)
+    if (job.batch !== null) this.controls.lastFinalId = id
+    if (job.batch !== null && !isFinished(job.batch)) [job.section, job.position] = [Section.final, 0]
+    else if (given.section !== Section.failed)
       [job.section, job.position] = this.#acquireOrderKey(job) ? this.#placeOf(job, id) : [Section.blocked, 0]
     if (dedupeKey !== '') this.index.add(named(Section.dedupe, dedupeKey) + u64Bytes(id))
     this.payloads.add(u64Bytes(id) + data)
     this.jobs.add(encodeJob(job))
     this.index.add(indexEntryOf(job))
-    return id
+    this.#updateGroup(job, null, job.section)
+    return job
   }
 
   /** Also stores the job's other changed fields. */
   move(job: StoredJob, section: Section, position: number): void {
+    const before = job.section
     this.index.removeKey(indexEntryOf(job))
     job.section = section
     job.position = position
     this.index.add(indexEntryOf(job))
     this.#store(job)
+    this.#updateGroup(job, before, section)
   }
 
   lease(job: StoredJob, token: number, untilMs: number): void {
@@ -152,45 +189,66 @@ export class JobQueue {
   fail(job: StoredJob): void {
     this.#releaseOrderKey(job)
     this.move(job, Section.failed, this.transaction.timeMs)
+    this.#countInBatch(job, 'failed', 1)
   }
 
   /** Gives a failed job all its attempts again. */
   retry(job: StoredJob): void {
     job.attempt = 0
     job.runAtMs = this.transaction.timeMs
-    if (this.#acquireOrderKey(job)) this.requeue(job)
-    else this.move(job, Section.blocked, 0)
+    this.#countInBatch(job, 'failed', -1)
+    this.#admit(job)
   }
 
-  remove(job: StoredJob): void {
+  remove(job: StoredJob, outcome: 'completed' | 'removed'): void {
     this.#releaseDedupeKey(job)
     this.#releaseOrderKey(job)
     this.index.removeKey(indexEntryOf(job))
     this.jobs.removeKey(u64Bytes(job.id))
     this.payloads.removeKey(u64Bytes(job.id))
+    this.#updateGroup(job, job.section, null)
+    if (job.section !== Section.failed) this.#countInBatch(job, outcome, 1)
   }
 
-  /** Loads the pages that `add` needs for deduplication keys and order keys. */
+  /** Loads the pages that `add` needs for deduplication keys, order keys and groups. */
   prefetchKeys(jobs: readonly NewJob[]): void {
+    this.requestGroups(jobs)
     mapTogether(this.transaction, jobs, ({ dedupeKey, orderKey }) => {
       if (orderKey !== undefined)
         this.index.request([named(Section.order, orderKey), `${named(Section.blocked, orderKey)}\xff`])
       const duplicate = dedupeKey === undefined ? null : this.index.find(named(Section.dedupe, dedupeKey))
-      if (duplicate !== null) this.payloads.request([u64Bytes(this.#jobOf(duplicate).id)])
+      if (duplicate !== null) this.payloads.request([u64Bytes(this.jobOf(duplicate).id)])
     })
   }
 
-  /** Loads the pages that `fail` and `remove` need for order keys, so that a batch does not run again for each job. */
+  /** Loads the pages that `fail` and `remove` need for other jobs, so that a batch does not run again for each job. */
   prefetchSuccessors(jobs: readonly StoredJob[]): void {
+    this.requestGroups(jobs)
+    this.jobs.request(jobs.filter(({ finalId }) => finalId !== 0).map(({ finalId }) => u64Bytes(finalId)))
     const ordered = jobs.filter(({ orderKey }) => orderKey !== '')
     this.index.request(ordered.map(({ orderKey }) => named(Section.order, orderKey)))
     mapTogether(this.transaction, ordered, (job) => this.#successorOf(job))
   }
 
+  /** Requests the record of each job's group, and both ends of the group's ready jobs. */
+  requestGroups(jobs: readonly Partial<StoredJob>[]): void {
+    for (const group of new Set(jobs.map((job) => job.group))) {
+      if (!group) continue
+      const ready = named(Section.grouped, group)
+      this.index.request([named(Section.group, group), ready, `${ready}\xff`])
+    }
+  }
+
+  requestDedupeKeys(jobs: readonly StoredJob[]): void {
+    this.index.request(
+      jobs.flatMap(({ dedupeKey }) => (dedupeKey === '' ? [] : named(Section.dedupe, dedupeKey))),
+    )
+  }
+
   save(event: string): void {
     const counters = u64Bytes(this.#lastPosition) + u64Bytes(this.completed)
     const roots = pack([this.payloads.encode(), this.jobs.encode(), this.index.encode()])
-    this.#pages.save(this.jobs.count, counters + roots, [event])
+    this.#pages.save(this.jobs.count, counters + roots + encodeControls(this.controls), [event])
   }
 
   /** Follows the logical time, so that a queue that was deleted or restored reuses no ID. */
@@ -199,23 +257,46 @@ export class JobQueue {
     return this.#lastPosition
   }
 
-  #placeOf({ runAtMs }: StoredJob, readyPosition: number): readonly [Section, number] {
-    return runAtMs > this.transaction.timeMs ? [Section.delayed, runAtMs] : [Section.ready, readyPosition]
+  #placeOf(job: StoredJob, readyPosition: number): readonly [Section, number] {
+    const { runAtMs } = job
+    return runAtMs > this.transaction.timeMs
+      ? [Section.delayed, runAtMs]
+      : [readySectionOf(job), readyPosition]
   }
 
-  #jobOf(entry: ByteString): StoredJob {
-    return this.job(idOfEntry(entry)) ?? assert.fail('the index of a queue names a missing job')
+  /** Queues a job that does not hold its order key. */
+  #admit(job: StoredJob): void {
+    if (this.#acquireOrderKey(job)) this.requeue(job)
+    else this.move(job, Section.blocked, 0)
+  }
+
+  #updateGroup({ group }: StoredJob, from: Section | null, to: Section | null): void {
+    if (group === '') return
+    const addedLeases = Number(to === Section.leased) - Number(from === Section.leased)
+    if (addedLeases !== 0 || from === Section.grouped || to === Section.grouped)
+      this.dispatcher.updateGroup(group, addedLeases)
+  }
+
+  /** The counts are fixed once the batch has finished, so the retry of a failed job cannot release the final job again. */
+  #countInBatch({ finalId }: StoredJob, outcome: keyof BatchCounts, change: 1 | -1): void {
+    const final = finalId === 0 ? null : this.job(finalId)
+    if (final?.section !== Section.final) return
+    const batch = final.batch ?? assert.fail('a final job has no counts')
+    // A client can add a failed job to a batch without counting it.
+    batch[outcome] = Math.max(0, batch[outcome] + change)
+    if (isFinished(batch)) this.#admit(final)
+    else this.#store(final)
   }
 
   #store(job: StoredJob): void {
     this.jobs.replace(this.jobs.rankOf(u64Bytes(job.id)), encodeJob(job))
   }
 
-  #replaceData(job: StoredJob, data: ByteString): number {
+  #replaceData(job: StoredJob, data: ByteString): StoredJob {
     this.payloads.replace(this.payloads.rankOf(u64Bytes(job.id)), u64Bytes(job.id) + data)
     job.dataBytes = data.length
     this.#store(job)
-    return job.id
+    return job
   }
 
   #releaseDedupeKey(job: StoredJob): void {
@@ -232,16 +313,20 @@ export class JobQueue {
   }
 
   #releaseOrderKey(job: StoredJob): void {
-    if (job.orderKey === '' || job.section === Section.blocked || job.section === Section.failed) return
+    if (job.orderKey === '' || WITHOUT_ORDER_KEY.includes(job.section)) return
     const successor = this.#successorOf(job)
     if (successor === null) this.index.removeKey(named(Section.order, job.orderKey))
     else this.requeue(successor)
   }
 
   #successorOf({ orderKey }: StoredJob): StoredJob | null {
-    const entry = this.first(named(Section.blocked, orderKey))
-    return entry === null ? null : this.#jobOf(entry)
+    const entry = this.index.first(named(Section.blocked, orderKey))
+    return entry === null ? null : this.jobOf(entry)
   }
+}
+
+function isFinished({ total, completed, failed, removed }: BatchCounts): boolean {
+  return completed + failed + removed >= total
 }
 
 export function openQueue(transaction: KvTransaction, key: ByteString): JobQueue {

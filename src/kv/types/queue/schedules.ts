@@ -1,16 +1,19 @@
 /** Cron schedules. A claim reports the due ones; a worker computes the next time and fires the tick with QFIRE. */
 import type { ByteString } from '../../../base/bytes.ts'
+import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail, loaded, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
-import { itemAt, packOne } from '../aggregate/packing.ts'
-import { type JobQueue, openQueue } from './queue.ts'
+import { itemAt, pack, packOne, unpack } from '../aggregate/packing.ts'
+import { parseEnqueueOption } from './jobs.ts'
+import { type JobQueue, type NewJob, openQueue } from './queue.ts'
 import { bounded, checkedName, identifier, refusalOfData } from './queue-arguments.ts'
 import { SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import {
   encodeSchedule,
+  formatId,
   named,
   parseSchedule,
   Section,
@@ -19,27 +22,49 @@ import {
 } from './queue-records.ts'
 
 const DUE_SCHEDULES_MAX = 100
+const JOB_OPTIONS = ['attempts', 'priority', 'group']
 const TICK_NAME_AT = 9
 const NOT_LATER = error('ERR the next time of a schedule must be after the tick that is fired')
 
-/** QSCHEDULE key name cron timeZone nextMs data. Replies with 0 if the schedule is unchanged. */
+/** QSCHEDULE key name cron timeZone nextMs data [ATTEMPTS n] [PRIORITY n] [GROUP name]. Replies with 0 if nothing changes. */
 export function qschedule(transaction: KvTransaction, args: Args): Reply {
   const name = checkedName('the name', args[2], SCHEDULE_NAME_BYTES_MAX)
   const [cron, timeZone] = [checkedName('the pattern', args[3]), checkedName('the time zone', args[4])]
   const nextMs = bounded('the next time', args[5], 1, TIME_MS_MAX)
   const data = args[6] as ByteString
+  const options = pack(args.slice(7).map((word, at) => (at % 2 === 0 ? word.toLowerCase() : word)))
+  parseJobOptions(transaction, options)
   const refusal = refusalOfData(transaction, data)
   if (refusal !== null) return refusal
   const queue = openQueue(transaction, args[1])
   const before = findSchedule(queue, name)
   // Keep the next time if only the data changes, so that a due tick is neither lost nor repeated.
   const hasSameTimes = before?.cron === cron && before.timeZone === timeZone
-  if (hasSameTimes && queue.data(scheduleDataKey(name)) === data) return 0
+  if (hasSameTimes && before.options === options && queue.data(scheduleDataKey(name)) === data) return 0
   if (before !== null) remove(queue, before)
   queue.payloads.add(scheduleDataKey(name) + data)
-  link(queue, { name, cron, timeZone, nextMs: hasSameTimes ? before.nextMs : nextMs })
+  const { lastId = 0, previousId = 0 } = before ?? {}
+  link(queue, {
+    name,
+    cron,
+    timeZone,
+    options,
+    lastId,
+    previousId,
+    nextMs: hasSameTimes ? before.nextMs : nextMs,
+  })
   queue.save('qschedule')
   return 1
+}
+
+function parseJobOptions(transaction: KvTransaction, options: ByteString): Partial<NewJob> {
+  const [words, job] = [unpack(options), {}]
+  if (words.length > 2 * JOB_OPTIONS.length) fail(SYNTAX_ERROR)
+  for (let at = 0; at < words.length; at += 2) {
+    const name = JOB_OPTIONS.find((each) => each === words[at]) ?? fail(SYNTAX_ERROR)
+    Object.assign(job, parseEnqueueOption(transaction, name, words[at + 1] ?? fail(SYNTAX_ERROR)))
+  }
+  return job
 }
 
 /** QUNSCHEDULE key name */
@@ -62,18 +87,20 @@ export function qfire(transaction: KvTransaction, args: Args): Reply {
   // The order key keeps runs from overlapping, and the deduplication key collapses the ticks that arrive meanwhile.
   const key = `holdfast:schedule:${schedule.name}`
   const data = queue.data(scheduleDataKey(schedule.name))
-  const id = queue.add({ data, runAtMs: schedule.nextMs, orderKey: key, dedupeKey: key })
+  const options = parseJobOptions(transaction, schedule.options)
+  const job = queue.add({ ...options, data, runAtMs: schedule.nextMs, orderKey: key, dedupeKey: key })
   if (nextMs === 0) remove(queue, schedule)
   else {
     unlink(queue, schedule)
-    link(queue, { ...schedule, nextMs })
+    const isNew = queue.hasControls && job.id !== schedule.lastId
+    link(queue, { ...schedule, nextMs, ...(isNew && { lastId: job.id, previousId: schedule.lastId }) })
   }
   queue.save('qfire')
-  return String(id)
+  return formatId(job)
 }
 
 export function dueSchedules(queue: JobQueue): Reply {
-  const { from, to } = queue.range(Section.tick, DUE_SCHEDULES_MAX, queue.transaction.timeMs)
+  const { from, to } = queue.index.range(Section.tick, DUE_SCHEDULES_MAX, queue.transaction.timeMs)
   return mapTogether(queue.transaction, queue.index.slice(from, to), (tick) => {
     const { name, cron, timeZone, revision } = findSchedule(
       queue,

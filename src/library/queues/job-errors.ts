@@ -1,0 +1,32 @@
+/** How a worker treats the errors of its handlers: the delay after a shortage, and the default report. */
+import { format } from 'node:util'
+import type { JobInfo } from '../../api/queue-types.ts'
+import { showText } from '../../base/show-bytes.ts'
+import { hasCode } from './queue-calls.ts'
+
+const SHORTAGE_DELAY_MS_MAX = 30_000
+
+/** A shortage is not the job's fault, so it uses no attempt. An oversized call uses one, because it may never fit. */
+export function isShortage(error: unknown): boolean {
+  return hasCode(error, 'memoryExhausted') ? !error.isTooLarge : hasCode(error, 'diskFull')
+}
+
+/** The attempt number cannot drive this backoff. A job instead waits for as long as the shortage has lasted, which doubles. */
+export class ShortageBackoff {
+  #firstMs = 0
+  #lastMs = Number.NEGATIVE_INFINITY
+
+  nextDelayMs(nowMs: number): number {
+    if (nowMs - this.#lastMs > 2 * SHORTAGE_DELAY_MS_MAX) this.#firstMs = nowMs
+    this.#lastMs = nowMs
+    return Math.min(SHORTAGE_DELAY_MS_MAX, Math.ceil(nowMs - this.#firstMs))
+  }
+}
+
+/** An error can quote a job's data, so control characters are escaped, and further lines are indented. */
+export function printError(queue: string, error: unknown, job?: JobInfo<unknown>): void {
+  const subject = job === undefined ? 'worker' : `job ${job.id}, attempt ${job.attempt}`
+  const text = format('holdfast: queue %s: %s:', queue, subject, error)
+  // oxlint-disable-next-line no-console -- unlike process.stderr, the console survives a closed pipe
+  console.error(text.split('\n').map(showText).join('\n  '))
+}

@@ -1,0 +1,88 @@
+/**
+ * Renews the leases of one worker, outside the call order. A timer cannot fire while handlers compute, so the worker also renews
+ * between handlers.
+ *
+ * Failure model: a failed renewal on the timer is reported, and repeated within the node's grace period.
+ */
+import type { ClientEnv } from '../../client/client-env.ts'
+import type { Timer } from '../../env/clock.ts'
+import { batchesOf, type Lease, tokensOf } from './lease.ts'
+import type { QueueCall } from './queue-calls.ts'
+
+const RETRY_MS = 1_000
+
+type RenewerParts = {
+  readonly clock: ClientEnv['clock']
+  readonly call: QueueCall
+  readonly leaseMs: number
+  readonly held: ReadonlySet<Lease>
+  readonly onLost: (lease: Lease) => void
+  readonly report: (error: unknown) => void
+}
+
+export class LeaseRenewer {
+  readonly #parts: RenewerParts
+  /** Null while the worker holds no lease, so that an idle worker has no timer. */
+  #timer: Timer | null = null
+  #dueMs = 0
+  #isStopped = false
+
+  constructor(parts: RenewerParts) {
+    this.#parts = parts
+  }
+
+  /** Call after adding a lease. */
+  schedule(delayMs: number = this.#parts.leaseMs / 3): void {
+    if (this.#isStopped || this.#timer !== null || this.#parts.held.size === 0) return
+    this.#dueMs = this.#parts.clock.monotonicMs() + delayMs
+    this.#timer = this.#parts.clock.setTimer(delayMs, () => void this.#tick())
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  /** Handlers that resume one after another in one event loop phase delay both the timer and the reply to its renewal. */
+  renewIfOverdue(): void {
+    if (this.#timer !== null && this.#parts.clock.monotonicMs() > this.#dueMs)
+      void this.renew().catch(this.#parts.report)
+  }
+
+  /** Null if every lease has at least half of its time left. */
+  renewIfLate(): Promise<void> | null {
+    const lateMs = this.#parts.clock.monotonicMs() - this.#parts.leaseMs / 2
+    return this.#open().some(({ renewedMs }) => renewedMs < lateMs) ? this.renew() : null
+  }
+
+  async renew(): Promise<void> {
+    const { clock, call, leaseMs, onLost } = this.#parts
+    const startMs = clock.monotonicMs()
+    this.#dueMs = startMs + leaseMs / 3
+    const renewals = batchesOf(this.#open()).map(async (batch) => {
+      const results = await call<number[]>('qrenew', leaseMs, ...tokensOf(batch))
+      for (const [at, lease] of batch.entries()) {
+        lease.renewedMs = Math.max(lease.renewedMs, startMs)
+        if (results[at] === 0) onLost(lease)
+      }
+    })
+    await Promise.all(renewals)
+  }
+
+  async #tick(): Promise<void> {
+    const { clock, leaseMs, report } = this.#parts
+    let nextMs = clock.monotonicMs() + leaseMs / 3
+    try {
+      await this.renew()
+    } catch (error) {
+      nextMs = Math.min(nextMs, clock.monotonicMs() + RETRY_MS)
+      report(error)
+    }
+    this.#timer = null
+    this.schedule(Math.max(1, nextMs - clock.monotonicMs()))
+  }
+
+  #open(): Lease[] {
+    return [...this.#parts.held].filter(({ isSettled }) => !isSettled)
+  }
+}
