@@ -75,6 +75,7 @@ function engineSearch(): Search {
     time: 1n,
     batch: { kind: 'rows', partition: 1, rows: { count: documents.length, columns } },
   })
+  while (view.texts.pendingRows > 0) view.texts.step()
   const bm25 = { k1: 1.2, b: 0.75, input, statistics: null }
   return (query) => {
     const bytes = Buffer.from(query)

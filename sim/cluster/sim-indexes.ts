@@ -26,6 +26,8 @@ import type { SimRandom } from '../world/random.ts'
 
 const POLL_INTERVAL_MS = 250
 const BATCH_MS_MAX = 500
+/** Writes and reads come between the steps of compaction and text analysis. */
+const STEP_PAUSE_MS_MAX = 20
 const BUILD_THRESHOLDS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () => 600 }
 
 const WRITE_FAILURE_SHARE = 0.2
@@ -54,6 +56,12 @@ export class SimIndexes {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
     const files = new VectorFiles(faultyVectorFiles(random.fork('vector files')), logger)
     const host = new ViewHost(indexes, null, files)
+    const pauses = random.fork('maintenance')
+    host.maintenance.runWith(function step(steps): void {
+      clock.setTimer(pauses.next() * STEP_PAUSE_MS_MAX, () => {
+        if (steps.next().done !== true) step(steps)
+      })
+    })
     const poll = (): void => {
       clock.setTimer(POLL_INTERVAL_MS, () => {
         indexes.poll()

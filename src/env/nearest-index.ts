@@ -100,7 +100,9 @@ export interface NearestIndexes {
    */
   build(path: string, shape: IndexShape, batches: Iterable<VectorBatch>, options?: BuildOptions): BuildReport
   /** Verifies the whole file first. Throws a corruption error if it is corrupt or has a different shape. */
-  open(path: string, shape: IndexShape): NearestIndex
+  open(path: string, shape: IndexShape, checksum?: number): NearestIndex
+  /** Reads the file in short steps. Given the result, `open` need not read it again. */
+  checksumOf?(path: string): Generator<void, number, void>
 }
 
 export interface NearestIndex {

@@ -70,6 +70,7 @@ type Question =
       readonly shard: ByteString
       readonly batches: readonly Uint8Array[]
     }
+  | { readonly call: 'finishLoad'; readonly number: number; readonly shard: ByteString }
   | { readonly call: 'measureMemory'; readonly number: number; readonly pressure: MemoryPressure }
   | { readonly call: 'status' | 'settled'; readonly number: number; readonly selection: ShardSelection }
 /**
@@ -140,6 +141,12 @@ export class ThreadViews implements CollectionViews {
     for (const { buffer } of batches) this.#transfers.push(buffer)
     const number = ++this.#last
     return this.#ask(number, { call: 'survey', number, shard, batches })
+  }
+
+  async finishLoad(shard: ByteString): Promise<void> {
+    const number = ++this.#last
+    // It fails only if the worker has exited, which `onLost` reports.
+    await this.#ask(number, { call: 'finishLoad', number, shard }).catch(() => {})
   }
 
   async measureMemory(pressure: MemoryPressure): Promise<ViewMemory> {

@@ -15,6 +15,7 @@ import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
+import type { ByteString } from '../base/bytes.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
@@ -59,6 +60,9 @@ const LOAD_SAMPLE_MS = 1_000
 const BATCH_QUERIES = 4 * THREADS
 /** The limit on queued messages handled at once. It bounds how long timers and index builds wait. */
 const DRAINED_MESSAGES_MAX = 64
+/** The time that background tasks get after a write, as a multiple of the write's time, and its limit. */
+const COMPACTION_PACE = 2
+const OWED_MS_MAX = 20
 
 type Question = Extract<ToCollectionsThread, number | { readonly call: 'ask' }>
 
@@ -110,6 +114,7 @@ const host = new ViewHost(
   nodeMemory.measure().limitBytes,
 )
 const scheduler = new TaskScheduler(sendAnswers)
+host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))
 const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
 setInterval(() => scanThreads.trim(), POLL_MS).unref()
@@ -118,6 +123,7 @@ setInterval(() => indexes.poll(), POLL_MS).unref()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 let answers: FromCollectionsThread[] = []
 let sentMs = 0
+let owedMs = 0
 let load = { average: 0, sampledMs: Number.NEGATIVE_INFINITY }
 
 port.on('message', (messages: ToCollectionsThread[]) => {
@@ -133,7 +139,7 @@ port.on('message', (messages: ToCollectionsThread[]) => {
     if (isQuestion(message)) at += askBatch(messages, at)
     else {
       const value = perform(message)
-      if ('number' in message) answers.push({ number: message.number, value })
+      if ('number' in message) reply(message.number, value)
       sendAnswersIfDue()
       at += 1
     }
@@ -141,6 +147,21 @@ port.on('message', (messages: ToCollectionsThread[]) => {
   sendAnswers()
   scheduler.resumeIfStarved()
 })
+
+function reply(number: number, value: unknown): void {
+  if (value instanceof Promise) void value.then((result) => reply(number, result)).then(sendAnswers)
+  else answers.push({ number, value })
+}
+
+/** Gives a running compaction time in proportion to the writes, which could otherwise outpace it. */
+function apply(shard: ByteString, batches: readonly Uint8Array[]): void {
+  const beganMs = performance.now()
+  host.apply(shard, batches)
+  const endedMs = performance.now()
+  owedMs = Math.min(OWED_MS_MAX, owedMs + COMPACTION_PACE * (endedMs - beganMs))
+  while (performance.now() - endedMs < owedMs) if (!host.maintenance.stepTask()) owedMs = 0
+  owedMs -= performance.now() - endedMs
+}
 
 function* buildScalarIndexes(): Task<void> {
   yield* host.scalarBuilds.poll()
@@ -224,7 +245,9 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
     case 'change':
       return host.change(message.shard, message.definition)
     case 'apply':
-      return host.apply(message.shard, message.batches)
+      return apply(message.shard, message.batches)
+    case 'finishLoad':
+      return host.finishLoad(message.shard)
     case 'survey':
       return host.survey(message.shard, message.batches)
     case 'measureMemory':

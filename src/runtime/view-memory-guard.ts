@@ -34,6 +34,8 @@ export class ViewMemoryGuard {
   readonly hasMemoryFor: MemoryCheck = (bytes, purpose) => {
     if (purpose === 'compaction') return bytes < CHECKED_BYTES_MIN || bytes <= this.#temporaryBytesMax
     const memory = this.#memory.measure()
+    // No scan can replace a text index, so it may exceed the budget, as a load may.
+    if (purpose === 'textIndex') return bytes <= memory.availableBytes - reserveBytesFor('index', memory)
     if (bytes <= Math.min(this.#unusedBytes, memory.availableBytes - reserveBytesFor('index', memory)))
       return true
     if (performance.now() - this.#warnedMs >= WARNING_INTERVAL_MS) {

@@ -36,3 +36,17 @@ export function* cancellable<Result>(task: Task<Result>, checkCancelled: () => v
   }
   return step.value
 }
+
+/** Ends the task and returns null as soon as `isWanted` is false before a step. */
+export function* runWhile<Result>(task: Task<Result | null>, isWanted: () => boolean): Task<Result | null> {
+  try {
+    while (isWanted()) {
+      const step = task.next()
+      if (step.done === true) return step.value
+      yield
+    }
+    return null
+  } finally {
+    task.return(null)
+  }
+}

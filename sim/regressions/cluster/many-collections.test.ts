@@ -5,6 +5,7 @@ import type { RunningNode } from '../../../src/server/node-options.ts'
 import { CatalogCopy } from '../../../src/server/vector/collections/catalog-copy.ts'
 import { ShardFeeds } from '../../../src/server/vector/collections/shard-feeds.ts'
 import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
+import { SegmentCompactor } from '../../../src/vector/view/segment-compactor.ts'
 import { ShardView } from '../../../src/vector/view/shard-view.ts'
 import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
 import { type Scenario, startScenario } from '../../cluster/scenario.ts'
@@ -33,14 +34,18 @@ async function countVisits(t: TestContext, run: () => Promise<unknown>): Promise
     t.mock.method(ShardFeeds.prototype, 'leaderOfReleased'),
   ]
   const ofViews = [
-    t.mock.method(ShardView.prototype, 'compactSegments'),
+    t.mock.method(SegmentCompactor.prototype, 'poll'),
     t.mock.getter(ShardView.prototype, 'wasteCount'),
   ]
   const listings = t.mock.getter(CatalogCopy.prototype, 'collections')
   await run()
   const counts = {
     shards: new Set(ofShards.flatMap(({ mock }) => mock.calls.map((call) => call.arguments[0]))).size,
-    views: new Set(ofViews.flatMap(({ mock }) => mock.calls.map((call) => call.this))).size,
+    views: new Set(
+      ofViews.flatMap(({ mock }) =>
+        mock.calls.map((call) => (call.this instanceof ShardView ? call.this.compactor : call.this)),
+      ),
+    ).size,
     listings: listings.mock.callCount(),
   }
   t.mock.reset()

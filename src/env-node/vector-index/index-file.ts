@@ -81,10 +81,27 @@ export function sealIndexFile(
   }
 }
 
+/** Computes the checksum for `checkIndexFile` in steps. */
+export function* checksumOf(file: string): Generator<void, number, void> {
+  const descriptor = openSync(file, 'r')
+  try {
+    const summedBytes = Math.max(0, fstatSync(descriptor).size - FOOTER_BYTES + CRC32_AT)
+    let sum = 0
+    for (const chunk of chunksOf(descriptor, file, summedBytes)) {
+      sum = crc32(chunk, sum)
+      yield
+    }
+    return sum
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
 /** Throws unless the file is complete, intact and of this shape. Each returned section has its own buffer. */
 export function checkIndexFile(
   file: string,
   shape: IndexShape,
+  checksum?: number,
 ): IndexSections & { readonly tuning: IndexTuning } {
   const descriptor = openSync(file, 'r')
   try {
@@ -97,7 +114,7 @@ export function checkIndexFile(
     const isLegacy = footer.readUInt32LE(8) <= SHA256_VERSION_MAX
     const isIntact = isLegacy
       ? sha256OfFile(descriptor, file, bodyBytes + SHA256_AT).equals(footer.subarray(SHA256_AT))
-      : crc32OfFile(descriptor, file, bodyBytes + CRC32_AT) === footer.readUInt32LE(CRC32_AT)
+      : (checksum ?? crc32OfFile(descriptor, file, bodyBytes + CRC32_AT)) === footer.readUInt32LE(CRC32_AT)
     if (!isIntact) throw corrupt('checksumMismatch', file, 'checksum mismatch')
     checkFooter(file, footer, shape)
     let position = Number(footer.readBigUInt64LE(24))

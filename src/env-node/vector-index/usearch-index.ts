@@ -32,7 +32,7 @@ import {
   type VectorBatch,
 } from '../../env/nearest-index.ts'
 import { calibrate, isCalibrationDue } from './calibration.ts'
-import { checkIndexFile, type IndexTuning, sealIndexFile } from './index-file.ts'
+import { checkIndexFile, checksumOf, type IndexTuning, sealIndexFile } from './index-file.ts'
 import { ProductSpace } from './product-space.ts'
 import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
 import { SelfSearch } from './self-search.ts'
@@ -51,7 +51,7 @@ const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKi
 const EMPTY = 'empty.usearch'
 
 export function createUsearchIndexes(): NearestIndexes {
-  return { build, open }
+  return { build, open, checksumOf }
 }
 
 function build(
@@ -181,8 +181,8 @@ function asCodes(codes: Int8Array): Int8Array {
 }
 
 /** Verifies the whole file. */
-function readStored(file: string, given: IndexShape): Stored {
-  const { quantizer, productSpace, rowIds, tuning } = checkIndexFile(file, given)
+function readStored(file: string, given: IndexShape, checksum?: number): Stored {
+  const { quantizer, productSpace, rowIds, tuning } = checkIndexFile(file, given, checksum)
   const space = productSpace.length === 0 ? null : ProductSpace.fromBytes(productSpace)
   const shape = { ...given, dimension: space?.dimension ?? given.dimension }
   return {
@@ -194,8 +194,8 @@ function readStored(file: string, given: IndexShape): Stored {
   }
 }
 
-function open(file: string, shape: IndexShape): NearestIndex {
-  const stored = readStored(file, shape)
+function open(file: string, shape: IndexShape, checksum?: number): NearestIndex {
+  const stored = readStored(file, shape, checksum)
   const graph = openGraph(file, stored)
   return stored.space?.wrap(graph) ?? graph
 }

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { analyzerOf } from '../text/analyzer.ts'
 import { textAt } from '../text/inverted-index.ts'
 import { containsPhrase } from '../text/phrase.ts'
-import { lowerBound } from '../text/posting-lists.ts'
 import type { Block } from './blocks.ts'
 import { type Context, findField } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
@@ -59,21 +58,14 @@ export function testTextMatch({ field, terms, minimum, phrase }: TextMatch, bloc
   const column = columnOf(block.rows, field)
   const index = block.rows.indexes?.get(field)
   assert(index !== undefined && column.kind === 'texts', `field ${field} has no inverted index`)
-  index.recover()
   const found = new Uint32Array(count)
   const numbers = block.rows.numbers?.subarray(start, start + count)
   for (const term of terms) {
     const { rows } = index.postingsOf(term)
-    if (numbers !== undefined) {
+    if (numbers === undefined) index.documents.tally(rows, start, found)
+    else
       for (const [at, row] of numbers.entries())
-        if (rows[lowerBound(rows, row)] === row) found[at] = (found[at] as number) + 1
-      continue
-    }
-    const end = lowerBound(rows, start + count)
-    for (let at = lowerBound(rows, start); at < end; at++) {
-      const row = (rows[at] as number) - start
-      found[row] = (found[row] as number) + 1
-    }
+        if (index.documents.isAmong(rows, row)) found[at] = (found[at] as number) + 1
   }
   const analyzer = phrase === null ? null : analyzerOf(phrase.settings)
   const truths = makeTruths(count)

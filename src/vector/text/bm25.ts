@@ -5,10 +5,17 @@
  *
  * to a row's score, once for each time it occurs in the query. N, df and averageLength cover the live rows of all shards.
  */
-import type { InvertedIndex } from './inverted-index.ts'
 import type { TermQuery } from './rank-postings.ts'
 
 export type Bm25Parameters = { readonly k1: number; readonly b: number }
+
+/** The live rows of a segment that have a value. */
+export type Corpus = {
+  readonly documentCount: number
+  readonly tokenCount: number
+  /** The number of rows that contain the term. */
+  documentFrequency(term: string): number
+}
 
 /** Plain data, because it travels between nodes. */
 export type TermStatistics = {
@@ -17,8 +24,8 @@ export type TermStatistics = {
   readonly documentFrequencies: readonly (readonly [term: string, count: number])[]
 }
 
-export function statisticsOf(indexes: readonly InvertedIndex[], terms: Iterable<string>): TermStatistics {
-  const sum = (of: (index: InvertedIndex) => number): number =>
+export function statisticsOf(indexes: readonly Corpus[], terms: Iterable<string>): TermStatistics {
+  const sum = (of: (index: Corpus) => number): number =>
     indexes.reduce((total, index) => total + of(index), 0)
   return {
     documentCount: sum(({ documentCount }) => documentCount),

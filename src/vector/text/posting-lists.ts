@@ -1,80 +1,106 @@
 /**
- * The posting lists of all terms of one index, in two shared arrays. A list occupies a block whose capacity is a power of
- * two, and moves to a block of twice the size when it is full. Vacated blocks are reused.
+ * The posting lists of all terms of one index. A list occupies a block whose capacity is a power of two, and moves to a block of
+ * twice the size when it is full. Vacated blocks are reused. Blocks are cut from slabs, so that growth never copies the whole index.
  */
 import { withCapacity } from './with-capacity.ts'
 
-/** Ascending row numbers and the term's weight in each. Valid until the next `add`. */
+/** Ascending document numbers (document-rows.ts) and the term's weight in each. Valid until the next `add`. */
 export type Postings = { readonly rows: Uint32Array; readonly weights: Float32Array }
 
-const NO_BLOCK = -1
+const NO_BLOCK = 0xffff_ffff
 /** A binary search costs about as much as scanning this many postings. */
 export const PROBE_COST = 8
+/** A block's address is its slab's number and its offset. The largest slab holds a posting for every row of a segment. */
+const OFFSET_BITS = 20
+const OFFSET_MASK = 2 ** OFFSET_BITS - 1
+const SLAB_POSTINGS_MIN = 16
 
 export class PostingLists {
-  #rows = new Uint32Array(0)
-  #weights = new Float32Array(0)
-  #used = 0
+  readonly #slabs: Postings[] = []
+  #capacity = 0
   #starts = new Uint32Array(0)
   #lengths = new Uint32Array(0)
   /**
    * The head of the free list for each block capacity, indexed by log2 of the capacity. The first row slot of a free block
    * links to the next free block.
    */
-  readonly #vacant = new Int32Array(32).fill(NO_BLOCK)
+  readonly #vacant = new Uint32Array(OFFSET_BITS + 1).fill(NO_BLOCK)
 
   get memoryBytes(): number {
-    return 2 * (this.#rows.byteLength + this.#starts.byteLength)
+    return 2 * (this.#capacity * Uint32Array.BYTES_PER_ELEMENT + this.#starts.byteLength)
   }
 
   of(term: number): Postings {
-    const start = this.#starts[term] as number
+    const block = this.#starts[term] as number
+    const { rows, weights } = this.#slabOf(block)
+    const start = block & OFFSET_MASK
     const end = start + (this.#lengths[term] as number)
-    return { rows: this.#rows.subarray(start, end), weights: this.#weights.subarray(start, end) }
+    return { rows: rows.subarray(start, end), weights: weights.subarray(start, end) }
   }
 
-  /** Rows come in ascending order. Weights for the same row and term add up. */
-  add(term: number, row: number, weight: number): void {
+  /** Documents come in ascending order. Weights for the same document and term add up. */
+  add(term: number, document: number, weight: number): void {
     if (term >= this.#starts.length) {
       this.#starts = withCapacity(this.#starts, term + 1)
       this.#lengths = withCapacity(this.#lengths, term + 1)
     }
     const length = this.#lengths[term] as number
-    const last = (this.#starts[term] as number) + length - 1
-    if (length > 0 && this.#rows[last] === row) {
-      this.#weights[last] = (this.#weights[last] as number) + weight
+    let block = this.#starts[term] as number
+    const last = (block & OFFSET_MASK) + length - 1
+    if (length > 0 && this.#slabOf(block).rows[last] === document) {
+      const { weights } = this.#slabOf(block)
+      weights[last] = (weights[last] as number) + weight
       return
     }
-    if ((length & (length - 1)) === 0) this.#enlarge(term, length)
-    const at = (this.#starts[term] as number) + length
-    this.#rows[at] = row
-    this.#weights[at] = weight
+    if ((length & (length - 1)) === 0) block = this.#enlarge(term, length)
+    const { rows, weights } = this.#slabOf(block)
+    rows[(block & OFFSET_MASK) + length] = document
+    weights[(block & OFFSET_MASK) + length] = weight
     this.#lengths[term] = length + 1
   }
 
-  #enlarge(term: number, length: number): void {
-    const sizeClass = 32 - Math.clz32(length)
-    const from = this.#starts[term] as number
-    const to = this.#allocate(sizeClass)
-    this.#starts[term] = to
-    if (length === 0) return
-    this.#rows.copyWithin(to, from, from + length)
-    this.#weights.copyWithin(to, from, from + length)
-    this.#rows[from] = this.#vacant[sizeClass - 1] as number
-    this.#vacant[sizeClass - 1] = from
+  #slabOf(block: number): Postings {
+    return this.#slabs[block >>> OFFSET_BITS] as Postings
   }
 
-  #allocate(sizeClass: number): number {
-    const vacant = this.#vacant[sizeClass] as number
-    if (vacant !== NO_BLOCK) {
-      this.#vacant[sizeClass] = this.#rows[vacant] as number
-      return vacant
+  #enlarge(term: number, length: number): number {
+    const sizeClass = 32 - Math.clz32(length)
+    const block = this.#allocate(sizeClass)
+    if (length > 0) {
+      const { rows, weights } = this.of(term)
+      this.#slabOf(block).rows.set(rows, block & OFFSET_MASK)
+      this.#slabOf(block).weights.set(weights, block & OFFSET_MASK)
+      this.#vacate(this.#starts[term] as number, sizeClass - 1)
     }
-    const start = this.#used
-    this.#used += 2 ** sizeClass
-    this.#rows = withCapacity(this.#rows, this.#used)
-    this.#weights = withCapacity(this.#weights, this.#used)
-    return start
+    this.#starts[term] = block
+    return block
+  }
+
+  /** Splits the smallest vacant block that is large enough. */
+  #allocate(sizeClass: number): number {
+    let found = sizeClass
+    while (this.#vacant[found] === NO_BLOCK) found += 1
+    if (found > OFFSET_BITS) found = this.#addSlab(sizeClass)
+    const block = this.#vacant[found] as number
+    this.#vacant[found] = this.#slabOf(block).rows[block & OFFSET_MASK] as number
+    while (found-- > sizeClass) this.#vacate(block + 2 ** found, found)
+    return block
+  }
+
+  /** Returns the size class of the new slab, which is vacant. */
+  #addSlab(sizeClassMin: number): number {
+    const wanted = Math.floor(Math.log2(Math.max(SLAB_POSTINGS_MIN, this.#capacity / 2)))
+    const sizeClass = Math.max(sizeClassMin, Math.min(wanted, OFFSET_BITS))
+    const length = 2 ** sizeClass
+    this.#slabs.push({ rows: new Uint32Array(length), weights: new Float32Array(length) })
+    this.#capacity += length
+    this.#vacate((this.#slabs.length - 1) * 2 ** OFFSET_BITS, sizeClass)
+    return sizeClass
+  }
+
+  #vacate(block: number, sizeClass: number): void {
+    this.#slabOf(block).rows[block & OFFSET_MASK] = this.#vacant[sizeClass] as number
+    this.#vacant[sizeClass] = block
   }
 }
 

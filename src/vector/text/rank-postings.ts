@@ -28,6 +28,8 @@ export type RankOptions = {
   readonly bounds: Bounds | null
   /** Rows that may be returned; null: all. */
   readonly allowed: Uint8Array | null
+  /** The row of each document. */
+  readonly rowOf: Uint32Array
   /** The postings of a term that the search may see. */
   readonly postingsOf: (term: string) => Postings
   readonly compareRows: RowOrder
@@ -45,8 +47,8 @@ let scores = new Float32Array(0)
 
 export function rankPostings(index: InvertedIndex, query: TermQuery, options: RankOptions): Hits {
   const { terms, saturation } = query
-  const { limit, bounds, allowed, compareRows } = options
-  reserve(index.rowCount)
+  const { limit, bounds, rowOf, compareRows } = options
+  reserve(index.analyzedCount)
   const canPrune = saturation !== null && (bounds?.rangeFilter ?? null) === null
   let remaining = terms.reduce((sum, { weight }) => sum + weight, 0)
   let isClosed = false
@@ -60,12 +62,15 @@ export function rankPostings(index: InvertedIndex, query: TermQuery, options: Ra
         isClosed ||= needed > 0
         if (needed > 0) count = dropBelow(needed, count)
       }
-      if (saturation === null) count = addProducts(postings, weight, allowed, count)
+      if (saturation === null) count = addProducts(postings, weight, options, count)
       else if (isClosed) updateCandidates(postings, weight, saturation, index.lengths, count)
-      else count = addSaturated(postings, weight, saturation, index.lengths, allowed, count)
+      else count = addSaturated(postings, weight, saturation, index.lengths, options, count)
       remaining -= weight
     }
-    return rank(count, limit, bounds, compareRows)
+    const hits = rank(count, limit, bounds, (left, right) =>
+      compareRows(rowOf[left] as number, rowOf[right] as number),
+    )
+    return { rows: hits.rows.map((document) => rowOf[document] as number), scores: hits.scores }
   } finally {
     dropBelow(Number.POSITIVE_INFINITY, count)
   }
@@ -82,16 +87,16 @@ function reserve(rowCount: number): void {
 function addProducts(
   { rows, weights }: Postings,
   weight: number,
-  allowed: Uint8Array | null,
+  { allowed, rowOf }: RankOptions,
   before: number,
 ): number {
   let count = before
   for (let at = 0; at < rows.length; at++) {
-    const row = rows[at] as number
-    if (allowed !== null && !hasBit(allowed, row)) continue
-    if (isCandidate[row] === 0) candidates[count++] = row
-    isCandidate[row] = 1
-    sums[row] = (sums[row] as number) + weight * (weights[at] as number)
+    const document = rows[at] as number
+    if (allowed !== null && !hasBit(allowed, rowOf[document] as number)) continue
+    if (isCandidate[document] === 0) candidates[count++] = document
+    isCandidate[document] = 1
+    sums[document] = (sums[document] as number) + weight * (weights[at] as number)
   }
   return count
 }
@@ -101,16 +106,16 @@ function addSaturated(
   weight: number,
   saturation: Saturation,
   lengths: Uint32Array,
-  allowed: Uint8Array | null,
+  { allowed, rowOf }: RankOptions,
   before: number,
 ): number {
   let count = before
   for (let at = 0; at < rows.length; at++) {
-    const row = rows[at] as number
-    if (allowed !== null && !hasBit(allowed, row)) continue
-    if (isCandidate[row] === 0) candidates[count++] = row
-    isCandidate[row] = 1
-    accumulate(row, weight, weights[at] as number, saturation, lengths)
+    const document = rows[at] as number
+    if (allowed !== null && !hasBit(allowed, rowOf[document] as number)) continue
+    if (isCandidate[document] === 0) candidates[count++] = document
+    isCandidate[document] = 1
+    accumulate(document, weight, weights[at] as number, saturation, lengths)
   }
   return count
 }
@@ -124,38 +129,39 @@ function updateCandidates(
 ): void {
   if (count * PROBE_COST > rows.length) {
     for (let at = 0; at < rows.length; at++) {
-      const row = rows[at] as number
-      if (isCandidate[row] === 1) accumulate(row, weight, weights[at] as number, saturation, lengths)
+      const document = rows[at] as number
+      if (isCandidate[document] === 1)
+        accumulate(document, weight, weights[at] as number, saturation, lengths)
     }
     return
   }
   for (let candidate = 0; candidate < count; candidate++) {
-    const row = candidates[candidate] as number
-    const at = lowerBound(rows, row)
-    if (at < rows.length && rows[at] === row)
-      accumulate(row, weight, weights[at] as number, saturation, lengths)
+    const document = candidates[candidate] as number
+    const at = lowerBound(rows, document)
+    if (at < rows.length && rows[at] === document)
+      accumulate(document, weight, weights[at] as number, saturation, lengths)
   }
 }
 
 function accumulate(
-  row: number,
+  document: number,
   weight: number,
   frequency: number,
   { base, perToken }: Saturation,
   lengths: Uint32Array,
 ): void {
-  const saturated = frequency / (frequency + base + perToken * (lengths[row] as number))
-  sums[row] = (sums[row] as number) + weight * saturated
+  const saturated = frequency / (frequency + base + perToken * (lengths[document] as number))
+  sums[document] = (sums[document] as number) + weight * saturated
 }
 
 function dropBelow(minimum: number, before: number): number {
   let count = 0
   for (let at = 0; at < before; at++) {
-    const row = candidates[at] as number
-    if ((sums[row] as number) >= minimum) candidates[count++] = row
+    const document = candidates[at] as number
+    if ((sums[document] as number) >= minimum) candidates[count++] = document
     else {
-      sums[row] = 0
-      isCandidate[row] = 0
+      sums[document] = 0
+      isCandidate[document] = 0
     }
   }
   return count

@@ -2,6 +2,7 @@
  * Assigns consecutive ids to terms. A hash table in typed arrays: unlike a `Map`, it has no entry limit, costs the garbage
  * collector nothing, and does not retain the texts that terms were sliced from.
  */
+import { Buffer } from 'node:buffer'
 import { withCapacity } from './with-capacity.ts'
 
 export const NO_TERM = -1
@@ -20,6 +21,15 @@ export class TermDictionary {
     return (
       this.#slots.byteLength + this.#hashes.byteLength + this.#offsets.byteLength + this.#chars.byteLength
     )
+  }
+
+  get size(): number {
+    return this.#size
+  }
+
+  termOf(id: number): string {
+    const [start, end] = [this.#offsets[id] as number, this.#offsets[id + 1] as number]
+    return Buffer.from(this.#chars.buffer, 2 * start, 2 * (end - start)).toString('utf16le')
   }
 
   find(term: string): number {

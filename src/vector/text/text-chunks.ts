@@ -12,6 +12,21 @@ export function forEachChunk(text: string, visit: (chunk: string, start: number)
   }
 }
 
+/**
+ * Splits a text into pieces that together have its terms under every tokenizer. All but the last have at least `charsMin` characters,
+ * and end with white space at the end of a chunk.
+ */
+export function* piecesOf(text: string, charsMin: number): Generator<string> {
+  let start = 0
+  for (let end = 0; text.length - start > charsMin && end < text.length; ) {
+    end = chunkEnd(text, end)
+    if (end - start < charsMin || !' \n'.includes(text.charAt(end - 1))) continue
+    yield text.slice(start, end)
+    start = end
+  }
+  yield text.slice(start)
+}
+
 function chunkEnd(text: string, start: number): number {
   const limit = start + CHUNK_CHARS
   if (limit >= text.length) return text.length

@@ -1,5 +1,5 @@
 /**
- * Maps the labels of a vector index to the rows of its segment. Compaction renumbers rows, in memory and across a restart, but a
+ * Maps the labels of a vector index to the rows of its segment. Compaction and updates renumber rows, also across a restart, but a
  * label never changes. The index file stores a row ID for each label: the CRC32 of the primary key and that of the vector.
  *
  * Failure model: if two IDs collide, the index returns a row as a candidate for the wrong queries. Candidates are rescored,
@@ -8,11 +8,18 @@
 import assert from 'node:assert/strict'
 import { crc32OfRange } from '../../base/checksum.ts'
 import { clearBit, intersect, rowsOfBits, setBits } from '../bitmap.ts'
-import type { Field } from '../schema.ts'
+import { hasValue } from '../column.ts'
+import { consecutiveRows } from '../gather-rows.ts'
+import { type Field, vectorBytes } from '../schema.ts'
+import type { Task } from '../task.ts'
 import { NO_ROW } from './key-index.ts'
 import type { Segment } from './segment.ts'
 
 export const ROW_ID_WORDS = 2
+/** The labels, rows and vector bytes that one step of `matchLabels` hashes. */
+const STEP_LABELS = 16_384
+const STEP_ROWS = 1_024
+const STEP_BYTES = 1024 * 1024
 
 export type IndexLabels = {
   /** `ROW_ID_WORDS` words per label. */
@@ -78,31 +85,66 @@ export function labelsOf(
   return { ids, rows, mappedCount, covered, skipped: rowsOfBits(unlabelled, covered) }
 }
 
-/** Finds the live row of each stored ID. A row gets one label at most. */
-export function matchLabels(indexed: IndexedField, ids: Uint32Array): IndexLabels {
-  const living = rowsOfBits(indexableRows(indexed), indexed.segment.count)
-  const livingIds = rowIdsOf(indexed, living)
-  // An open-addressing table of positions in `living`, at most half full.
-  const slots = new Uint32Array(2 ** Math.ceil(Math.log2(2 * living.length + 2))).fill(NO_ROW)
+/** The labels of an index file, before `matchLabels` has found their rows. */
+export function unmatchedLabels(ids: Uint32Array): IndexLabels {
+  const rows = new Uint32Array(ids.length / ROW_ID_WORDS).fill(NO_ROW)
+  return { ids, rows, mappedCount: 0, covered: 0, skipped: new Uint32Array() }
+}
+
+/**
+ * Gives each label that has no live row to the unlabelled row with its ID, among the rows from `firstRow` on. That includes rows which
+ * are appended between the steps. The segment must not be compacted meanwhile.
+ */
+export function* matchLabels(indexed: IndexedField, labels: IndexLabels, firstRow = 0): Task<IndexLabels> {
+  const { segment, field } = indexed
+  const vectors = segment.vectorsOf(field.id)
+  if (vectors === null) return labels
+  const labelOf = yield* labelFinder(labels.ids)
+  const rows = labels.rows.slice()
+  let isChanged = false
+  const match = (unlabelled: Uint32Array): void => {
+    const living = unlabelled.filter(
+      (row) => row >= firstRow && segment.isAlive(row) && hasValue(vectors.present, row),
+    )
+    const ids = rowIdsOf(indexed, living)
+    for (const [at, row] of living.entries()) {
+      const label = labelOf(ids, at)
+      if (label === NO_ROW || (rows[label] !== NO_ROW && segment.isAlive(rows[label] as number))) continue
+      rows[label] = row
+      isChanged = true
+    }
+  }
+  const stepRows = Math.min(STEP_ROWS, Math.ceil(STEP_BYTES / vectorBytes(field)))
+  for (let from = 0; from < labels.skipped.length; from += stepRows) {
+    match(labels.skipped.subarray(from, from + stepRows))
+    yield
+  }
+  for (let from = Math.max(firstRow, labels.covered); from < segment.count; from += stepRows) {
+    match(consecutiveRows(from, Math.min(stepRows, segment.count - from)))
+    if (from + stepRows < segment.count) yield
+  }
+  return isChanged ? labelsOf(indexed, labels.ids, rows, labels.covered) : labels
+}
+
+/** Returns a function from the ID at position `at` of `words` to its label, or to `NO_ROW`. */
+function* labelFinder(ids: Uint32Array): Task<(words: Uint32Array, at: number) => number> {
+  const count = ids.length / ROW_ID_WORDS
+  // An open-addressing table of labels, at most half full.
+  const slots = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 2))).fill(NO_ROW)
   const slotOf = (words: Uint32Array, at: number): number => {
     const [key, vector] = [words[ROW_ID_WORDS * at] as number, words[ROW_ID_WORDS * at + 1] as number]
     for (let probe = key + Math.imul(vector, 0x9e3779b1); ; probe++) {
       const slot = probe & (slots.length - 1)
       const found = slots[slot] as number
       if (found === NO_ROW) return slot
-      if (livingIds[ROW_ID_WORDS * found] === key && livingIds[ROW_ID_WORDS * found + 1] === vector)
-        return slot
+      if (ids[ROW_ID_WORDS * found] === key && ids[ROW_ID_WORDS * found + 1] === vector) return slot
     }
   }
-  for (let at = 0; at < living.length; at++) slots[slotOf(livingIds, at)] = at
-  const rows = new Uint32Array(ids.length / ROW_ID_WORDS).fill(NO_ROW)
-  for (let label = 0; label < rows.length; label++) {
-    const found = slots[slotOf(ids, label)] as number
-    if (found === NO_ROW) continue
-    rows[label] = living[found] as number
-    living[found] = NO_ROW
+  for (let label = 0; label < count; label++) {
+    if (label % STEP_LABELS === 0) yield
+    slots[slotOf(ids, label)] = label
   }
-  return labelsOf(indexed, ids, rows)
+  return (words, at) => slots[slotOf(words, at)] as number
 }
 
 /** For an index of format version 1 or 2, whose labels are the numbers of the first `count` rows. */

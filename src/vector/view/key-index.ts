@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Column } from '../column.ts'
+import { withCapacity } from '../text/with-capacity.ts'
 
 /** Returned for a key that is not in the index. */
 export const NO_ROW = 0xffff_ffff
@@ -16,6 +17,8 @@ export interface KeyIndex {
   get(keys: Column, at: number): number
   set(keys: Column, at: number, row: number): void
   delete(keys: Column, at: number): void
+  /** Replaces each row `first + i` with `rows[i]`, without hashing a key. */
+  renumber(first: number, rows: Uint32Array): void
 }
 
 export function createKeyIndex(kind: Column['kind']): KeyIndex {
@@ -68,6 +71,10 @@ class LongIndex implements KeyIndex {
     this.size -= 1
   }
 
+  renumber(first: number, rows: Uint32Array): void {
+    renumber(this.#rows, first, rows)
+  }
+
   #put(slot: number, low: number, high: number, row: number): void {
     this.#keys[2 * slot] = low
     this.#keys[2 * slot + 1] = high
@@ -100,6 +107,13 @@ class LongIndex implements KeyIndex {
   }
 }
 
+function renumber(slots: Uint32Array, first: number, rows: Uint32Array): void {
+  for (let slot = 0; slot < slots.length; slot++) {
+    const at = (slots[slot] as number) - first
+    if (at >= 0 && at < rows.length) slots[slot] = rows[at] as number
+  }
+}
+
 const words = new Int32Array(2)
 /** Little-endian, like all columns. */
 const long = new BigInt64Array(words.buffer)
@@ -120,8 +134,10 @@ const MAP_KEYS_MAX = 16_000_000
 
 export class TextIndex implements KeyIndex {
   readonly #keysMax: number
-  /** Each key is in exactly one map. There is almost always only one. */
+  /** Each key's slot in `#rows` is in exactly one map. There is almost always only one. */
   readonly #maps = [new Map<string, number>()]
+  #rows = new Uint32Array(0)
+  readonly #freeSlots: number[] = []
   #bytes = 0
 
   constructor(keysMax = MAP_KEYS_MAX) {
@@ -133,32 +149,45 @@ export class TextIndex implements KeyIndex {
   }
 
   get memoryBytes(): number {
-    return this.#bytes
+    return this.#bytes + this.#rows.byteLength
   }
 
   get(keys: Column, at: number): number {
-    const key = textOf(keys, at)
-    for (const map of this.#maps) {
-      const row = map.get(key)
-      if (row !== undefined) return row
-    }
-    return NO_ROW
+    const slot = this.#slotOf(textOf(keys, at))
+    return slot === undefined ? NO_ROW : (this.#rows[slot] as number)
   }
 
   set(keys: Column, at: number, row: number): void {
     const key = textOf(keys, at)
-    const map = this.#mapWith(key)
-    if (map === undefined) this.#bytes += entryBytes(key)
-    ;(map ?? this.#mapWithCapacity()).set(key, row)
+    let slot = this.#slotOf(key)
+    if (slot === undefined) {
+      slot = this.#freeSlots.pop() ?? this.size
+      this.#rows = withCapacity(this.#rows, slot + 1)
+      this.#mapWithCapacity().set(key, slot)
+      this.#bytes += entryBytes(key)
+    }
+    this.#rows[slot] = row
   }
 
   delete(keys: Column, at: number): void {
     const key = textOf(keys, at)
-    if (this.#mapWith(key)?.delete(key) === true) this.#bytes -= entryBytes(key)
+    const slot = this.#slotOf(key)
+    if (slot === undefined) return
+    for (const map of this.#maps) map.delete(key)
+    this.#freeSlots.push(slot)
+    this.#bytes -= entryBytes(key)
   }
 
-  #mapWith(key: string): Map<string, number> | undefined {
-    return this.#maps.find((map) => map.has(key))
+  renumber(first: number, rows: Uint32Array): void {
+    renumber(this.#rows, first, rows)
+  }
+
+  #slotOf(key: string): number | undefined {
+    for (const map of this.#maps) {
+      const slot = map.get(key)
+      if (slot !== undefined) return slot
+    }
+    return undefined
   }
 
   #mapWithCapacity(): Map<string, number> {

@@ -16,18 +16,15 @@ export class RowOrigins {
   #times = new BigUint64Array(INITIAL_RECORDS)
   /** The position after each record's last row. */
   #ends = new Float64Array(INITIAL_RECORDS)
-  /** Two words per record: a running hash of the segment's records up to and including it. */
-  #fingerprints = new Uint32Array(2 * INITIAL_RECORDS)
 
   get memoryBytes(): number {
-    const { byteLength } = this.#fingerprints
-    return this.#sequences.byteLength + this.#times.byteLength + this.#ends.byteLength + byteLength
+    return this.#sequences.byteLength + this.#times.byteLength + this.#ends.byteLength
   }
 
-  /** Registers the record that added rows [first, end) of a segment. */
-  add(sequence: number, time: bigint, segment: number, first: number, end: number): void {
+  /** Registers a record whose rows end before row `end` of a segment. */
+  add(sequence: number, time: bigint, segment: number, end: number): void {
     if (this.#count === this.#sequences.length) this.#grow()
-    this.#put(this.#count, { sequence, time, segment, first, end })
+    this.#put(this.#count, sequence, time, placeOf(segment, end))
     this.#count += 1
   }
 
@@ -55,15 +52,13 @@ export class RowOrigins {
       const endBefore = endRowOf(this.#ends[at] as number, segment)
       while (end < rows.length && (rows[end] as number) < endBefore) end += 1
       if (end === first) continue
-      const [sequence, time] = [this.#sequences[at] as number, this.#times[at] as bigint]
-      this.#put(next, { sequence, time, segment, first, end })
+      this.#put(next, this.#sequences[at] as number, this.#times[at] as bigint, placeOf(segment, end))
       next += 1
     }
     assert(end === rows.length, 'every row must belong to a record')
     this.#sequences.copyWithin(next, to, this.#count)
     this.#times.copyWithin(next, to, this.#count)
     this.#ends.copyWithin(next, to, this.#count)
-    this.#fingerprints.copyWithin(2 * next, 2 * to, 2 * this.#count)
     this.#count -= to - next
   }
 
@@ -75,59 +70,44 @@ export class RowOrigins {
     const end = placeOf(segment, rows)
     const at = firstWhere(this.#count, (one) => (this.#ends[one] as number) >= end)
     if (rows === 0 || at === this.#count || this.#ends[at] !== end) return null
-    return this.#wordsAt(at)
-      .map((word) => word.toString(16).padStart(8, '0'))
-      .join('')
+    const start = placeOf(segment, 0)
+    let [a, b] = [0, 0]
+    for (let record = firstWhere(at, (one) => (this.#ends[one] as number) > start); record <= at; record++)
+      for (const word of this.#wordsOf(record, start)) {
+        a = Math.imul(a ^ word, MULTIPLIER_A)
+        a ^= a >>> 15
+        b = Math.imul(b ^ word, MULTIPLIER_B)
+        b ^= b >>> 13
+      }
+    return [a, b].map((word) => (word >>> 0).toString(16).padStart(8, '0')).join('')
   }
 
-  #put(at: number, { sequence, time, segment, first, end }: Origin): void {
-    let [a, b] = first === 0 ? [0, 0] : this.#wordsAt(at - 1)
+  /** What a fingerprint hashes of a record, whose segment begins at position `start`. */
+  #wordsOf(at: number, start: number): readonly number[] {
     // Hash the previous sequence too: a merge can move rows in from earlier records and drop equally many, which leaves the row
     // count unchanged.
-    const before = at === 0 ? 0 : (this.#sequences[at - 1] as number)
+    const before = this.#sequences[at - 1] ?? 0
+    const [sequence, time] = [this.#sequences[at] as number, this.#times[at] as bigint]
+    const rows = (this.#ends[at] as number) - Math.max(start, this.#ends[at - 1] ?? 0)
     const [low, high] = [Number(time & LOW_BITS), Number(time >> 32n)]
-    const words = [before, before / 2 ** 32, sequence, sequence / 2 ** 32, low, high, end - first]
-    for (const word of words) {
-      a = Math.imul(a ^ word, MULTIPLIER_A)
-      a ^= a >>> 15
-      b = Math.imul(b ^ word, MULTIPLIER_B)
-      b ^= b >>> 13
-    }
-    this.#sequences[at] = sequence
-    this.#times[at] = time
-    this.#ends[at] = placeOf(segment, end)
-    this.#fingerprints[2 * at] = a
-    this.#fingerprints[2 * at + 1] = b
+    return [before, before / 2 ** 32, sequence, sequence / 2 ** 32, low, high, rows]
   }
 
-  #wordsAt(at: number): readonly [number, number] {
-    return [this.#fingerprints[2 * at] as number, this.#fingerprints[2 * at + 1] as number]
+  #put(at: number, sequence: number, time: bigint, end: number): void {
+    this.#sequences[at] = sequence
+    this.#times[at] = time
+    this.#ends[at] = end
   }
 
   #grow(): void {
-    const [sequences, times, ends, fingerprints] = [
-      this.#sequences,
-      this.#times,
-      this.#ends,
-      this.#fingerprints,
-    ]
+    const [sequences, times, ends] = [this.#sequences, this.#times, this.#ends]
     this.#sequences = new Float64Array(2 * sequences.length)
     this.#sequences.set(sequences)
     this.#times = new BigUint64Array(2 * times.length)
     this.#times.set(times)
     this.#ends = new Float64Array(2 * ends.length)
     this.#ends.set(ends)
-    this.#fingerprints = new Uint32Array(2 * fingerprints.length)
-    this.#fingerprints.set(fingerprints)
   }
-}
-
-type Origin = {
-  readonly sequence: number
-  readonly time: bigint
-  readonly segment: number
-  readonly first: number
-  readonly end: number
 }
 
 /**

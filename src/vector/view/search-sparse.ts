@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict'
 import type { Hits } from '../distance/metric.ts'
 import type { Field } from '../schema.ts'
+import type { Task } from '../task.ts'
 import { analyzerOf } from '../text/analyzer.ts'
-import { bm25Weigher, statisticsOf, type TermStatistics } from '../text/bm25.ts'
+import { bm25Weigher, type Corpus, statisticsOf, type TermStatistics } from '../text/bm25.ts'
 import {
   bytesAt,
   forEachDimension,
@@ -14,34 +15,38 @@ import {
 import { type Postings, postingsAmong, postingsBelow } from '../text/posting-lists.ts'
 import { type QueryTerm, rankPostings, type TermQuery } from '../text/rank-postings.ts'
 import type { SearchedSegment, SearchRequest, SparseSearch } from './search-segment.ts'
-import type { Segment } from './segment.ts'
+import type { SegmentSnapshot } from './segment.ts'
+import type { ShardRead } from './shard-read.ts'
 
 type SparseQueries = Pick<SearchRequest, 'queries'> & { readonly sparse: SparseSearch }
 
-/**
- * Returns a function that finds the hits of one query in one segment. Call this in the read's first step, because its snapshot
- * does not include the term statistics.
- */
-export function sparseSearcher(
-  segments: readonly Segment[],
+/** Finds the hits of one query in one segment. */
+export type SparseSearcher = (searched: SearchedSegment, query: number, limit: number) => Hits
+
+export function* sparseSearcher(
+  read: ShardRead,
   request: SearchRequest,
   sparse: SparseSearch,
-): (searched: SearchedSegment, query: number, limit: number) => Hits {
+): Task<SparseSearcher> {
   const { bounds, checkCancelled } = request
-  const indexes = indexesOf(segments, sparse.bm25?.input ?? request.field)
-  const queryAt = termQueries(columnOf({ queries: request.queries, sparse }), sparse.bm25, indexes)
+  const field = sparse.bm25?.input ?? request.field
+  yield* read.texts.catchUp(read.snapshots, [field.id])
+  const corpora = sparse.bm25?.statistics === null ? corporaOf(read, field) : []
+  const queryAt = termQueries(columnOf({ queries: request.queries, sparse }), sparse.bm25, corpora)
   const queries = Array.from({ length: request.queryCount }, (_, query) => queryAt(query))
   return ({ number, count, listed, allowed, compareRows, examine }, query, limit) => {
-    const index = indexes[number] as InvertedIndex
+    const index = indexOf(read.snapshots[number] as SegmentSnapshot, field)
+    const wanted = listed && index.documents.documentsOf(listed)
     const postingsOf = (term: string): Postings => {
       const all = index.postingsOf(term)
       examine(all.rows.length, false)
-      return listed === null ? postingsBelow(all, count) : postingsAmong(all, listed)
+      return wanted === null ? postingsBelow(all, count) : postingsAmong(all, wanted)
     }
     return rankPostings(index, queries[query] as TermQuery, {
       limit,
       bounds,
       allowed,
+      rowOf: index.documents.rowsAt(count),
       postingsOf,
       compareRows,
       checkCancelled,
@@ -50,20 +55,21 @@ export function sparseSearcher(
 }
 
 /** This shard's share of the statistics that the queries of a BM25 search need. */
-export function shardStatistics(segments: readonly Segment[], request: SparseQueries): TermStatistics {
+export function* shardStatistics(read: ShardRead, request: SparseQueries): Task<TermStatistics> {
   const { input } = request.sparse.bm25 ?? assert.fail('only BM25 has statistics')
   const analyzer = analyzerOf(input)
   const queries = columnOf(request)
   const terms = new Set<string>()
   for (let query = 0; query < queries.length; query++)
     analyzer.forEachTerm(textAt(queries, query), (term) => terms.add(term))
-  return statisticsOf(indexesOf(segments, input), terms)
+  yield* read.texts.catchUp(read.snapshots, [input.id])
+  return statisticsOf(corporaOf(read, input), terms)
 }
 
 function termQueries(
   queries: TextColumn,
   bm25: SparseSearch['bm25'],
-  indexes: readonly InvertedIndex[],
+  corpora: readonly Corpus[],
 ): (query: number) => TermQuery {
   if (bm25 === null)
     return (query) => {
@@ -75,15 +81,20 @@ function termQueries(
   const applyWeight = bm25.statistics === null ? null : bm25Weigher(bm25, bm25.statistics)
   return (query) => {
     const frequencies = analyzer.frequencies(textAt(queries, query))
-    return (applyWeight ?? bm25Weigher(bm25, statisticsOf(indexes, frequencies.keys())))(frequencies)
+    return (applyWeight ?? bm25Weigher(bm25, statisticsOf(corpora, frequencies.keys())))(frequencies)
   }
 }
 
-function indexesOf(segments: readonly Segment[], { id, name }: Field): readonly InvertedIndex[] {
-  return segments.map(({ indexes }) => {
-    const index = indexes.get(id) ?? assert.fail(`field ${name} has no inverted index`)
-    index.recover()
-    return index
+function indexOf({ segment }: SegmentSnapshot, { id, name }: Field): InvertedIndex {
+  return segment.indexes.get(id) ?? assert.fail(`field ${name} has no inverted index`)
+}
+
+/** Valid until the read yields. */
+function corporaOf({ snapshots }: ShardRead, field: Field): readonly Corpus[] {
+  return snapshots.map((snapshot) => {
+    const { segment, count, aliveCount } = snapshot
+    const index = indexOf(snapshot, field)
+    return segment.count === count && segment.aliveCount === aliveCount ? index : index.corpusAt(snapshot)
   })
 }
 

@@ -23,7 +23,7 @@ import {
   scanCost,
   searchSegment,
 } from './search-segment.ts'
-import { sparseSearcher } from './search-sparse.ts'
+import { type SparseSearcher, sparseSearcher } from './search-sparse.ts'
 import type { SegmentSnapshot } from './segment.ts'
 import type { ShardRead } from './shard-read.ts'
 
@@ -54,11 +54,10 @@ export class ShardSearch {
   readonly #request: SearchRequest
   readonly #proposer: Proposer | null
   readonly #keys: readonly Column[]
-  readonly #searchSparse: ReturnType<typeof sparseSearcher> | null
+  #searchSparse: SparseSearcher | null = null
   readonly #searched: (SearchedSegment | undefined)[] = []
   #lookup: IndexLookup | null | undefined
 
-  /** Call in the read's first step. */
   constructor(read: ShardRead, request: SearchRequest, proposer: Proposer | null) {
     const { sparse } = request
     this.#read = read
@@ -66,14 +65,14 @@ export class ShardSearch {
     this.#proposer =
       proposer === null || sparse !== undefined ? null : withinSnapshots(proposer, read.snapshots)
     this.#keys = read.segments.map((segment) => segment.columnOf(read.keyField.id))
-    this.#searchSparse = sparse === undefined ? null : sparseSearcher(read.segments, request, sparse)
     if (read.path === null || request.allowed !== undefined) this.#lookup = null
   }
 
   /** `request` may differ from the constructor's in its limit and output fields. */
   *run(request: SearchRequest): Task<SearchResult & Found> {
     const { segments, keyField } = this.#read
-    const { queries, queryCount } = request
+    const { queries, queryCount, sparse } = request
+    if (sparse !== undefined) this.#searchSparse ??= yield* sparseSearcher(this.#read, request, sparse)
     if (this.#lookup === undefined) this.#lookup = yield* this.#read.selectiveLookup()
     const sampled = segments.map((_, number) => this.#planSampled(number, request))
     const width = queries.length / queryCount

@@ -21,6 +21,7 @@ import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inv
 import type { Choice } from './choice.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
+import { matchedFields } from './text-indexer.ts'
 
 /** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20
@@ -187,9 +188,10 @@ export class Segment {
     )
   }
 
-  /** The additional memory that `compact` needs for the live rows. */
-  get compactionBytes(): number {
-    const copiedBytes = this.#canFreeEarly ? this.scalarBytes : this.memoryBytes - this.spareBytes
+  /** The additional memory that `copySegment` needs for the live rows. */
+  compactionBytes(freesVectors: boolean): number {
+    const copiedBytes =
+      freesVectors && this.#canFreeEarly ? this.scalarBytes : this.memoryBytes - this.spareBytes
     return (copiedBytes * this.#aliveCount) / Math.max(1, this.#count)
   }
 
@@ -269,6 +271,10 @@ export class Segment {
     for (const index of this.#indexes.values()) index.delete(row)
   }
 
+  isAlive(row: number): boolean {
+    return hasValue(this.#alive, row)
+  }
+
   get livingRows(): Uint32Array {
     return rowsOfBits(this.#alive, this.#count)
   }
@@ -289,31 +295,16 @@ export class Segment {
     return living.filter((row) => (this.#seconds[row] as number) < seconds)
   }
 
-  /** Returns a new segment with only these rows, which must be ascending, and frees this one. */
-  compact(schema: Schema, rows: Uint32Array): Segment {
-    const copy = new Segment(this.#arena, schema, this.#storage)
-    try {
-      this.#copyTo(copy, schema, rows)
-      this.free()
-      return copy
-    } catch (error) {
-      copy.free()
-      throw error
-    }
-  }
-
-  #copyTo(copy: Segment, schema: Schema, rows: Uint32Array): void {
-    const fields = schema.fields.filter(({ id }) => this.#scalars.has(id) || this.#vectors.has(id))
-    for (const part of this.batchesOf([...this.#scalars.keys()], rows)) {
-      const from = copy.count
-      const columns = new Map<number, Column>(fields.map((field) => [field.id, this.gather(field, part)]))
-      const seconds = Int32Array.from(part, (row) => this.#seconds[row] as number)
-      columns.set(SECONDS_FIELD, { kind: 'numbers', length: part.length, validity: null, values: seconds })
-      if (this.#canFreeEarly) for (const table of this.tables) table.freeBefore(part.at(-1) as number)
-      copy.append(schema, { count: part.length, columns }, 0, 0)
-      for (let at = 0; at < part.length; at++)
-        copy.#partitions[from + at] = this.#partitions[part[at] as number] as number
-    }
+  /** Appends rows of another segment, with their partitions and write times. */
+  appendFrom(other: Segment, schema: Schema, rows: Uint32Array): void {
+    const first = this.#count
+    const fields = schema.fields.filter(({ id }) => other.#scalars.has(id) || other.#vectors.has(id))
+    const columns = new Map<number, Column>(fields.map((field) => [field.id, other.gather(field, rows)]))
+    const seconds = new Int32Array(rows.map((row) => other.secondsOf(row)))
+    columns.set(SECONDS_FIELD, { kind: 'numbers', length: rows.length, validity: null, values: seconds })
+    this.append(schema, { count: rows.length, columns }, 0, 0)
+    for (let at = 0; at < rows.length; at++)
+      this.#partitions[first + at] = other.partitionOf(rows[at] as number)
   }
 
   partitionOf(row: number): number {
@@ -372,7 +363,10 @@ export class Segment {
       this.#uncachedUses = new WeakMap()
       this.#filterResultCount = 1
     }
-    this.#filterResults.set(filter, { bitmap, count: rows.count })
+    // An inverted index may not cover the rows after the read's snapshot yet.
+    const known = matchedFields(filter).length === 0 ? rows.count : count
+    for (let row = known; row < rows.count; row++) clearBit(bitmap, row)
+    this.#filterResults.set(filter, { bitmap, count: known })
     return bitmap
   }
 
@@ -485,9 +479,9 @@ export class Segment {
   #updateIndexes(schema: Schema): void {
     for (const field of schema.fields) {
       if (!needsInvertedIndex(schema, field)) continue
-      const index = this.#indexes.get(field.id) ?? new InvertedIndex(field)
+      const index = this.#indexes.get(field.id) ?? new InvertedIndex(field, this.#scalarsOf(field))
       this.#indexes.set(field.id, index)
-      index.catchUp(this.#scalarsOf(field).makeResident(), this.#alive)
+      index.extend(this.#current)
     }
   }
 

@@ -14,11 +14,13 @@ import type { Choice } from './choice.ts'
 import { type IndexLookup, liveRowsOf, lookUp, lookupIn } from './index-lookup.ts'
 import { ReadTrace } from './read-plan.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
+import type { TextIndexer } from './text-indexer.ts'
 
 export type ReadSources = {
   readonly schema: Schema
   readonly keyField: Field
   readonly segments: readonly Segment[]
+  readonly texts: TextIndexer
   readonly scalarIndexes: readonly ScalarIndex[]
   readonly placesOf: (keys: Column) => Uint32Array
 }
@@ -34,6 +36,7 @@ export class ShardRead {
   readonly schema: Schema
   readonly keyField: Field
   readonly segments: readonly Segment[]
+  readonly texts: TextIndexer
   readonly snapshots: readonly SegmentSnapshot[]
   /** Includes dead rows. */
   readonly rowCount: number
@@ -48,6 +51,7 @@ export class ShardRead {
     this.schema = schema
     this.keyField = keyField
     this.segments = [...segments]
+    this.texts = sources.texts
     this.rowCount = segments.reduce((sum, { count }) => sum + count, 0)
     this.choice = choice
     this.trace = choice.trace ?? new ReadTrace()

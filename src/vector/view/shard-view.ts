@@ -22,7 +22,7 @@ import {
   type ScalarIndexDefinition,
 } from '../scalar-index/scalar-index.ts'
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
-import type { Task } from '../task.ts'
+import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
@@ -32,17 +32,12 @@ import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-pla
 import { type SearchResult, searchSegments } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
 import { Segment } from './segment.ts'
+import { type CompactionListener, SegmentCompactor } from './segment-compactor.ts'
 import { ShardRead } from './shard-read.ts'
-
-/** `kept` holds the row number that each row of `segment` had before compaction. */
-type CompactionListener = (number: number, segment: Segment, kept: Uint32Array) => void
+import { matchedFields, TextIndexer } from './text-indexer.ts'
 
 /** A segment is compacted once it has this many dead rows, and at least as many dead rows as live ones. */
 const DEAD_ROWS_MIN = 1_024
-/** The share of dead rows from which a segment is compacted while memory is short. */
-const URGENT_DEAD_SHARE = 1 / 32
-/** The share from which that compaction does not wait for an index build. */
-const PREEMPTING_DEAD_SHARE = 1 / 4
 
 export class ShardView {
   #schema: Schema
@@ -55,9 +50,10 @@ export class ShardView {
   /** The sequence of the last applied batch. */
   #sequence = 0
   #wasteCount = 0
-  readonly #deadRowsMin: number
-  readonly #mostlyDead = new Set<number>()
-  readonly #pinned = new Map<number, () => void>()
+  readonly compactor: SegmentCompactor
+  readonly texts: TextIndexer
+  /** Runs tasks one at a time, in order. Any call on the view may come between two steps. */
+  readonly runInBackground: (task: Task<void>) => void
   #onCompacted: CompactionListener = () => {}
   readonly #segmentStarts: number[] = []
   /** The sequences at which new segments must start during a reload, ascending. See `startSegmentsAt`. */
@@ -74,10 +70,22 @@ export class ShardView {
     deadRowsMin: number = DEAD_ROWS_MIN,
     storage: VectorStorage | null = null,
     hasMemoryFor: MemoryCheck = () => true,
+    runInBackground: (task: Task<void>) => void = finish,
   ) {
     this.#storage = storage
     this.#schema = schema
-    this.#deadRowsMin = deadRowsMin
+    this.runInBackground = runInBackground
+    this.texts = new TextIndexer(this.#segments, hasMemoryFor)
+    this.compactor = new SegmentCompactor({
+      segments: this.#segments,
+      deadRowsMin,
+      storage,
+      hasMemoryFor,
+      runInBackground,
+      schema: () => this.#schema,
+      createSegment: () => new Segment(arena, this.#schema, storage),
+      replace: (number, copy, kept) => this.#replace(number, copy, kept),
+    })
     this.#arena = arena
     this.keyField = primaryKeyOf(schema)
     this.#keys = createKeyIndex(kindOfKeys(this.keyField))
@@ -157,46 +165,9 @@ export class ShardView {
     this.#onCompacted = listener
   }
 
-  /**
-   * Defers the compaction of a segment until the returned function is called, so that its rows keep their numbers. `onPreempted` asks
-   * the caller to do so early, because memory is short.
-   */
-  pin(number: number, onPreempted: () => void = () => {}): () => void {
-    this.#pinned.set(number, onPreempted)
-    return () => this.#pinned.delete(number)
-  }
-
-  /** Replaces each segment that is mostly dead, and not pinned, with a copy of its live rows. */
-  compactSegments(): void {
-    for (const number of this.#mostlyDead) {
-      if (this.#pinned.has(number)) continue
-      if (!this.#hasMemoryFor((this.#segments[number] as Segment).compactionBytes, 'compaction')) continue
-      this.#mostlyDead.delete(number)
-      if (this.#segments[number]?.isKnown === true && !this.isCorrupt)
-        this.unlessCorrupt(() => this.#shrink(number))
-    }
-  }
-
-  /** Also compacts the segments that have few dead rows. Returns whether there were any. */
-  reclaimMemory(): boolean {
-    for (const [number, segment] of this.#segments.entries()) {
-      const deadShare = (segment.count - segment.aliveCount) / Math.max(1, segment.count)
-      if (deadShare > URGENT_DEAD_SHARE) this.#mostlyDead.add(number)
-      if (deadShare > PREEMPTING_DEAD_SHARE && this.#hasMemoryFor(segment.compactionBytes, 'compaction'))
-        this.#pinned.get(number)?.()
-    }
-    const isDue = this.hasSegmentsToCompact
-    this.compactSegments()
-    return isDue
-  }
-
   /** Counts dead rows that the load has omitted, because their records still need compaction. */
   addWaste(count: number): void {
     this.#wasteCount += count
-  }
-
-  get hasSegmentsToCompact(): boolean {
-    return this.#mostlyDead.size > 0
   }
 
   /** Returns null if `read` meets a corrupt vector file, which `isCorrupt` then reports. */
@@ -243,15 +214,16 @@ export class ShardView {
     const segment = rowCount === 0 ? null : this.#segmentFor(rowCount)
     const first = segment?.count ?? 0
     for (const one of batches) this.#applyPlain(one)
-    if (segment !== null)
-      this.#origins.add(sequence, time, this.#segments.length - 1, first, first + rowCount)
-    this.compactSegments()
+    if (segment !== null) this.#origins.add(sequence, time, this.#segments.length - 1, first + rowCount)
+    this.compactor.poll()
   }
 
   /** Runs `body` on a snapshot that the first step takes. */
   *read<Result>(choice: Choice, body: (read: ShardRead) => Task<Result>): Task<Result> {
     const read = new ShardRead(this, choice)
     try {
+      const matched = matchedFields(choice.filter)
+      if (matched.length > 0) yield* this.texts.catchUp(read.snapshots, matched)
       return yield* body(read)
     } finally {
       read.close()
@@ -382,6 +354,9 @@ export class ShardView {
     for (const index of this.#scalarIndexes) index.appended(last)
     for (let row = 0; row < rows.count; row++) {
       const before = this.#keys.get(keys, row)
+      if (before !== NO_ROW && segmentOf(before) === segmentOf(first))
+        for (const index of last.indexes.values())
+          this.unlessCorrupt(() => index.inherit(rowOf(before), rowOf(first + row)))
       if (before !== NO_ROW) this.#kill(before)
       this.#keys.set(keys, row, first + row)
     }
@@ -419,20 +394,16 @@ export class ShardView {
     assert(segment !== undefined)
     segment.kill(rowOf(place))
     this.#wasteCount += 1
-    const deadCount = segment.count - segment.aliveCount
-    if ((deadCount >= this.#deadRowsMin && deadCount >= segment.aliveCount) || segment.isMostlyDeadBytes)
-      this.#mostlyDead.add(segmentOf(place))
+    this.compactor.check(segmentOf(place))
   }
 
-  #shrink(number: number): void {
-    const before = this.#segments[number] as Segment
-    const rows = before.livingRows
-    const keys = before.gather(this.keyField, rows)
-    const copy = before.compact(this.#schema, rows)
+  #replace(number: number, copy: Segment, kept: Uint32Array): void {
+    const places = new Uint32Array((this.#segments[number] as Segment).count)
+    for (let row = 0; row < kept.length; row++) places[kept[row] as number] = placeOf(number, row)
     this.#segments[number] = copy
-    this.#origins.keep(number, rows)
-    for (let row = 0; row < rows.length; row++) this.#keys.set(keys, row, placeOf(number, row))
-    this.#onCompacted(number, copy, rows)
+    this.#origins.keep(number, kept)
+    this.#keys.renumber(placeOf(number, 0), places)
+    this.#onCompacted(number, copy, kept)
   }
 
   #keysOf(rows: Rows): Column {

@@ -11,6 +11,7 @@ import {
 } from '../../../src/vector/filter/parse-syntax.ts'
 import { DataType, type Field, type Schema } from '../../../src/vector/schema.ts'
 import { type IndexedRows, InvertedIndex } from '../../../src/vector/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/vector/view/segment-column.ts'
 import { ALL_FIELDS, makeColumn, makeField, type Value } from '../../support/vector/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { several } from './mutator.ts'
@@ -65,8 +66,12 @@ function makeRows(): IndexedRows {
         field.isNullable && row === 7 ? null : valueAt(field, row),
       ),
     )
-  const index = new InvertedIndex(BODY)
-  index.catchUp(columnOf(BODY), new Uint8Array([255, 255]))
+  const texts = new SegmentColumn(BODY, null)
+  texts.append(columnOf(BODY))
+  const index = new InvertedIndex(BODY, texts)
+  const all = { count: ROW_COUNT, alive: new Uint8Array([255, 255]) }
+  index.extend(all)
+  while (index.analyzedCount < ROW_COUNT) index.step(all)
   const columns = new Map(SCHEMA.fields.map((field) => [field.id, columnOf(field)]))
   return { count: ROW_COUNT, columns, indexes: new Map([[BODY.id, index]]) }
 }

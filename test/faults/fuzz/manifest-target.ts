@@ -35,6 +35,7 @@ import { metricOf, searchKindOf } from '../../../src/vector/catalog/index-types.
 import { expiryFieldOf, lifeSecondsOf } from '../../../src/vector/catalog/row-life.ts'
 import { isDenseVector, isVector, primaryKeyOf, vectorBytes } from '../../../src/vector/schema.ts'
 import { InvertedIndex } from '../../../src/vector/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/vector/view/segment-column.ts'
 import { makeColumn } from '../../support/vector/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { BACKUP_NAME, backupManifest, COLLECTION, snapshotManifest } from './manifest-corpus.ts'
@@ -118,7 +119,8 @@ function useCollection(collection: Collection): void {
     makeColumn(field, [])
     if (isDenseVector(field.type))
       assert(Number.isInteger(vectorBytes(field)) && vectorBytes(field) < 2 ** 20)
-    if (field.analyzerParams !== undefined) assert.equal(new InvertedIndex(field).rowCount, 0)
+    if (field.analyzerParams !== undefined)
+      assert.equal(new InvertedIndex(field, new SegmentColumn(field, null)).analyzedCount, 0)
   }
   for (const { field: id, parameters } of indexes) {
     const field = schema.fields.find((one) => one.id === id)

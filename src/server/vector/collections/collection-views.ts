@@ -16,6 +16,11 @@ export interface CollectionViews {
    * Returns the number of live rows so far.
    */
   survey(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): Promise<number>
+  /**
+   * Call after the last stored record. Starts the analysis of the view's texts, and resolves once its text indexes are built and its
+   * vector index files are open, or once the view is closed or lost.
+   */
+  finishLoad(shard: ByteString): Promise<void>
   close(shard: ByteString): void
   /** Covers every batch applied before the call. */
   measureMemory(pressure: MemoryPressure): Promise<ViewMemory>
@@ -48,6 +53,7 @@ export function createLocalViews(
       if (isShort) host.reclaimMemory(Number.POSITIVE_INFINITY)
       return host.memory
     },
+    finishLoad: (shard) => host.finishLoad(shard),
     close: (shard) => host.close(shard),
     ask: async (shard, request, sinceSeconds, signal) =>
       host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),

@@ -94,6 +94,8 @@ export class ShardFeed {
   /** Incremented whenever the load restarts. Results of earlier loads are discarded. */
   #run = 0
   #isLoaded = false
+  /** The last load whose indexes were completed. */
+  #indexedRun = 0
   /** The group served the shard in the state that was loaded, or is being loaded. */
   #isHere = false
   /** The shard's view is open. */
@@ -136,6 +138,11 @@ export class ShardFeed {
   /** Every record that existed when the load began is in memory. */
   get isLoaded(): boolean {
     return this.#isLoaded
+  }
+
+  /** The rows are loaded, but the text indexes are still being built or the vector indexes opened. */
+  get isIndexing(): boolean {
+    return this.#isLoaded && this.#indexedRun !== this.#run
   }
 
   /** The load is still running although a wait for it has timed out. */
@@ -311,6 +318,9 @@ export class ShardFeed {
     this.#shortage = null
     this.#unloadedBytes = 0
     this.#takeLate()
+    void this.#world.views.finishLoad(this.shard).then(() => {
+      this.#indexedRun = Math.max(this.#indexedRun, run)
+    })
   }
 
   /** Yields the stored records until the load is restarted. */

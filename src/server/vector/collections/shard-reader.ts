@@ -81,7 +81,7 @@ export class ShardReader {
   /** Reads a view that has applied at least every record batch below `next`. */
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
     const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
-    if (feed?.hasReached(next) === true)
+    if (feed?.hasReached(next) === true && !awaitsIndex(feed, request))
       return this.#askView(feed, shard, request, signal).then(
         (reply) => reply ?? this.#askUntilServed(shard, request, next, signal),
       )
@@ -146,14 +146,16 @@ export class ShardReader {
     })
   }
 
-  /** Prefers other replicas while the local view is loading or lagging. */
+  /** Prefers other replicas while the local view is loading, lagging or building an index that the read needs. */
   async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
     if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
     return (await this.#askOthers(read)) ?? this.#askHere(read)
   }
 
   #isHere({ shard, request, next }: ShardRead): boolean {
-    return isStored(request) || this.#sources.feeds.feedOf(shard)?.isCloseTo(next) === true
+    if (isStored(request)) return true
+    const feed = this.#sources.feeds.feedOf(shard)
+    return feed?.isCloseTo(next) === true && !awaitsIndex(feed, request)
   }
 
   /** Null if the local view is absent or has not reached `next`. */
@@ -204,4 +206,11 @@ export class ShardReader {
 
 function isStored(request: ViewRequest): request is StoredQuestion & { readonly isStored: true } {
   return (request.kind === 'count' || request.kind === 'query') && request.isStored === true
+}
+
+/** It only chooses among replicas, so a guess from the filter's text suffices. */
+function awaitsIndex({ isIndexing }: ShardFeed, request: ViewRequest): boolean {
+  if (!isIndexing) return false
+  if (request.kind === 'search' || request.kind === 'termStatistics') return true
+  return 'choice' in request && /(text|phrase)_match\s*\(/i.test(request.choice.expression)
 }

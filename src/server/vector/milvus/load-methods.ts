@@ -146,7 +146,9 @@ export const getLoadState: Method<OfPartitions> = async (call, request) => {
 export function loadedShare({ feeds }: Call, collection: Collection): number {
   if (collection.loaded === null) return 0
   const shards = shardsOf(collection)
-  const ready = shards.filter((shard) => feeds.feedOf(shard)?.isLoaded !== false)
+  const ready = shards
+    .map((shard) => feeds.feedOf(shard))
+    .filter((feed) => feed?.isLoaded !== false && feed?.isIndexing !== true)
   return Math.floor((100 * ready.length) / shards.length)
 }
 

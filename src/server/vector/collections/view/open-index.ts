@@ -1,10 +1,12 @@
 /** An open index of one segment. It translates labels to rows, and stays valid when the segment is compacted. */
 import type { NearestIndex } from '../../../../env/nearest-index.ts'
 import { countBits, hasBit } from '../../../../vector/bitmap.ts'
+import type { Task } from '../../../../vector/task.ts'
 import {
   type IndexedField,
   type IndexLabels,
   indexableRows,
+  matchLabels,
   renumberLabels,
 } from '../../../../vector/view/index-labels.ts'
 import { NO_ROW } from '../../../../vector/view/key-index.ts'
@@ -28,6 +30,8 @@ export class OpenIndex {
   #check: RecallCheck
   /** Caches `livingCount`. It is valid while the segment has `deadCount` dead rows. */
   #living = { count: 0, deadCount: -1 }
+  /** The number of leading rows that `relabel` has examined. */
+  #matchedRows = 0
 
   /** `selfRecall` is null for a file built before the last restart, because recall is not persisted. */
   constructor(
@@ -128,9 +132,23 @@ export class OpenIndex {
     this.#labels = { ...this.#labels, covered: end, skipped: new Uint32Array() }
   }
 
+  /** An upper bound on the labels that `relabel` would move. */
+  get movableCount(): number {
+    const unmatched = this.#indexed.segment.count - this.#matchedRows
+    return Math.min(unmatched, this.file.count - this.livingCount)
+  }
+
+  /** Moves the labels of updated rows whose vector is unchanged to their new versions. */
+  *relabel(): Task<void> {
+    this.#labels = yield* matchLabels(this.#indexed, this.#labels, this.#matchedRows)
+    this.#matchedRows = this.#indexed.segment.count
+    this.#living = { count: 0, deadCount: -1 }
+  }
+
   /** Switches the index to the compacted copy of its segment. `kept` holds the old numbers of the remaining rows. */
   renumber(segment: Segment, kept: Uint32Array): void {
     this.#indexed = { ...this.#indexed, segment }
+    this.#matchedRows = 0
     this.#labels = renumberLabels(this.#indexed, this.#labels, kept)
     this.#living = { count: 0, deadCount: -1 }
     if (!this.#check.isDone) this.#check = this.#createCheck()

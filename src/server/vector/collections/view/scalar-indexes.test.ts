@@ -234,7 +234,7 @@ for (let seed = 1; seed <= SEEDS; seed++)
     t.mock.method(Segment.prototype, 'hasCapacityFor', function (this: Segment) {
       return this.count < SEGMENT_ROWS
     })
-    const compactions = t.mock.method(Segment.prototype, 'compact')
+    const compactions = t.mock.method(Segment.prototype, 'appendFrom')
     const random = createSimRandom(seed)
     const workload = new Workload(random, seed % 2 === 0 ? DataType.int64 : DataType.varChar)
     const schema = { fields: [...workload.stored, TERMS] }

@@ -3,18 +3,18 @@ import { test } from 'node:test'
 import { createSimLog } from '../../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../../sim/world/scheduler.ts'
 import { makeColumn, makeField } from '../../../../../test/support/vector/arbitrary-rows.ts'
+import { createFolder, type Stored } from '../../../../../test/support/vector/fake-index-folder.ts'
 import { MemoryVectorFile } from '../../../../../test/support/vector/memory-vector-file.ts'
-import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../../env/nearest-index.ts'
 import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
 import type { VectorStorage } from '../../../../vector/distance/vector-storage.ts'
 import type { PlainBatch } from '../../../../vector/record-batch.ts'
 import { DataType, type Schema } from '../../../../vector/schema.ts'
 import { shardId } from '../../../../vector/shard/shard-records.ts'
-import { finish } from '../../../../vector/task.ts'
+import { finish, type Task } from '../../../../vector/task.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
 import type { Graph } from '../view-messages.ts'
 import { formatIndexFile, hexOfShard } from './index-file-name.ts'
-import { type IndexFolder, type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
+import { type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
 import { VectorFiles } from './vector-files.ts'
 import { footprintOf } from './view-memory.ts'
 
@@ -302,6 +302,42 @@ test('later rows extend the index, unless too many of its rows are dead', async 
   assert.equal(world.added, ROWS - 100 + more * 2)
 })
 
+test('updates add only the changed vectors to an index, also across compactions', async () => {
+  const world = createWorld()
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  const keys = proposedKeys(indexes, view, ROWS)
+  const write = async (...batches: PlainBatch[]): Promise<void> => {
+    view.apply({ sequence: view.sequence + 1, time: 2n, batch: { kind: 'several', batches } })
+    indexes.applied(SHARD)
+    settle(indexes)
+    await world.built()
+  }
+  for (const updated of [100, 10, ROWS, ROWS]) {
+    await write(insertion(0, updated))
+    assert.deepEqual([world.builds, proposedKeys(indexes, view, ROWS)], [1, keys])
+    const proposal = indexes.proposerOf(SHARD)?.propose(0, PLACE, 'HAMMING', VECTOR, ROWS)
+    assert.deepEqual(proposal?.rows.toSorted(), view.segments[0]?.livingRows)
+  }
+  await write(insertion(0, 10, 0xff), insertion(10, 200))
+  assert.deepEqual([world.builds, world.added], [2, 10])
+})
+
+test('after a restart, an index file is opened in the background and not rebuilt meanwhile', async () => {
+  const world = createWorld()
+  ;(await world.buildOnce([insertion(0, ROWS)])).indexes.close(SHARD)
+  const tasks: Task<void>[] = []
+  world.runInBackground = (task) => tasks.push(task)
+  for (const isClosed of [true, false]) {
+    const { indexes, view } = world.begin([insertion(0, ROWS)])
+    settle(indexes)
+    assert.deepEqual([view.rowCount, world.openCount], [ROWS, 0])
+    tasks[0]?.next()
+    if (isClosed) indexes.close(SHARD)
+    for (const task of tasks.splice(0)) finish(task)
+    assert.deepEqual([world.builds, world.files.size, world.openCount], [1, 1, isClosed ? 0 : 1])
+  }
+})
+
 test('an index that cannot be opened is rebuilt', async () => {
   const world = createWorld()
   const batches = [insertion(0, ROWS)]
@@ -385,7 +421,7 @@ test('while memory is short, a build yields to the compaction of many deleted ro
   const { indexes, view } = world.begin([insertion(0, ROWS)])
   settle(indexes)
   view.apply({ sequence: 2, time: 2n, batch: insertion(0, ROWS) })
-  view.reclaimMemory()
+  view.compactor.reclaimMemory()
   await world.built()
   assert.deepEqual([world.builds, world.files.size], [1, 0])
   settle(indexes)
@@ -442,21 +478,6 @@ function deletion(from: number, to: number): PlainBatch {
   return { kind: 'deletion', rows: { count: to - from, columns: new Map([[KEY.id, keysOf(from, to)]]) } }
 }
 
-type Stored = { readonly labels: readonly number[] } & Pick<
-  NearestIndex,
-  'rowIds' | 'settings' | 'connectivity' | 'calibratedExpansion'
->
-
-function takeAll(next: () => VectorBatch | null): Stored {
-  const labels: number[] = []
-  let rowIds: Uint32Array = new Uint32Array()
-  for (let batch = next(); batch !== null; batch = next()) {
-    if (batch.isSample !== true) labels.push(...batch.rows)
-    rowIds = batch.rowIds ?? rowIds
-  }
-  return { labels, rowIds }
-}
-
 /** A folder that survives restarts, with fake indexes that propose their first rows. */
 function createWorld() {
   const world = {
@@ -468,6 +489,7 @@ function createWorld() {
     isDistorting: false,
     builds: 0,
     onBuild: (): void => {},
+    runInBackground: (task: Task<void>): unknown => finish(task),
     /** Vectors added by the last build. */
     added: 0,
     /** Resolves once the pending build has been adopted. */
@@ -479,7 +501,14 @@ function createWorld() {
       storage: VectorStorage | null = null,
     ) {
       const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'), thresholds)
-      const view = new ShardView(SCHEMA, new VectorArena(), ROWS / 2, storage)
+      const view = new ShardView(
+        SCHEMA,
+        new VectorArena(),
+        ROWS / 2,
+        storage,
+        undefined,
+        this.runInBackground,
+      )
       indexes.open(SHARD, view, GRAPHS)
       for (const [at, batch] of batches.entries()) {
         view.apply({ sequence: at + 1, time: 1n, batch })
@@ -497,71 +526,4 @@ function createWorld() {
   }
   const folder = createFolder(world)
   return world
-}
-
-type Circumstances = {
-  readonly files: Set<string>
-  readonly stored: Map<string, Stored>
-  openCount: number
-  readonly isCorrupt: boolean
-  readonly isDiskFull: boolean
-  readonly isDistorting: boolean
-  readonly onBuild: () => void
-  builds: number
-  added: number
-}
-
-function createFolder(world: Circumstances): IndexFolder {
-  const files = world.stored
-  const open = (path: string): NearestIndex => {
-    const stored = files.get(path)
-    if (stored === undefined || world.isCorrupt) throw new Error('damaged')
-    world.openCount += 1
-    const { labels: rows, ...properties } = stored
-    return {
-      ...properties,
-      search: (_query, limit) => ({
-        rows: Uint32Array.from(rows.slice(0, limit)),
-        scores: new Float32Array(Math.min(limit, rows.length)),
-      }),
-      close: () => {
-        world.openCount -= 1
-      },
-    }
-  }
-  return {
-    nearest: { open, build: () => assert.fail('the build must run in its own thread') },
-    builder: {
-      build: async (
-        path: string,
-        { count }: IndexShape,
-        next: () => VectorBatch | null,
-        base: IndexBase | null,
-        isQuantized = false,
-        settings = {},
-      ) => {
-        world.builds += 1
-        world.onBuild()
-        if (world.isDiskFull) throw new Error('no space')
-        const { labels: added, rowIds } = takeAll(next)
-        const known =
-          base === null ? [] : (files.get(base.path)?.labels ?? assert.fail('expected a base index'))
-        world.added = added.length
-        files.set(path, { labels: [...known, ...added], rowIds, settings, calibratedExpansion: 80 })
-        if (known.length + added.length !== count) throw new Error('vectors are missing')
-        world.files.add(path)
-        return {
-          sizeBytes: 1,
-          selfRecall: 1,
-          isDistorted: isQuantized && world.isDistorting,
-        }
-      },
-      close: async () => {},
-    },
-    pathOf: (name: string) => name,
-    names: () => [...world.files],
-    remove: (name: string) => {
-      world.files.delete(name)
-    },
-  }
 }

@@ -16,11 +16,13 @@ import type { IndexBuilder, IndexShape, NearestIndex, NearestIndexes } from '../
 import type { Metric } from '../../../../vector/distance/metric.ts'
 import { toNumbers } from '../../../../vector/distance/to-numbers.ts'
 import type { Field } from '../../../../vector/schema.ts'
+import { finish, runWhile, type Task } from '../../../../vector/task.ts'
 import {
   type IndexedField,
   type IndexLabels,
   matchLabels,
   rowNumberLabels,
+  unmatchedLabels,
 } from '../../../../vector/view/index-labels.ts'
 import { type Proposer, scanCost } from '../../../../vector/view/search-segment.ts'
 import type { Segment } from '../../../../vector/view/segment.ts'
@@ -91,6 +93,7 @@ export type IndexFolder = {
 /** An open index, and the number of its segment. */
 type Ready = { readonly number: number; readonly index: OpenIndex }
 type Tracked = {
+  readonly shard: ByteString
   readonly view: ShardView
   graphs: readonly Graph[]
   /** The open indexes, keyed by segment and field. */
@@ -98,6 +101,8 @@ type Tracked = {
   /** Index files from before the restart whose rows are not all loaded yet. */
   waiting: readonly IndexFile[]
   readonly pace: RowPace
+  /** The background tasks that open or relabel indexes. `poll` starts nothing until they have ended. */
+  taskCount: number
   /** The number of the last poll that visited the shard. */
   lastPoll: number
   /**
@@ -158,11 +163,13 @@ export class SegmentIndexes {
       return file?.shard === prefix ? [file] : []
     })
     const tracked: Tracked = {
+      shard,
       view,
       graphs,
       ready: new Map(),
       waiting,
       pace: new RowPace(),
+      taskCount: 0,
       lastPoll: this.#polls,
       fallbacks: new Map(),
     }
@@ -207,16 +214,16 @@ export class SegmentIndexes {
     tracked.waiting = tracked.waiting.filter((file) => {
       if ('start' in file) {
         if (view.sequence < file.sequence) return true
-        this.#adopt(tracked, file, view.segmentStarts.indexOf(file.start), null, (indexed, { rowIds }) =>
-          matchLabels(indexed, rowIds),
-        )
+        this.#start(tracked, this.#adopt(tracked, file, view.segmentStarts.indexOf(file.start), null))
         return false
       }
       if (view.time < file.time) return true
       const count = view.segments[file.segment]?.count ?? 0
       if (view.time === file.time && count < file.rows && !isIdle) return true
       if (view.fingerprintOf(file.segment, file.rows) === file.fingerprint)
-        this.#adopt(tracked, file, file.segment, null, (indexed) => rowNumberLabels(indexed, file.rows))
+        finish(
+          this.#adopt(tracked, file, file.segment, null, (indexed) => rowNumberLabels(indexed, file.rows)),
+        )
       else this.#folder.remove(formatIndexFile(file))
       return false
     })
@@ -289,7 +296,7 @@ export class SegmentIndexes {
     this.#checkRecall()
     for (const [shard, tracked] of this.#active) {
       const { view } = tracked
-      view.compactSegments()
+      view.compactor.poll()
       tracked.pace.skip(this.#polls - tracked.lastPoll - 1)
       tracked.lastPoll = this.#polls
       tracked.pace.poll(view.segments.reduce((sum, { count }) => sum + count, 0))
@@ -297,19 +304,60 @@ export class SegmentIndexes {
       if (rowsPerPoll === 0) this.#takeWaiting(tracked, true)
       this.#removeUnused(tracked)
       if (rowsPerPoll === 0 && !this.#hasWork(tracked)) this.#active.delete(shard)
-      const isReloading = rowsPerPoll > 0 && tracked.waiting.length > 0
-      if (this.#isBuilding || this.#pausePolls > 0 || isReloading || view.isCorrupt) continue
-      for (const [number, segment] of view.segments.entries())
-        for (const graph of tracked.graphs)
-          if (!this.#isBuilding && this.#isDue(segment, indexOf(tracked, number, graph), graph, rowsPerPoll))
-            this.#build(shard, tracked, number, graph)
+      if (tracked.taskCount === 0) this.#update(tracked)
     }
+  }
+
+  /** Relabels before each build, so that no build adds a vector that the index already has. */
+  #update(tracked: Tracked): void {
+    const next = this.#nextBuild(tracked)
+    for (const { number, index } of tracked.ready.values()) {
+      const graph = graphOf(tracked, index.file)
+      const { movableCount } = index
+      if (graph === null || movableCount === 0) continue
+      const isNext = next?.number === number && next.graph === graph
+      if (!isNext && !this.#isWorthIndexing(movableCount, index, graph)) continue
+      const isCurrent = (): boolean => indexOf(tracked, number, graph) === index
+      this.#start(tracked, runWhile(index.relabel(), isCurrent), () => {
+        const due = this.#nextBuild(tracked)
+        if (isCurrent() && due?.number === number && due.graph === graph) this.#build(tracked, number, graph)
+      })
+    }
+    const due = tracked.taskCount === 0 ? this.#nextBuild(tracked) : null
+    if (due !== null && (indexOf(tracked, due.number, due.graph)?.movableCount ?? 0) === 0)
+      this.#build(tracked, due.number, due.graph)
+  }
+
+  #nextBuild(tracked: Tracked): { readonly number: number; readonly graph: Graph } | null {
+    const { view, shard } = tracked
+    const rowsPerPoll = tracked.pace.expectedWithin(1)
+    const isReloading = rowsPerPoll > 0 && tracked.waiting.length > 0
+    const isUsable = this.#shards.get(shard) === tracked && !view.isCorrupt
+    if (this.#isBuilding || this.#pausePolls > 0 || isReloading || !isUsable) return null
+    for (const [number, segment] of view.segments.entries())
+      for (const graph of view.compactor.isCompacting(number) ? [] : tracked.graphs)
+        if (this.#isDue(segment, indexOf(tracked, number, graph), graph, rowsPerPoll))
+          return { number, graph }
+    return null
+  }
+
+  /** Runs a task in the background, where no compaction overlaps it. Closing the shard ends it early. */
+  #start(tracked: Tracked, task: Task<unknown>, onEnd: () => void = () => {}): void {
+    const isOpen = (): boolean => this.#shards.get(tracked.shard) === tracked
+    function* run(): Task<void> {
+      yield* runWhile(task, isOpen)
+      tracked.taskCount -= 1
+      onEnd()
+    }
+    tracked.taskCount += 1
+    tracked.view.runInBackground(run())
   }
 
   #hasWork(tracked: Tracked): boolean {
     const { view, graphs, ready } = tracked
     return (
-      view.hasSegmentsToCompact ||
+      tracked.taskCount > 0 ||
+      view.compactor.isDue ||
       [...ready.values()].some(({ index }) => !index.check.isDone) ||
       view.segments.some((segment, number) =>
         graphs.some((graph) => this.#isDue(segment, indexOf(tracked, number, graph), graph, 0)),
@@ -363,14 +411,21 @@ export class SegmentIndexes {
     if (index === null) return this.#needsIndex(segment, graph) && rest >= rowsPerPoll * BUSY_POLLS_MIN
     if (index.isStale(graph)) return this.#needsIndex(segment, graph)
     if (index.needsCalibration) return true
-    if (rest * graph.field.dimension < this.#thresholds.restNumbersMin * BESIDE_SHARE) return false
-    const { livingCount } = index
-    const busyRestMin = Math.min(rowsPerPoll * BUSY_POLLS_MAX, livingCount * BUSY_REST_SHARE)
-    return rest >= Math.max(livingCount * REST_SHARE_MIN, rowsPerPoll * BUSY_POLLS_MIN, busyRestMin)
+    const busyRestMin = Math.min(rowsPerPoll * BUSY_POLLS_MAX, index.livingCount * BUSY_REST_SHARE)
+    return (
+      this.#isWorthIndexing(rest, index, graph) && rest >= Math.max(rowsPerPoll * BUSY_POLLS_MIN, busyRestMin)
+    )
   }
 
-  #build(shard: ByteString, tracked: Tracked, number: number, graph: Graph): void {
-    const { view } = tracked
+  #isWorthIndexing(rows: number, { livingCount }: OpenIndex, { field }: Graph): boolean {
+    return (
+      rows * field.dimension >= this.#thresholds.restNumbersMin * BESIDE_SHARE &&
+      rows >= livingCount * REST_SHARE_MIN
+    )
+  }
+
+  #build(tracked: Tracked, number: number, graph: Graph): void {
+    const { shard, view } = tracked
     const { field, metric } = graph
     const earlier = indexOf(tracked, number, graph)
     const place = placeOf(number, field.id)
@@ -396,7 +451,7 @@ export class SegmentIndexes {
       !view.isCorrupt &&
       !isPreempted &&
       (indexOf(tracked, number, graph) ?? earlier) === earlier
-    const unpin = view.pin(number, () => (isPreempted = true))
+    const unpin = view.compactor.pin(number, () => (isPreempted = true))
     this.#withFiles?.add(shard)
     this.#isBuilding = true
     this.#folder.builder
@@ -411,23 +466,20 @@ export class SegmentIndexes {
         fallback !== 'unquantized',
         graph.settings,
       )
-      .then(({ selfRecall, isDistorted = false }) => {
+      .then(async ({ selfRecall, isDistorted = false }) => {
         this.#failures = 0
         if (isDistorted) tracked.fallbacks.set(place, base === null ? 'unquantized' : 'retrain')
         else tracked.fallbacks.delete(place)
-        if (isNeeded() && !isDistorted) this.#adopt(tracked, file, number, selfRecall, contents.labels)
+        if (isNeeded() && !isDistorted)
+          await new Promise<void>((resolve) =>
+            this.#start(tracked, this.#adopt(tracked, file, number, selfRecall, contents.labels), resolve),
+          )
         // A build that adds no rows can have the name of the earlier file, which must stay.
         else if (earlier === null || name !== formatIndexFile(earlier.file)) this.#folder.remove(name)
       })
       .catch((error: unknown) => {
         if (!isNeeded()) return
-        const pollsMax = isShortage(error) ? SHORTAGE_PAUSE_POLLS_MAX : PAUSE_POLLS_MAX
-        this.#pausePolls = backoff(PAUSE_POLLS, pollsMax, this.#failures)
-        this.#failures += 1
-        this.#logger.warning('index build failed; searches scan unindexed vectors until a retry succeeds', {
-          error,
-          failures: this.#failures,
-        })
+        this.#backOff(error)
         // The index being extended is corrupt. Remove it, so that the next build starts from scratch.
         if (base !== null && isCorruption(error)) this.#remove(tracked, number, base)
       })
@@ -438,14 +490,24 @@ export class SegmentIndexes {
       })
   }
 
+  #backOff(error: unknown): void {
+    const pollsMax = isShortage(error) ? SHORTAGE_PAUSE_POLLS_MAX : PAUSE_POLLS_MAX
+    this.#pausePolls = backoff(PAUSE_POLLS, pollsMax, this.#failures)
+    this.#failures += 1
+    this.#logger.warning('index build failed; searches scan unindexed vectors until a retry succeeds', {
+      error,
+      failures: this.#failures,
+    })
+  }
+
   /** Opens a file as the index of a segment. `selfRecall` is null for a file built before the last restart. */
-  #adopt(
+  *#adopt(
     tracked: Tracked,
     file: IndexFile,
     number: number,
     selfRecall: number | null,
-    labelsOf: (indexed: IndexedField, opened: NearestIndex) => IndexLabels,
-  ): void {
+    labelsOf?: (indexed: IndexedField) => IndexLabels,
+  ): Task<void> {
     const { view } = tracked
     const name = formatIndexFile(file)
     const field = graphOf(tracked, file)?.field
@@ -453,21 +515,28 @@ export class SegmentIndexes {
     if (field === undefined || segment === undefined) return this.#folder.remove(name)
     const indexed = { segment, keyField: view.keyField, field }
     const place = placeOf(number, field.id)
-    const before = tracked.ready.get(place)?.index
+    const { nearest, pathOf } = this.#folder
     let opened: NearestIndex
     try {
-      opened = this.#folder.nearest.open(this.#folder.pathOf(name), shapeOf(file, field))
+      const checksum = nearest.checksumOf && (yield* nearest.checksumOf(pathOf(name)))
+      opened = nearest.open(pathOf(name), shapeOf(file, field), checksum)
     } catch (error) {
       this.#logger.warning('an index could not be read; rebuilding it', { error })
+      const before = tracked.ready.get(place)?.index
       // An open index without its file could never be extended.
       const isReplaced = before !== undefined && formatIndexFile(before.file) === name
       return isReplaced ? this.#remove(tracked, number, before) : this.#folder.remove(name)
     }
-    const index = view.unlessCorrupt(
-      () => new OpenIndex(file, opened, indexed, labelsOf(indexed, opened), selfRecall),
-    )
-    // The view is corrupt. Keep the file, which is opened again after the view is reloaded.
-    if (index === null) return opened.close()
+    let index: OpenIndex | null = null
+    try {
+      const labels = labelsOf?.(indexed) ?? (yield* matchLabels(indexed, unmatchedLabels(opened.rowIds)))
+      index = view.unlessCorrupt(() => new OpenIndex(file, opened, indexed, labels, selfRecall))
+    } finally {
+      // The view is corrupt or closed. Keep the file, which is opened again after the view is reloaded.
+      if (index === null) opened.close()
+    }
+    if (index === null) return
+    const before = tracked.ready.get(place)?.index
     // A crash can leave both an index and its replacement. Keep the one with more live rows.
     const isWorse = selfRecall === null && before !== undefined && index.livingCount < before.livingCount
     const [kept, dropped] = isWorse ? [before, index] : [index, before]

@@ -36,6 +36,7 @@ import {
 import { shardStatistics } from '../../../../vector/view/search-sparse.ts'
 import type { ShardRead } from '../../../../vector/view/shard-read.ts'
 import { ShardView } from '../../../../vector/view/shard-view.ts'
+import { TextIndexTooLarge } from '../../../../vector/view/text-indexer.ts'
 import {
   type Expiry,
   PARTITION_FIELD,
@@ -52,6 +53,7 @@ import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
 import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
 import type { VectorFiles } from './vector-files.ts'
+import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
 
 /** A read that filters or sorts this many rows without an index is reported as slow. */
@@ -114,6 +116,7 @@ export class ViewHost {
   readonly #files: VectorFiles | null
   readonly #hasMemoryFor: MemoryCheck | undefined
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
+  readonly maintenance: ViewMaintenance = new ViewMaintenance()
 
   /** With null `indexes`, all searches are exact. With null `files`, all vectors stay in memory. */
   constructor(
@@ -134,7 +137,9 @@ export class ViewHost {
     const { schema, graphs, diskFields, scalarIndexes = [] } = definition
     this.close(shard)
     const storage = diskFields === undefined ? null : this.#files?.storageOf(shard, diskFields)
-    const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor)
+    const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor, (task) =>
+      this.maintenance.add(this.#maintain(shard, task)),
+    )
     view.declareIndexes(scalarIndexes)
     this.#shards.set(shard, {
       shard,
@@ -154,10 +159,9 @@ export class ViewHost {
     this.#indexes?.change(shard, graphs)
     hosted.schema = schema
     hosted.definition = definition
-    hosted.footprint = null
     hosted.view.changeSchema(schema)
     hosted.view.declareIndexes(scalarIndexes)
-    this.scalarBuilds.changed(shard, hosted.view)
+    this.#changed(hosted)
     hosted.filters.clear()
   }
 
@@ -165,7 +169,6 @@ export class ViewHost {
   apply(shard: ByteString, batches: readonly Uint8Array[]): void {
     const hosted = this.#hosted(shard)
     const { view, liveRows } = hosted
-    hosted.footprint = null
     for (const batch of batches) {
       const stored = decodeStoredBatch(batch)
       this.#deletions.record(shard, view, hosted.definition, stored)
@@ -173,7 +176,24 @@ export class ViewHost {
       else liveRows.applyTo(view, stored)
       this.#indexes?.applied(shard)
     }
-    this.scalarBuilds.changed(shard, view)
+    this.#changed(hosted)
+  }
+
+  /** See `CollectionViews.finishLoad`. */
+  finishLoad(shard: ByteString): Promise<void> {
+    return this.maintenance.finishLoad(this.#hosted(shard).view)
+  }
+
+  *#maintain(shard: ByteString, task: Task<void>): Task<void> {
+    yield* task
+    const hosted = this.#shards.get(shard)
+    if (hosted !== undefined) this.#changed(hosted)
+  }
+
+  #changed(hosted: Loaded): void {
+    hosted.footprint = null
+    this.scalarBuilds.changed(hosted.shard, hosted.view)
+    this.maintenance.changed(hosted.view)
   }
 
   /** See `CollectionViews.survey`. */
@@ -193,7 +213,7 @@ export class ViewHost {
           (graph) => this.#indexes?.hasCodes(hosted.shard, graph) ?? true,
           (segment, graph) => this.#indexes?.connectivityOf(hosted.shard, segment, graph),
         )
-      hosted.footprint = hosted.view.hasSegmentsToCompact ? null : footprint
+      hosted.footprint = hosted.view.texts.pendingRows > 0 ? null : footprint
       return footprint
     })
     return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null)
@@ -206,7 +226,7 @@ export class ViewHost {
 
   /** Frees dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
   reclaimMemory(movedBytesMax: number): void {
-    for (const hosted of this.#shards.values()) if (hosted.view.reclaimMemory()) hosted.footprint = null
+    for (const { view } of this.#shards.values()) view.compactor.reclaimMemory()
     this.#arena.evacuate(movedBytesMax, (region) => {
       for (const { view } of this.#shards.values())
         for (const table of view.segments.flatMap(({ tables }) => tables)) table.moveOutOf(region)
@@ -227,7 +247,10 @@ export class ViewHost {
   close(shard: ByteString): void {
     this.#indexes?.close(shard)
     this.scalarBuilds.close(shard)
-    this.#shards.get(shard)?.view.free()
+    const view = this.#shards.get(shard)?.view
+    if (view === undefined) return
+    this.maintenance.close(view)
+    view.free()
     this.#shards.delete(shard)
   }
 
@@ -321,7 +344,11 @@ export class ViewHost {
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a vector file is corrupt' }
-      if (error instanceof AnswerTooLarge || error instanceof LanguageLibraryError)
+      if (
+        error instanceof AnswerTooLarge ||
+        error instanceof LanguageLibraryError ||
+        error instanceof TextIndexTooLarge
+      )
         return { kind: 'refused', message: error.message }
       if (error instanceof FilterError)
         return { kind: 'refused', message: `cannot parse expression: ${error.message}` }
@@ -406,8 +433,11 @@ function* answer(
       return { kind: 'rows', rows: rowsWithKeys(hosted, request.keys, request.fields) }
     case 'living':
       return { kind: 'living', bits: view.livingRows(request.keys, request.last) }
-    case 'termStatistics':
-      return { kind: 'termStatistics', statistics: shardStatistics(view.segments, request) }
+    case 'termStatistics': {
+      const all = { filter: null, partitions: null }
+      const statistics = yield* view.read(all, (read) => shardStatistics(read, request))
+      return { kind: 'termStatistics', statistics }
+    }
     case 'search': {
       const proposer = prepared?.proposer ?? indexes?.proposerOf(hosted.shard) ?? null
       const { counts, scores, rows } = yield* search(hosted, request, proposer, prepared?.allowed)

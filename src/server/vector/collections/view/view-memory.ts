@@ -10,9 +10,9 @@ import type { Graph } from '../view-messages.ts'
 const LABEL_BYTES = 48
 
 export type ViewMemory = {
-  /** Rows, text indexes and the scalar indexes that are built. */
+  /** Rows, and the text and scalar indexes that are built. */
   readonly heldBytes: number
-  /** The memory to keep available for missing scalar indexes, the largest vector index build and the largest copy. */
+  /** The memory to keep available for missing text and scalar indexes, the largest vector index build and the largest copy. */
   readonly reservedBytes: number
   /** The part of `reservedBytes` that a running build has allocated. Null if none is running. */
   readonly buildingBytes: number | null
@@ -50,6 +50,7 @@ export function footprintOf(
     total.heldBytes -= segment.spareBytes
     total.copyBytes = Math.max(total.copyBytes, segment.scalarBytes)
     for (const index of view.scalarIndexes) total.unbuiltBytes += index.buildBytesOf(segment)
+    for (const { unbuiltBytes } of segment.indexes.values()) total.unbuiltBytes += unbuiltBytes
     for (const graph of graphs) {
       const { field, metric, settings } = graph
       const { count } = segment
