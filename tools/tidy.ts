@@ -18,8 +18,8 @@ const STATE_MACHINES =
   /^src\/(redis\/redis-connection|replica\/group|server\/routing\/group-router|storage\/log\/segmented-log)[.]ts$/
 const STATE_MACHINE_LINES_MAX = 900
 const FUNCTION_LINES_MAX = 70
-/** auth/access.ts only declares the asynchronous interface that the server implements. */
-const PURE_LAYERS = /^src\/(base|raft|kv|vector|cluster|auth(?!\/access[.]ts))\//
+/** auth/access.ts and base/memory-lease.ts only declare asynchronous interfaces that the server implements. */
+const PURE_LAYERS = /^src\/(base(?!\/memory-lease[.]ts)|raft|kv|vector|cluster|auth(?!\/access[.]ts))\//
 const EDGE_LAYERS = /^src\/(env-node|runtime|client|cli)\//
 /** Files that nothing imports: entry points and type declarations. */
 const ENTRY = /-worker[.]ts$|[.]d[.]ts$|^src\/dashboard\/(data-)?main[.]ts$|^src\/library\/next-config[.]ts$/

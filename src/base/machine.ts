@@ -171,6 +171,8 @@ export type Walk<Reply> = {
   readonly source: WalkSource
   /** Receives each page. Returns null to continue. */
   readonly take: (page: readonly Found[]) => NeedTime | null
+  /** The memory of what has been kept of the pages so far. */
+  readonly heldBytes?: () => number
   /** Called after the last page, and again for as long as it returns undefined. */
   readonly finish: () => Reply | undefined
 }

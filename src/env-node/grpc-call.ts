@@ -9,6 +9,7 @@
 import { setMaxListeners } from 'node:events'
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import { StorageError } from '../base/errors/errors.ts'
+import { holdRequest, MEMORY_COSTS, type MemoryLease, UNLIMITED_LEASES } from '../base/memory-lease.ts'
 import type { Logger } from '../env/logger.ts'
 import type { MethodCodec } from './grpc-codec.ts'
 import { RequestReader, type RequestReceiver } from './grpc-request-reader.ts'
@@ -60,6 +61,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
   readonly #stream: ServerHttp2Stream
   readonly #metadata: GrpcMetadata
   readonly #charge: RequestCharge
+  readonly #lease: MemoryLease
   #deadline: NodeJS.Timeout | undefined
   /** Set while the handler runs. */
   #controller: AbortController | null = null
@@ -79,6 +81,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     this.#stream = stream
     this.#metadata = (name) => headers[name]?.toString()
     this.#charge = new RequestCharge(connection.limits.slot)
+    this.#lease = (method.service.workingMemory?.() ?? UNLIMITED_LEASES).open(MEMORY_COSTS.grpc)
   }
 
   /**
@@ -141,6 +144,12 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     })
   }
 
+  async holdMemory(requestBytes: number): Promise<void> {
+    await holdRequest(this.#lease, requestBytes)?.catch(({ code, name, message, hint }: StorageError) =>
+      this.fail(Status.resourceExhausted, `${code} ${name}: ${message}. ${hint}`),
+    )
+  }
+
   onAdmitted(bytes: number): void {
     this.#connection.limits.windows.onRequestAdmitted(this, bytes)
   }
@@ -167,7 +176,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     }
     try {
       service
-        .call(name, request, this.#metadata, { address, signal, stream })
+        .call(name, request, this.#metadata, { address, signal, stream, lease: this.#lease })
         .then((reply) => this.#reply(reply), onError)
     } catch (error) {
       onError(error)
@@ -253,6 +262,7 @@ export class GrpcCall implements QueuedCall, RequestReceiver {
     const controller = this.#controller
     this.#controller = null
     clearTimeout(this.#deadline)
+    this.#lease.release()
     this.#connection.executing.delete(this)
     this.#wake?.()
     return controller

@@ -18,6 +18,8 @@ export type RequestReceiver = {
   /** True once the call has a reply or a status, or its stream has closed. */
   readonly isOver: boolean
   readonly requestBytesMax: number
+  /** Waits for the working memory of a request. Fails the call if it does not fit. Never rejects. */
+  holdMemory(requestBytes: number): Promise<void>
   /** The rest of the request may now be read. */
   onAdmitted(bytes: number): void
   onMessage(message: Buffer): void
@@ -68,11 +70,15 @@ export class RequestReader {
     this.#frameBytes = PREFIX_BYTES + messageBytes
     if (this.#receivedBytes >= this.#frameBytes) return this.#advance()
     this.#stream.pause()
-    this.#charge.queueBody(OVERHEAD_BYTES.request + messageBytes, () => {
-      if (!this.#receiver.isOver) this.#chargeRequest(0)
-      if (!this.#receiver.isOver) this.#receiver.onAdmitted(messageBytes)
-      this.#stream.resume()
-    })
+    this.#charge.queueBody(OVERHEAD_BYTES.request + messageBytes, () => void this.#resume(messageBytes))
+  }
+
+  async #resume(messageBytes: number): Promise<void> {
+    await this.#receiver.holdMemory(messageBytes)
+    this.#charge.onData()
+    if (!this.#receiver.isOver) this.#chargeRequest(0)
+    if (!this.#receiver.isOver) this.#receiver.onAdmitted(messageBytes)
+    this.#stream.resume()
   }
 
   #advance(): void {
@@ -118,6 +124,7 @@ export class RequestReader {
         if (receiver.isOver || bytes > receiver.requestBytesMax) break
         chunks.push(chunk)
         this.#chargeRequest(bytes)
+        await receiver.holdMemory(bytes)
       }
     } catch (error) {
       return receiver.fail(Status.internal, `decompression failed: ${(error as Error).message}`)

@@ -1,4 +1,5 @@
 /** The interface between the gRPC server and the services that it offers. */
+import type { MemoryLease, MemoryLeases } from '../base/memory-lease.ts'
 
 export type GrpcService = {
   /** The .proto file that defines the service, and the service's full name. */
@@ -6,6 +7,8 @@ export type GrpcService = {
   readonly name: string
   /** Its calls need no credentials. They must be small, and do not authenticate their connection. */
   readonly isPublic?: boolean
+  /** Admits the working memory of calls. */
+  readonly workingMemory?: () => MemoryLeases | undefined
   /** Handles every method. grpc-codec.ts describes the form of requests and replies. */
   readonly call: (
     method: string,
@@ -32,6 +35,7 @@ export type GrpcContext = {
   readonly address: string
   /** Aborts when the deadline passes, the client cancels, or the connection closes. */
   readonly signal: AbortSignal
+  readonly lease: MemoryLease
   readonly stream: {
     /** Unique among the connections of all nodes. */
     readonly connection: string

@@ -47,4 +47,3 @@ export function memoryAdvice({ limitBytes, isCgroup }: Memory): string {
  * and peer messages carry. It is part of those formats and must not change.
  */
 export const TOO_LARGE = 'too large for the remaining memory'
-export const OVERSIZED_WRITE: string = `the write is ${TOO_LARGE}`

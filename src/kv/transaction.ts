@@ -21,7 +21,6 @@ import type {
   Need,
   RangePart,
   Walk,
-  WalkSource,
   Write,
 } from '../base/machine.ts'
 import {
@@ -68,10 +67,8 @@ export type { KeyEntry }
 type EventClass = 'g' | '$' | 'l' | 's' | 'h' | 'z' | 't' | 'd' | 'x' | 'n'
 
 /** A read that spans event loop iterations (`Walk` in base/machine.ts). `KvTransaction` handles the wait for logical time. */
-export type KvWalk = {
-  readonly source: WalkSource
+export type KvWalk = Omit<Walk<Reply>, 'kind' | 'take'> & {
   readonly take: (page: readonly Found[]) => void
-  readonly finish: () => Reply | undefined
 }
 
 /** Which reads of a query run incrementally (`KvWalk`): none, only reads of many records, or all that support it. */
@@ -435,14 +432,13 @@ export class KvTransaction {
     const walk = this.#walk
     if (walk === null) return null
     return {
+      ...walk,
       kind: 'walk',
-      source: walk.source,
       take: (page) => {
         walk.take(page)
         // Advance to the reader's clock, so that the next attempt has nothing more to wait for.
         return this.needTimeMs > this.timeMs ? { kind: 'needTime', timeMs: this.#clockMs } : null
       },
-      finish: walk.finish,
     }
   }
 

@@ -19,6 +19,8 @@ export const LONG_READ_RECORDS = 2_000
 /** The record limit of one reply, which is built in memory as a whole, as in Redis. */
 const LONG_READ_RECORDS_MAX = 16_000_000
 const LONG_READ_BYTES_MAX = 512 * 1024 * 1024
+/** The heap overhead of an element of a reply. */
+const ELEMENT_BYTES = 64
 
 /** The maximum number of records that one command of a transaction or script may read without yielding. */
 function transactionReadRecordsMax(machineVersion: number): number {
@@ -137,6 +139,7 @@ function limited(
   const isTooLong = (): boolean => elements > LONG_READ_RECORDS_MAX || bytes > LONG_READ_BYTES_MAX
   return {
     source,
+    heldBytes: () => bytes + elements * ELEMENT_BYTES,
     take: (page) => {
       if (isTooLong()) return
       for (const record of page) {

@@ -1,13 +1,18 @@
 /** The interface between the Redis gateway and the library's operations, which are in `api`. */
 import type { Origin, Principal } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
+import type { StorageError } from '../base/errors/errors.ts'
+import type { MemoryLease } from '../base/memory-lease.ts'
 import type { ErrorReply, Reply } from '../kv/reply.ts'
 import type { BlockingRequest } from './blocking-request.ts'
 import type { ParsedCall } from './commands/holdfast-call.ts'
 import type { DataRequest, ReservePosition } from './data-request.ts'
 
+/** With a `refusal`, the arguments of the call did not fit into memory and were discarded. */
+export type CallMemory = { readonly lease: MemoryLease; readonly refusal: StorageError | null }
+
 /** Resolves with the encoded outcome, and never rejects. */
-export type CallHandler = (call: ParsedCall, signal: AbortSignal) => Promise<ByteString>
+export type CallHandler = (call: ParsedCall, signal: AbortSignal, memory: CallMemory) => Promise<ByteString>
 
 export type CallHandlerFactory = (caller: {
   readonly principal: Principal

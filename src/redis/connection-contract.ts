@@ -1,6 +1,7 @@
 /** The interface between a Redis connection's state machine (redis-connection.ts) and the owner of its socket. */
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
+import type { MemoryLeases } from '../base/memory-lease.ts'
 import type { Reply } from '../kv/reply.ts'
 import type { BlockedCommand, BlockingRequest } from './blocking-request.ts'
 import type { CallHandlerFactory } from './call-handler.ts'
@@ -50,6 +51,7 @@ export type RedisConnectionOptions = {
   /** Closes immediately. Called once. */
   readonly destroy: () => void
   readonly limits?: MemoryLimits | undefined
+  readonly workingMemory?: MemoryLeases
   readonly maxPipelined?: number
   /** The limit on buffered output. It must be at least the socket's high-water mark, or `drained` might never be called. */
   readonly maxOutputBytes?: number

@@ -6,6 +6,8 @@
  */
 import type { Principal } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
+import type { StorageError } from '../base/errors/errors.ts'
+import type { MemoryLease } from '../base/memory-lease.ts'
 import { error, type Reply } from '../kv/reply.ts'
 import { withCaller } from './acl/authorization.ts'
 import { inDatabase, refusalOf } from './acl/authorize-request.ts'
@@ -18,6 +20,7 @@ import type { ParsedCommand } from './data-request.ts'
 /** The part of a connection that a call uses. */
 export type CallReplies = {
   readonly memory: { callBytes: number }
+  readonly takeLease: (request: number) => MemoryLease
   /** Answers the request at its position in the reply order. If `reply` is null, nothing is sent for that position. */
   readonly answer: (request: number, reply: Reply | null) => void
   /** Appends a reply to the reply order. */
@@ -47,7 +50,7 @@ export class LibraryCalls {
   }
 
   /** Starts a call. The connection must already have authenticated the user. */
-  start(request: number, words: readonly ByteString[]): void {
+  start(request: number, words: readonly ByteString[], refusal: StorageError | null): void {
     const call = parseCall(words)
     if (call.kind === 'error') this.#replies.answer(request, call)
     else if (call.operation === 'cancel') {
@@ -56,7 +59,7 @@ export class LibraryCalls {
     } else if (call.operation === 'ping') this.#replies.answer(request, [call.id, null])
     else if (this.#running.has(call.id)) this.#replies.answer(request, DUPLICATE_ID)
     else if (this.#running.size >= CALLS_MAX) this.#replies.answer(request, TOO_MANY_CALLS)
-    else this.#run(request, call)
+    else this.#run(request, call, refusal)
   }
 
   /** Ends the waits for data. Their clients attempt the command again, which checks their permissions again. */
@@ -68,7 +71,7 @@ export class LibraryCalls {
     for (const call of this.#running.values()) call.abort()
   }
 
-  #run(request: number, call: ParsedCall): void {
+  #run(request: number, call: ParsedCall, refusal: StorageError | null): void {
     const { server, session } = this.#options
     const handler = this.#currentHandler()
     if (handler === null) {
@@ -80,8 +83,12 @@ export class LibraryCalls {
     const bytes = id === 0 ? 0 : chunks.reduce((sum, chunk) => sum + chunk.length, 0)
     this.#running.set(key, controller)
     this.#replies.memory.callBytes += bytes
+    const lease = this.#replies.takeLease(request)
+    // A cancelled read gives up its turn. A write may still need its memory.
+    if (call.requestId === null) controller.signal.addEventListener('abort', () => lease.release())
     if (id !== 0) this.#replies.answer(request, null)
-    void handler(call, controller.signal).then((outcome) => {
+    void handler(call, controller.signal, { lease, refusal }).then((outcome) => {
+      lease.release()
       this.#running.delete(key)
       this.#replies.memory.callBytes -= bytes
       const command = { info: HOLDFAST_CALL.info, args: ['holdfast.call', operation] }

@@ -14,10 +14,12 @@
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
+import { redisErrorLine } from '../base/errors/error-edges.ts'
+import type { StorageError } from '../base/errors/errors.ts'
+import { UNLIMITED_LEASES } from '../base/memory-lease.ts'
 import type { DedupTag } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { type ErrorReply, error, isError, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
-import { needsLua } from '../kv/script/script-names.ts'
 import { authorize, authorizeQueue, reauthorize, withCaller } from './acl/authorization.ts'
 import { needsAuthentication } from './authentication.ts'
 import { type BlockingRequest, blockingRequestOf, isEmptyReply } from './blocking-request.ts'
@@ -29,7 +31,7 @@ import {
   stopPushes,
 } from './command-observers.ts'
 import type { ExecutedCommand } from './command-statistics.ts'
-import type { CommandTable, TableEntry } from './command-table.ts'
+import type { TableEntry } from './command-table.ts'
 import { ONCE_PREFIX_WORDS, parseOnce } from './commands/holdfast-once.ts'
 import { isRefusedWhileSubscribed } from './commands/subscribe.ts'
 import type { RedisConnection, RedisConnectionOptions } from './connection-contract.ts'
@@ -39,6 +41,7 @@ import { commandOf, dataCommandsOf, joinReplies, withReceivers } from './exec-qu
 import { ImmediateAnswers } from './immediate-answers.ts'
 import { LibraryCalls } from './library-calls.ts'
 import { lowerCase } from './lower-case.ts'
+import { isDelayedByPause } from './paused-requests.ts'
 import { isDeferred, type LateReply, type Pushes, settle } from './redis-command-spec.ts'
 import {
   EXEC_ABORTED,
@@ -49,9 +52,9 @@ import {
 } from './redis-errors.ts'
 import type { RedisSession } from './redis-session.ts'
 import { type ReplyForm, ReplyQueue } from './reply-queue.ts'
+import { RequestAdmission } from './request-admission.ts'
 import { encodePush } from './resp-encoder.ts'
 import { createRespParser, isSizeFailure, type RespParser } from './resp-parser.ts'
-import type { ServerFacts } from './server-facts.ts'
 import { trackWrites } from './tracking/track-commands.ts'
 import { watchKeys } from './watch-keys.ts'
 
@@ -85,6 +88,7 @@ class Connection implements RedisConnection {
   readonly #maxOutputBytes: number
   readonly #replies: ReplyQueue
   readonly #immediate: ImmediateAnswers
+  readonly #admission: RequestAdmission
 
   /** Null until the first HOLDFAST.CALL. */
   #calls: LibraryCalls | null = null
@@ -128,6 +132,8 @@ class Connection implements RedisConnection {
     this.#immediate = new ImmediateAnswers(options.immediateReads ?? (() => null))
     this.#parser = createRespParser(options.server.configuration, options.table.knownNames)
     const { transaction } = this.session
+    const leases = options.workingMemory ?? UNLIMITED_LEASES
+    this.#admission = new RequestAdmission(leases, this.#parser, transaction, () => this.#proceed())
     this.memory = new ConnectionMemory(this.#parser, this.#replies, transaction, options.limits, {
       onInputDropped: () => {
         this.#postponed = null
@@ -202,6 +208,7 @@ class Connection implements RedisConnection {
   closed(): void {
     this.#state = 'closed'
     this.#replies.close()
+    this.#admission.close()
     this.#calls?.cancelAll()
     this.stopBlocking()
     stopPushes(this.session, this.#options.server)
@@ -234,6 +241,8 @@ class Connection implements RedisConnection {
         this.#postponed = null
         if (args === null) {
           if (this.#parser.failure !== null) this.#failProtocol(this.#parser.failure)
+          else this.#admission.update()
+          if (this.#admission.isWaiting) this.#updatePause()
           break
         }
         if (this.#isPostponed(args)) break
@@ -275,9 +284,15 @@ class Connection implements RedisConnection {
     const { session } = this
     const entry = table.resolve(args)
     const request = this.#replies.take()
+    const shortage = this.#admission.start(
+      request,
+      entry.kind !== 'error' && session.transaction.queues(entry),
+    )
     server.counters.commandsProcessed++
     this.#isSilent = session.replies !== 'on'
     if (session.replies === 'skip') session.replies = 'on'
+    if (shortage !== null && (entry.kind === 'error' || entry.run !== 'call' || session.transaction.isOpen))
+      return this.#refuse(request, args, error(redisErrorLine(shortage)))
     if (entry.kind === 'error') {
       this.#refuse(request, args, entry)
       return
@@ -290,7 +305,8 @@ class Connection implements RedisConnection {
       this.#refuse(request, args, refusedWhileSubscribed(entry.info.name))
     } else if (session.transaction.queues(entry)) {
       this.#answer(request, this.#form, session.transaction.add(entry, args))
-    } else this.#run(request, entry, args)
+    } else if (shortage !== null) this.#call(request, args, shortage)
+    else this.#run(request, entry, args)
   }
 
   #run(request: number, entry: TableEntry, args: ByteString[]): void {
@@ -313,7 +329,7 @@ class Connection implements RedisConnection {
     } else if (entry.run === 'once') {
       this.#once(request, args)
     } else if (entry.run === 'call') {
-      this.#call(request, args)
+      this.#call(request, args, null)
     } else if (entry.run === 'watch') {
       this.#watch(request, args.slice(1))
     } else {
@@ -337,14 +353,15 @@ class Connection implements RedisConnection {
     this.#tag = null
   }
 
-  #call(request: number, words: readonly ByteString[]): void {
+  #call(request: number, words: readonly ByteString[], shortage: StorageError | null): void {
     this.#immediate.stop()
     this.#calls ??= new LibraryCalls(this.#options, {
       memory: this.memory,
+      takeLease: (at) => this.#admission.take(at),
       answer: (at, reply) => this.#answer(at, reply === null ? 0 : this.session.protocol, reply),
       append: (reply) => this.#answer(this.#replies.take(), this.session.protocol, reply),
     })
-    this.#calls.start(request, words)
+    this.#calls.start(request, words, shortage)
   }
 
   #answerLate(request: number, command: ExecutedCommand | null, startedMs: number, late: LateReply): void {
@@ -379,6 +396,7 @@ class Connection implements RedisConnection {
   #block(request: number, blocking: BlockingRequest): void {
     const form = this.#form
     this.#immediate.stop()
+    this.#admission.end(request)
     this.#replies.put(request, 0, null)
     const respond = (reply: Reply): void => {
       this.session.blocked = null
@@ -533,6 +551,7 @@ class Connection implements RedisConnection {
       this.#options.server.counters.errorReplies++
       this.#options.server.statistics.recordError(reply.text)
     }
+    this.#admission.end(request)
     this.#replies.put(request, form, reply)
     if (!this.#isParsing) this.#scheduleProceed()
   }
@@ -576,7 +595,7 @@ class Connection implements RedisConnection {
   }
 
   #isHeld(): boolean {
-    if (this.#isParsingSuspended || this.#hadItsTurn) return true
+    if (this.#isParsingSuspended || this.#hadItsTurn || this.#admission.isWaiting) return true
     return this.session.blocked !== null && this.#parser.heldBytes > BLOCKED_INPUT_BYTES_MAX
   }
 
@@ -596,18 +615,4 @@ class Connection implements RedisConnection {
 
 export function createRedisConnection(options: RedisConnectionOptions): RedisConnection {
   return new Connection(options)
-}
-
-/** Decides which requests CLIENT PAUSE delays. */
-function isDelayedByPause(server: ServerFacts, table: CommandTable, args: readonly ByteString[]): boolean {
-  // Avoid reading the clock in the common case, when there is no pause.
-  if (server.clientPause.untilMs === 0) return false
-  const nowMs = server.monotonicMs()
-  if (!server.clientPause.holds(nowMs, true)) return false
-  const entry = table.resolve(args)
-  if (entry.kind === 'error' || entry.info.name === 'client|unpause') return false
-  // A HOLDFAST.CALL counts as a write if it has a request ID (`args[5]`).
-  const isBatch = entry.run === 'exec' || (entry.run === 'call' && args[5] !== '')
-  const isWrite = entry.info.flags.includes('write') || isBatch || needsLua(entry.info.name)
-  return server.clientPause.holds(nowMs, isWrite)
 }

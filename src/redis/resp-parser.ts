@@ -51,6 +51,10 @@ export interface RespParser {
   isRestricted: boolean
   /** Bytes received and not yet handed out by `next`. */
   readonly heldBytes: number
+  /** The received size of the incomplete request, with an overhead for each argument. */
+  readonly partialBytes: number
+  /** Stops buffering the incomplete or next request. `next` returns only its short leading arguments, which identify it. */
+  discardRequest(): void
   /** Drops the buffered input, and sets `failure` unless it is already set. */
   abort(failure: ByteString): void
 }
@@ -69,6 +73,9 @@ const MAX_FAST_DIGITS = 10
  * that grows from empty.
  */
 const PREALLOCATED_ARGUMENTS_MAX = 16
+const ARGUMENT_OVERHEAD_BYTES = 32
+/** The leading arguments of a discarded request that are kept, unless they are longer than a line. */
+const KEPT_ARGUMENTS = 8
 const INCOMPLETE = -1
 const NO_CHUNK = Buffer.alloc(0)
 /**
@@ -101,6 +108,7 @@ class Parser implements RespParser {
   #bulkRemaining = 0
   #bulkParts: ByteString[] = []
   #bulkPartBytes = 0
+  #isDiscarding = false
 
   constructor(limits: ParserLimits, knownNames: KnownNames) {
     this.#limits = limits
@@ -116,6 +124,24 @@ class Parser implements RespParser {
     return unread + this.#line.length + this.#requestBytes + this.#bulkPartBytes
   }
 
+  get partialBytes(): number {
+    if (this.#args === null) return 0
+    return this.#requestBytes + this.#bulkPartBytes + this.#argsRead * ARGUMENT_OVERHEAD_BYTES
+  }
+
+  discardRequest(): void {
+    this.#isDiscarding = true
+    if (this.#args === null) return
+    const kept = Math.min(this.#argsRead, KEPT_ARGUMENTS)
+    this.#args = this.#args.slice(0, kept).map((word) => (word.length > MAX_LINE_BYTES ? EMPTY_BYTES : word))
+    this.#argsWanted -= this.#argsRead - kept
+    this.#argsRead = kept
+    this.#requestBytes = 0
+    if (this.#bulkPartBytes <= MAX_LINE_BYTES) return
+    this.#bulkParts = []
+    this.#bulkPartBytes = 0
+  }
+
   append(chunk: Buffer): void {
     if (chunk.length === 0 || this.#failure !== null) return
     if (this.#at === this.#chunk.length && this.#waiting.length === 0) {
@@ -128,6 +154,13 @@ class Parser implements RespParser {
   }
 
   next(): ByteString[] | null {
+    const args = this.#parse()
+    if (args !== null) this.#isDiscarding = false
+    else if (this.#isDiscarding) this.discardRequest()
+    return args
+  }
+
+  #parse(): ByteString[] | null {
     while (this.#failure === null && (this.#at < this.#chunk.length || this.#nextChunk())) {
       const args = this.#args
       if (args === null) {

@@ -12,7 +12,7 @@ import {
   partOf,
   type RangePart,
 } from '../base/machine.ts'
-import type { Fetched } from './state/engine-fetch.ts'
+import type { Fetched, Guard } from './state/engine-fetch.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /** Limits on the fetched values that a view keeps from one command to the next. */
@@ -90,7 +90,7 @@ export class ExecutionView implements MachineView {
   }
 
   /** Fetches the given keys and ranges, and keeps the results of earlier rounds. */
-  async fulfil(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<void> {
+  async fulfil(keys: readonly ByteString[], ranges: readonly KeyRange[], guard?: Guard): Promise<void> {
     this.#rounds += 1
     assert(
       this.#rounds <= NEED_ROUNDS_MAX,
@@ -99,7 +99,7 @@ export class ExecutionView implements MachineView {
     // A reader waits until the large command is fully written and then retries without fetching, because the next large command
     // could begin during a fetch.
     if (this.#store.isPartlyWritten && !this.#isForApplier) return this.#store.untilWholeCommand()
-    const more = await this.#store.fetch(keys, ranges)
+    const more = await this.#store.fetch(keys, ranges, guard)
     const before = this.#fetched
     if (before === null || !this.#store.isCurrent(before) || before.flushCount !== more.flushCount) {
       this.#hold(more)

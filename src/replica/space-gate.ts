@@ -2,12 +2,14 @@
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
+import type { MemoryLeases } from '../base/memory-lease.ts'
 import type { Message } from '../raft/message.ts'
 
 /** Unless a refusal is final, the gateway retries the write. */
 export type Refusal = { readonly error: StorageError; readonly isFinal: boolean }
 
 export interface SpaceGate {
+  readonly workingMemory: MemoryLeases
   /** Charges the rows that a command adds to the memory budget, or returns why they do not fit. */
   admitRows(command: unknown, bytes: number): Refusal | null
   /** Charges a write that adds data to the budget, or returns why it does not fit. */

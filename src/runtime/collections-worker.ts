@@ -16,17 +16,20 @@ import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import type { ByteString } from '../base/bytes.ts'
+import { UNLEASED_BYTES_MAX } from '../base/memory-lease.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
 import { createVectorFile } from '../env-node/vector-index/vector-file.ts'
+import { GarbageMeter } from '../server/space/garbage-meter.ts'
 import { isVectorFile } from '../server/vector/collections/view/index-file-name.ts'
 import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
 import { VectorFiles } from '../server/vector/collections/view/vector-files.ts'
 import { type Prepared, type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
 import { STAGING_BYTES } from '../vector/distance/vector-table.ts'
+import { rowsBytes } from '../vector/rows-codec.ts'
 import type { Task } from '../vector/task.ts'
 import { setLanguageLoaders } from '../vector/text/language-libraries.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
@@ -106,6 +109,7 @@ const vectorFiles = new VectorFiles(
 )
 setLanguageLoaders(LANGUAGE_PACKAGES)
 const guard = new ViewMemoryGuard(nodeMemory, logger)
+const garbage = new GarbageMeter(nodeMemory)
 const host = new ViewHost(
   indexes,
   scanThreads,
@@ -220,10 +224,16 @@ function* ask(question: Question, read: Read, prepared: Prepared | undefined): T
   const number = typeof question === 'number' ? question : question.number
   try {
     const value = yield* host.read(read, prepared)
+    if ('rows' in value) countGarbage(rowsBytes(value.rows))
     answers.push(typeof question === 'number' && slots.writeReply(number, value) ? number : { number, value })
   } catch (error) {
     answers.push({ number, value: null, error })
   }
+}
+
+/** Gathering and sending a result copies it up to four times. */
+function countGarbage(bytes: number): void {
+  if (bytes > UNLEASED_BYTES_MAX) setImmediate(() => garbage.add(4 * bytes))
 }
 
 function sendAnswersIfDue(): void {

@@ -51,6 +51,7 @@ export function listenMilvus(
         file: fileURLToPath(new URL(`../../protocols/${file}`, import.meta.url)),
         name,
         call: async (method, request, metadata, context) => ready().call(method, request, metadata, context),
+        workingMemory: () => service()?.workingMemory,
         interrupt: (method) => service()?.interrupt(method) ?? null,
         refuse: (metadata, address) => ready().refuse(metadata, address),
         isDenial: (error) => error instanceof PermissionDenied,

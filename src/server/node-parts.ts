@@ -152,6 +152,7 @@ export class NodeParts implements RunningNode {
       () => (this.isServing ? parts : null),
       node.access,
       timeMilvusCalls(world.clock, world.measurements),
+      node.workingMemory,
     )
     this.milvus = createMilvusService(this.collections, node.access, parts.logger)
   }

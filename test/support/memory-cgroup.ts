@@ -20,11 +20,13 @@ export type MemoryCgroup = {
   remove(): void
 }
 
+let lastNumber = 0
+
 export function createMemoryCgroup(limitBytes: number): MemoryCgroup {
   // Create the cgroup under this process's own, so that the parent's limit still applies. In a container, only the root cgroup is
   // mounted.
   const own = join(ROOT, /^\d+:memory:(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '')
-  const directory = join(existsSync(own) ? own : ROOT, `holdfast-${process.pid}`)
+  const directory = join(existsSync(own) ? own : ROOT, `holdfast-${process.pid}-${++lastNumber}`)
   const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
   const setLimit = (bytes: number): void =>
     writeFileSync(join(directory, 'memory.limit_in_bytes'), String(bytes))

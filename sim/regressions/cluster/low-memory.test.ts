@@ -141,3 +141,73 @@ test('a job uses attempts for a commit that is too large, and none during a shor
     },
   )
 })
+
+const TOO_LARGE = { code: 'memoryExhausted', isTooLarge: true }
+const DOCUMENTS = Array.from({ length: 24 }, (_, id) => ({ id, body: 'd'.repeat(32_768) }))
+
+test('large reads and writes wait their turn or are refused, and all succeed with more memory', () => {
+  let availableMib = 1_000
+  return runConnected(
+    { seed: 1, nodes: 1, node: { memory: memoryOf(16, () => availableMib) } },
+    async ({ connect, wait }) => {
+      const db = await connect()
+      const rows = await db.collections.create('rows', {})
+      await rows.insert([...DOCUMENTS, ...Array.from({ length: 1_000 }, (_, at) => ({ id: 100 + at }))])
+      const value = 'v'.repeat(MIB / 8)
+      for (let count = 0; count < 24; count++)
+        await db.keys.command('RPUSH', 'list', ...Array<string>(128).fill(value.slice(0, 1_024)))
+      const largeCalls = [
+        () => rows.query({ limit: 24 }),
+        () => rows.get(DOCUMENTS.map(({ id }) => id)),
+        () => rows.update({ filter: 'id < 100' }, { seen: true }),
+        () => rows.upsert(DOCUMENTS),
+        () => db.atomic().set('key', 1).upsertRows(rows, DOCUMENTS).commit(),
+        () => db.keys.set('key', value.repeat(6)),
+        () => db.keys.command('LRANGE', 'list', 0, -1),
+      ]
+      availableMib = 5
+      await wait(1_000)
+      for (const call of largeCalls) await assert.rejects(call(), TOO_LARGE, String(call))
+      assert.equal(await db.keys.get('key'), null)
+      const pages = await Promise.all(
+        Array.from({ length: 8 }, () => rows.query({ limit: 8, fields: ['body'] })),
+      )
+      for (const page of pages) assert.deepEqual(page, DOCUMENTS.slice(0, 8))
+      let count = 0
+      for await (const { seen } of rows.scan()) if (seen === undefined) count += 1
+      assert.equal(count, 1_024)
+      const appends = [value.repeat(2), 'a', value.repeat(6), value.repeat(2), 'b'].map((text) =>
+        db.keys.command('APPEND', 'log', text).catch(({ code }: HoldfastError) => code),
+      )
+      assert.deepEqual(await Promise.all(appends), [
+        MIB / 4,
+        MIB / 4 + 1,
+        'memoryExhausted',
+        MIB / 2 + 1,
+        MIB / 2 + 2,
+      ])
+      availableMib = 1_000
+      await wait(2_000)
+      for (const call of largeCalls) await call()
+    },
+  )
+})
+
+test('a gateway and the replica that serves its read each admit the result', async () => {
+  const cluster = createSimCluster({ seed: 1, nodes: 3 })
+  const available = new Map(cluster.nodes.map((node) => [node, 1_000]))
+  for (const node of cluster.nodes) node.changes = { memory: memoryOf(256, () => available.get(node) ?? 0) }
+  const scenario = await startScenarioOn(cluster)
+  const run = <Result>(call: Promise<Result>): Promise<Result> => scenario.settle('a call', call)
+  const gateway = cluster.nodes.find((node) => node !== leaderOf(scenario)) ?? assert.fail()
+  // The gateway cannot load the shard, and has 6 MiB for calls.
+  available.set(gateway, 12)
+  const db = await run(attachApplication(cluster, () => false)(gateway.host))
+  const rows = await run(db.collections.create('rows', {}))
+  for (const row of DOCUMENTS) await run(rows.insert([row]))
+  assert.equal((await run(rows.query({ limit: 16 }))).length, 16)
+  await run(assert.rejects(rows.query({ limit: 24 }), { code: 'memoryExhausted' }))
+  for (const node of cluster.nodes) if (node !== gateway) available.set(node, 4)
+  await cluster.run(500)
+  await run(assert.rejects(rows.query({ limit: 16 }), { code: 'memoryExhausted' }))
+})

@@ -1,5 +1,6 @@
 /** The caller and the options of an operation. */
 import type { Origin, Principal } from '../../auth/access.ts'
+import type { MemoryLease } from '../../base/memory-lease.ts'
 import type { DedupTag } from '../../kv/command.ts'
 
 export type CallOptions = {
@@ -9,6 +10,8 @@ export type CallOptions = {
   readonly requestId: DedupTag | null
   /** Aborts when the caller stops waiting. */
   readonly signal: AbortSignal | undefined
+  /** The working memory of the call, which the transport releases. */
+  readonly lease?: MemoryLease | undefined
 }
 
 export type AuthenticatedCall = CallOptions & { readonly principal: Principal; readonly origin: Origin }

@@ -33,13 +33,13 @@ export class CollectionCaller {
    */
   constructor(
     service: CollectionCalls,
-    { principal, origin, database, requestId: tag, signal }: AuthenticatedCall,
+    { principal, origin, database, requestId: tag, signal, lease }: AuthenticatedCall,
     admit: RequestWindow,
     methods: readonly string[],
   ) {
     const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
     this.#service = service
-    this.#context = { principal, origin, signal, requestId }
+    this.#context = { principal, origin, signal, requestId, lease }
     this.#database = database
     this.#admit = admit
     this.#methods = methods

@@ -53,6 +53,7 @@ class Context implements OperationContext {
   readonly database: string
   readonly requestId: CallOptions['requestId']
   readonly signal: AbortSignal | undefined
+  readonly lease: CallOptions['lease']
   readonly keys: KeySession
   readonly #node: RunningNode
   readonly #admit: RequestWindow
@@ -64,6 +65,7 @@ class Context implements OperationContext {
     this.database = options.database
     this.requestId = options.requestId
     this.signal = options.signal
+    this.lease = options.lease
     this.keys = caller.keys
     this.#node = caller.node
     this.#admit = admit

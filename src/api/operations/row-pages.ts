@@ -1,5 +1,5 @@
 /** The pages of `scan()`. They follow the primary key, so the node keeps no state and any node can serve the next one. */
-import { MilvusError } from '../../milvus/status.ts'
+import { isResultSizeError } from '../../vector/view/result-size.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { sizeOf } from './value-size.ts'
@@ -22,17 +22,16 @@ export async function readPage(
   if (cursor !== null && !(isPlainObject(cursor) && Number.isSafeInteger(cursor.limit)))
     throw invalidArgument('the cursor of a scan is not valid')
   const remaining = cursor === null ? options : afterKey(options, key, cursor.after)
-  for (let limit = cursor?.limit ?? FIRST_PAGE_ROWS; ; limit >>= 2) {
+  for (let limit = cursor?.limit ?? FIRST_PAGE_ROWS; ; limit = Math.max(1, limit >> 2)) {
     try {
       const rows = await query({ ...remaining, limit })
       if (rows.length < limit) return { rows, next: null }
       const fitting = Math.min(PAGE_ROWS_MAX, Math.ceil((PAGE_BYTES * rows.length) / sizeOf(rows)))
       return { rows, next: { after: rows.at(-1)?.[key] as Id, limit: fitting } }
     } catch (error) {
-      // If these rows are much larger than those of the previous page and exceed the result size limit, retry with a smaller
-      // page.
-      const isTooLarge = error instanceof MilvusError && error.message.includes('result size limit')
-      if (!isTooLarge || limit < 4) throw error
+      // If these rows are much larger than those of the previous page and exceed the result size limit or the memory, retry
+      // with a smaller page.
+      if (!isResultSizeError(error) || limit <= 1) throw error
     }
   }
 }

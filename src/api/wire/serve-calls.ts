@@ -38,14 +38,16 @@ const DECODING_BUDGET = 8_000_000
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
   return ({ principal, origin, keys, wallMs }) => {
     const execute = createExecutor({ node, toStoreUrl, principal, origin, keys })
-    return async ({ operation, chunks, requestId, database }, signal) => {
+    return async ({ operation, chunks, requestId, database }, signal, { lease, refusal }) => {
       try {
+        if (refusal !== null) throw refusal
         let result: unknown
         if (Object.hasOwn(OPERATIONS, operation))
           result = await execute(operation as keyof Operations, decodeArguments(chunks), {
             database,
             requestId,
             signal,
+            lease,
           })
         else if (operation === 'hello') result = { ...hello(wallMs()), clusterVersion: node.clusterVersion() }
         else if (operation === 'probe') result = await probe(node)

@@ -13,6 +13,7 @@ import { decodeRows } from '../../milvus/rows-decoder.ts'
 import type { Rows } from '../../vector/column.ts'
 import { rowsBytes } from '../../vector/rows-codec.ts'
 import { primaryKeyOf, type Schema } from '../../vector/schema.ts'
+import { isResultSizeError } from '../../vector/view/result-size.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
 const FIRST_PAGE_ROWS = 100
@@ -37,7 +38,15 @@ export class RemoteCollection {
     let limit = FIRST_PAGE_ROWS
     let after: Key | null = null
     for (;;) {
-      const rows = await this.#page(schema, after, limit)
+      let rows: Rows | null
+      try {
+        rows = await this.#page(schema, after, limit)
+      } catch (error) {
+        // These rows are much larger than those of the previous page, or the node is short of memory.
+        if (limit === 1 || !isResultSizeError(error)) throw error
+        limit = Math.ceil(limit / 4)
+        continue
+      }
       if (rows === null) return
       const page: Page = {
         rows,

@@ -8,7 +8,9 @@ import { fieldsOf } from '../../api/operations/error-fields.ts'
 import { createExecutor, type Executor } from '../../api/operations/executor.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations } from '../../api/operations/table.ts'
+import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
+import { holdRequest, MEMORY_COSTS, type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import { redact } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { ReplyParser } from '../../client/resp-parser.ts'
@@ -80,7 +82,21 @@ export type ThreadOperations = Operations & typeof lifecycle
 
 const cancellable = new Map<number, AbortController>()
 
-port.on('message', (request: ToWorker) => void execute(request))
+/** The messages behind a call that waits for memory, which must not overtake it. Null if no call waits. */
+let delayed: ToWorker[] | null = null
+
+port.on('message', receive)
+
+function receive(request: ToWorker): void {
+  if (delayed === null) void execute(request)
+  else delayed.push(request)
+}
+
+function resume(): void {
+  const requests = delayed ?? []
+  delayed = null
+  for (const request of requests) receive(request)
+}
 
 async function execute(request: ToWorker): Promise<void> {
   exitIfAncestorExits()
@@ -90,24 +106,32 @@ async function execute(request: ToWorker): Promise<void> {
     cancellable.delete(id)
     return
   }
+  const lease = (runtime?.node.collections.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.embedded)
   try {
-    post({ kind: 'result', id, value: await run(request) })
+    const wait = holdRequest(lease, sizeOf(request.args))
+    if (wait !== null) {
+      delayed = []
+      await wait.finally(() => setImmediate(resume))
+    }
+    post({ kind: 'result', id, value: await run(request, lease) })
   } catch (error) {
     post({ kind: 'error', id, error: fieldsOf(error) })
+  } finally {
+    lease.release()
   }
 }
 
-function run({ id, operation, args, isAbortable }: ToWorker): Promise<unknown> {
+function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as NodeOptions)
   if (operation === 'unorderedCommand') return unorderedExecutor(operation, args, CALL_OPTIONS)
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
-    return executor(operation as keyof Operations, args, CALL_OPTIONS)
+    return executor(operation as keyof Operations, args, { lease, ...CALL_OPTIONS })
   const controller = new AbortController()
   const { signal } = controller
   cancellable.set(id, controller)
   if (operation !== 'subscribe')
-    return executor(operation as keyof Operations, args, { ...CALL_OPTIONS, signal }).finally(() =>
+    return executor(operation as keyof Operations, args, { ...CALL_OPTIONS, signal, lease }).finally(() =>
       cancellable.delete(id),
     )
   const parser = new ReplyParser((reply) => {

@@ -6,9 +6,11 @@ import { emptyStore, ManualClock } from '../../../test/support/replica-helpers.t
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { Done, NeedTime, Write } from '../../base/machine.ts'
+import { UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { Engine } from '../../env/engine.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { type LongRead, LongReadRunner, WALKS_MAX } from './long-read-runner.ts'
+import { ReadMemory } from './read-memory.ts'
 
 type End = Done<string> | NeedTime | { readonly kind: 'error'; readonly error: unknown }
 const CLOCK_MS = 1_000
@@ -18,9 +20,15 @@ async function makeWorld(engine?: Engine) {
   const store = emptyStore(engine ?? (await createMemoryEngineStore().open('e')))
   const ends: End[] = []
   let begun = 0
-  const runner = new LongReadRunner<TinyCommand, string>(createTinyMachine(), store, clock, {
-    onEnd: (_read, end) => ends.push(end),
-  })
+  const runner = new LongReadRunner<TinyCommand, string>(
+    createTinyMachine(),
+    store,
+    clock,
+    new ReadMemory(UNLIMITED_LEASES),
+    {
+      onEnd: (_read, end) => ends.push(end),
+    },
+  )
   return {
     clock,
     store,

@@ -26,6 +26,7 @@ import { type Clock, sleep } from '../../env/clock.ts'
 import type { Responder } from '../outcome.ts'
 import type { FrozenState } from '../state/frozen-state.ts'
 import type { StateStore } from '../state/state-store.ts'
+import type { ReadLease, ReadMemory } from './read-memory.ts'
 
 /** The number of concurrent long reads. With two, one that takes minutes does not block all the others. */
 export const WALKS_MAX = 2
@@ -66,6 +67,7 @@ export class LongReadRunner<Command, Reply> {
   readonly #machine: Machine<Command, Reply>
   readonly #store: StateStore
   readonly #clock: Clock
+  readonly #memory: ReadMemory
   readonly #callbacks: LongReadCallbacks<Command, Reply>
   #waiting: LongRead<Command, Reply>[] = []
   readonly #running = new Set<LongRead<Command, Reply>>()
@@ -76,11 +78,13 @@ export class LongReadRunner<Command, Reply> {
     machine: Machine<Command, Reply>,
     store: StateStore,
     clock: Clock,
+    memory: ReadMemory,
     callbacks: LongReadCallbacks<Command, Reply>,
   ) {
     this.#machine = machine
     this.#store = store
     this.#clock = clock
+    this.#memory = memory
     this.#callbacks = callbacks
   }
 
@@ -121,10 +125,13 @@ export class LongReadRunner<Command, Reply> {
   /** Returns null if the read was cancelled. */
   async #execute(read: LongRead<Command, Reply>): Promise<Outcome<Reply> | null> {
     const state = await this.#store.freezeForRead()
+    const lease = this.#memory.open()
+    state.guard = lease.guard
     try {
       const walk = await this.#startQuery(state, read)
-      return walk === null || walk.kind !== 'walk' ? walk : await this.#walk(state, walk, read)
+      return walk === null || walk.kind !== 'walk' ? walk : await this.#walk(state, walk, read, lease)
     } finally {
+      lease.release()
       await state.close()
     }
   }
@@ -148,8 +155,9 @@ export class LongReadRunner<Command, Reply> {
     state: FrozenState,
     walk: Walk<Reply>,
     read: LongRead<Command, Reply>,
+    lease: ReadLease,
   ): Promise<Outcome<Reply> | null> {
-    const needTime = await this.#readPages(state, walk, read)
+    const needTime = await this.#readPages(state, walk, read, lease)
     if (needTime !== null) return needTime
     for (;;) {
       if (!this.#running.has(read)) return null
@@ -161,8 +169,9 @@ export class LongReadRunner<Command, Reply> {
 
   async #readPages(
     state: FrozenState,
-    { source, take }: Walk<Reply>,
+    { source, take, heldBytes }: Walk<Reply>,
     read: LongRead<Command, Reply>,
+    lease: ReadLease,
   ): Promise<NeedTime | null> {
     const pages = pagesOf(state, source)
     while (this.#running.has(read)) {
@@ -170,6 +179,7 @@ export class LongReadRunner<Command, Reply> {
       if (page.done === true) return null
       const needTime = take(page.value)
       if (needTime !== null) return needTime
+      await lease.keep(heldBytes?.() ?? 0)
       // Yield to the event loop, even if the engine answers within the same turn.
       await sleep(this.#clock, 0)
     }

@@ -12,6 +12,7 @@ import type { Clock } from '../../env/clock.ts'
 import { ExecutionView } from '../execution.ts'
 import { AHEAD_KEYS_MIN, nextKeysMax } from '../look-ahead.ts'
 import type { StateStore } from '../state/state-store.ts'
+import type { ReadMemory } from './read-memory.ts'
 
 /** The number of batches per turn, which matches the engine's read threads. */
 const BATCHES_PER_TURN = 3
@@ -32,6 +33,7 @@ type Waiting<Read> = { readonly read: Read; readonly keys: readonly ByteString[]
 export class ReadBatcher<Read> {
   readonly #store: StateStore
   readonly #clock: Clock
+  readonly #memory: ReadMemory
   readonly #callbacks: ReadBatchCallbacks<Read>
   readonly #flush = (): void => this.#dispatchAll()
   #waiting: Waiting<Read>[] = []
@@ -39,7 +41,8 @@ export class ReadBatcher<Read> {
   /** The most keys per batch. It adapts to the size of the values. */
   #keysMax = AHEAD_KEYS_MIN
 
-  constructor(store: StateStore, clock: Clock, callbacks: ReadBatchCallbacks<Read>) {
+  constructor(store: StateStore, clock: Clock, memory: ReadMemory, callbacks: ReadBatchCallbacks<Read>) {
+    this.#memory = memory
     this.#store = store
     this.#clock = clock
     this.#callbacks = callbacks
@@ -76,11 +79,14 @@ export class ReadBatcher<Read> {
     const view = new ExecutionView(this.#store)
     const keys = new Set<ByteString>()
     for (const { keys: needed } of batch) for (const key of needed) keys.add(key)
+    const lease = this.#memory.open()
     try {
-      await view.fulfil([...keys], [])
+      await view.fulfil([...keys], [], lease.guard)
     } catch (error) {
       for (const { read } of batch) this.#callbacks.onFailed(read, error)
       return
+    } finally {
+      lease.release()
     }
     this.#keysMax = nextKeysMax(this.#keysMax, view.fetchedBytes)
     for (const { read } of batch) {

@@ -9,8 +9,11 @@
  * Failure model: an engine failure is reported to the replica (`onFailure`). If the machine throws on a
  * query, only that read fails, because it would throw on every replica that the read is retried on.
  */
+
+import { StorageError } from '../../base/errors/errors.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Done, Machine, NeedTime, QueryContext } from '../../base/machine.ts'
+import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { Clock } from '../../env/clock.ts'
 import { EngineFault } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -23,6 +26,7 @@ import type { StateStore } from '../state/state-store.ts'
 import { atReaderClock, LongReadRunner } from './long-read-runner.ts'
 import { ReadBatcher } from './read-batcher.ts'
 import { ReadLanes } from './read-lanes.ts'
+import { type ReadLease, ReadMemory } from './read-memory.ts'
 import { nextSeed } from './read-seed.ts'
 
 /** How long one slice of granted reads may block the event loop. */
@@ -76,7 +80,12 @@ type FetchingRead<Command, Reply> = { readonly read: PendingRead<Command, Reply>
 
 type TimedRead<Command, Reply> = { readonly timeMs: number; readonly read: PendingRead<Command, Reply> }
 
-export type ReaderWorld = { readonly clock: Clock; readonly logger: Logger; readonly random: Random }
+export type ReaderWorld = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly random: Random
+  readonly space?: { readonly workingMemory: MemoryLeases }
+}
 
 export type ReaderCallbacks = {
   readonly onFailure: (error: unknown) => void
@@ -96,6 +105,7 @@ export class Reader<Command, Reply> {
   readonly #callbacks: ReaderCallbacks
   /** The view that all reads served from memory share. Sharing is safe because this view never fetches from the engine. */
   readonly #memoryView: ExecutionView
+  readonly #memory: ReadMemory
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
   readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
@@ -137,11 +147,14 @@ export class Reader<Command, Reply> {
     this.#callbacks = callbacks
     this.#lastSeed = world.random.u32()
     this.#memoryView = new ExecutionView(store)
-    this.#ioBatches = new ReadBatcher(store, world.clock, {
+    this.#memory = new ReadMemory(world.space?.workingMemory ?? UNLIMITED_LEASES)
+    this.#ioBatches = new ReadBatcher(store, world.clock, this.#memory, {
       onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
-      onFailed: ({ read }, error) => this.#failRead(read, error),
+      // Each read of a batch that does not fit may fit alone.
+      onFailed: ({ read, clockMs }, error) =>
+        isMemoryRefusal(error) ? void this.#runWithFetches(read, clockMs) : this.#failRead(read, error),
     })
-    this.#walker = new LongReadRunner(machine, store, world.clock, {
+    this.#walker = new LongReadRunner(machine, store, world.clock, this.#memory, {
       onEnd: (read, end) =>
         end.kind === 'error' ? this.#failRead(read, end.error) : this.#settle(read, end),
     })
@@ -363,7 +376,9 @@ export class Reader<Command, Reply> {
       return
     }
     this.#rangeReads += 1
-    await this.#fetchAndRun(read, clockMs)
+    const lease = this.#memory.open()
+    await this.#fetchAndRun(read, clockMs, lease)
+    lease.release()
     this.#rangeReads -= 1
     const next = this.#waitingForRanges.shift()
     if (next !== undefined) void this.#runWithFetches(next.read, next.clockMs)
@@ -373,7 +388,7 @@ export class Reader<Command, Reply> {
    * Never rejects. `clockMs` is fixed, so that a machine that requests ranges up to the current time requests
    * the same ones in every round.
    */
-  async #fetchAndRun(read: PendingRead<Command, Reply>, clockMs: number): Promise<void> {
+  async #fetchAndRun(read: PendingRead<Command, Reply>, clockMs: number, lease: ReadLease): Promise<void> {
     const view = new ExecutionView(this.#store)
     for (let ioBatches = 0; ; ioBatches++) {
       view.refresh()
@@ -385,7 +400,7 @@ export class Reader<Command, Reply> {
         return this.#walk(read, clockMs)
       if (outcome.kind !== 'need') return this.#settle(read, outcome, view)
       try {
-        await view.fulfil(outcome.keys, outcome.ranges)
+        await view.fulfil(outcome.keys, outcome.ranges, lease.guard)
       } catch (error) {
         this.#failRead(read, error)
         return
@@ -411,6 +426,8 @@ export class Reader<Command, Reply> {
   }
 
   #failRead(read: PendingRead<Command, Reply>, error: unknown): void {
+    if (isMemoryRefusal(error))
+      return this.#failReads([read], { kind: 'unhealthy', reason: error.message, error, isFinal: true })
     const reason = `a read failed: ${String(error)}`
     const fault = toReplicaFault('a read failed', error)
     this.#failReads([read], {
@@ -448,4 +465,8 @@ export class Reader<Command, Reply> {
     const context = this.#context()
     for (const { read } of reached) this.#run(read, context)
   }
+}
+
+function isMemoryRefusal(error: unknown): error is StorageError {
+  return error instanceof StorageError && error.name === 'memoryExhausted'
 }

@@ -4,7 +4,7 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
-import type { Engine } from '../../env/engine.ts'
+import type { Engine, EngineReader } from '../../env/engine.ts'
 import type { EngineKeys } from './engine-records.ts'
 
 export type IoBatchLimits = {
@@ -16,6 +16,9 @@ export type IoBatchLimits = {
   /** A fetch stops once it exceeds this size. The remaining keys may only be prefetches, and can be fetched later. */
   readonly bytesMax: number
 }
+
+/** Wraps the engine for one fetch, to admit its memory. */
+export type Guard = (engine: EngineReader) => EngineReader
 
 export const IO_BATCH_LIMITS: IoBatchLimits = { firstReads: 16, bytesMax: 32 * 1024 * 1024 }
 /** Extra records read beyond a range's limit, so that a few unflushed deletions do not cost a second read. */

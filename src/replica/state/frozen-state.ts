@@ -15,7 +15,14 @@ import {
   type RangePart,
 } from '../../base/machine.ts'
 import type { EngineSnapshot } from '../../env/engine.ts'
-import { type FetchedFor, type FetchedRange, fetchOnce, isExhausted, isSameRange } from './engine-fetch.ts'
+import {
+  type FetchedFor,
+  type FetchedRange,
+  fetchOnce,
+  type Guard,
+  isExhausted,
+  isSameRange,
+} from './engine-fetch.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
@@ -32,6 +39,7 @@ const NOTHING_NEWER: Omit<FetchedFor, 'keys'> = {
 
 export class FrozenState implements MachineView {
   readonly applied: AppliedRecord
+  guard: Guard = (engine) => engine
   readonly #snapshot: EngineSnapshot
   readonly #keys: EngineKeys
   readonly #values = new Map<ByteString, ByteString | null>()
@@ -66,7 +74,13 @@ export class FrozenState implements MachineView {
 
   /** Fetches the given keys and ranges, and keeps the results of earlier rounds. */
   async fulfil(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<void> {
-    const fetched = await fetchOnce(this.#snapshot, { keys: this.#keys, ...NOTHING_NEWER }, 0, keys, ranges)
+    const fetched = await fetchOnce(
+      this.guard(this.#snapshot),
+      { keys: this.#keys, ...NOTHING_NEWER },
+      0,
+      keys,
+      ranges,
+    )
     for (const [key, value] of fetched.values) this.#values.set(key, value)
     this.#ranges.push(...fetched.ranges)
   }
@@ -75,7 +89,7 @@ export class FrozenState implements MachineView {
   async page(range: KeyRange): Promise<{ readonly records: readonly KeyValue[]; readonly isLast: boolean }> {
     const keys = this.#keys
     const asked = { ...range, from: keys.of(range.from), to: keys.of(range.to) }
-    const found = await this.#snapshot.range(asked)
+    const found = await this.guard(this.#snapshot).range(asked)
     return {
       records: found.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value })),
       isLast: isExhausted(asked, found),
@@ -84,7 +98,13 @@ export class FrozenState implements MachineView {
 
   /** Reads the values of `keys`. If the values are large, returns results for only the first few keys. */
   async values(keys: readonly ByteString[]): Promise<readonly Found[]> {
-    const { values } = await fetchOnce(this.#snapshot, { keys: this.#keys, ...NOTHING_NEWER }, 0, keys, [])
+    const { values } = await fetchOnce(
+      this.guard(this.#snapshot),
+      { keys: this.#keys, ...NOTHING_NEWER },
+      0,
+      keys,
+      [],
+    )
     const found: Found[] = []
     // Iterate over `keys` rather than the map, because a key may be requested twice.
     for (const key of keys) {

@@ -23,7 +23,7 @@ import {
   type EngineSnapshot,
   FlushDeferred,
 } from '../../env/engine.ts'
-import { type Fetched, fetchOnce, IO_BATCH_LIMITS, type IoBatchLimits } from './engine-fetch.ts'
+import { type Fetched, fetchOnce, type Guard, IO_BATCH_LIMITS, type IoBatchLimits } from './engine-fetch.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
@@ -223,10 +223,10 @@ export class StateStore {
   }
 
   /** Reads from the engine, and retries if a flush intervenes. The result is current when the promise resolves. */
-  async fetch(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<Fetched> {
+  async fetch(keys: readonly ByteString[], ranges: readonly KeyRange[], guard?: Guard): Promise<Fetched> {
     for (let attempt = 0; attempt < FREE_ATTEMPTS; attempt++) {
       await this.#installEnd()
-      const fetched = await this.#fetchOnce(keys, ranges)
+      const fetched = await this.#fetchOnce(keys, ranges, guard)
       if (this.#keep(fetched)) return fetched
     }
     this.#holds += 1
@@ -234,7 +234,7 @@ export class StateStore {
       for (let attempt = 0; attempt < FETCH_ATTEMPTS_MAX; attempt++) {
         await this.#installEnd()
         await this.#flushEnd()
-        const fetched = await this.#fetchOnce(keys, ranges)
+        const fetched = await this.#fetchOnce(keys, ranges, guard)
         if (this.#keep(fetched)) return fetched
       }
     } finally {
@@ -244,10 +244,11 @@ export class StateStore {
     throw new Error(`read of ${keys.length} keys was overtaken ${FETCH_ATTEMPTS_MAX} times`)
   }
 
-  async #fetchOnce(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<Fetched> {
+  async #fetchOnce(...[keys, ranges, guard]: Parameters<StateStore['fetch']>): Promise<Fetched> {
     const { firstReads, bytesMax } = this.#limits.ioBatches ?? IO_BATCH_LIMITS
     const ioBatches = { firstReads: this.#firstReads, bytesMax }
-    const fetched = await fetchOnce(this.#engine, this.#memory, this.#flushCount, keys, ranges, ioBatches)
+    const engine = guard?.(this.#engine) ?? this.#engine
+    const fetched = await fetchOnce(engine, this.#memory, this.#flushCount, keys, ranges, ioBatches)
     // Large values tend to be read together, so after an oversized fetch, start the next one with a single read.
     if (fetched.bytes > bytesMax) this.#firstReads = 1
     else this.#firstReads = Math.min(firstReads, this.#firstReads * 2)

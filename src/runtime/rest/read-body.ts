@@ -1,5 +1,7 @@
 /** Reads the body of an authenticated REST request, within the size limit and the memory budget. */
 import type { IncomingMessage } from 'node:http'
+import type { StorageError } from '../../base/errors/errors.ts'
+import { holdRequest, type MemoryLease } from '../../base/memory-lease.ts'
 import { chargeOf } from '../../env-node/limits/http-limits.ts'
 import { OVERHEAD_BYTES, REQUEST_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
@@ -8,7 +10,7 @@ const COMPRESSED = /\b(gzip|deflate|br|zstd|compress)\b/i
 const INCOMPLETE = 'the body is incomplete'
 
 /** Marks the connection as authenticated. The result has a buffer of its own, so that it can be transferred. */
-export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuffer>> {
+export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise<Uint8Array<ArrayBuffer>> {
   return new Promise((resolve, reject) => {
     const charge = chargeOf(incoming)
     const declaredBytes = Number(incoming.headers['content-length'] ?? 0)
@@ -30,12 +32,19 @@ export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuf
     if (!charge.slot.authenticate()) return refuseForNow(charge.slot.report(charge.slot.refusingLimit))
     if (COMPRESSED.test(incoming.headers['content-encoding'] ?? ''))
       return refuse(RestCode.badFormat, 'compressed bodies (Content-Encoding) are not supported', 415)
+    const hold = (bytes: number): Promise<void> | undefined =>
+      holdRequest(lease, bytes)?.catch(({ code, name, message, hint, healsByItself }: StorageError) => {
+        const text = `${code} ${name}: ${message}. ${hint}`
+        return healsByItself ? refuseForNow(text) : refuse(RestCode.tooLarge, text, 413)
+      })
     const onData = (chunk: Buffer): void => {
       if (isRefused) return
       charge.onData()
       length += chunk.length
       chunks.push(chunk)
-      if (length > declaredBytes) reserve(length)
+      if (length <= declaredBytes) return
+      reserve(length)
+      if (hold(length)?.then(() => incoming.resume()) !== undefined) incoming.pause()
     }
     incoming.on('error', () => refuse(RestCode.badFormat, INCOMPLETE, 400))
     incoming.on('end', () => {
@@ -47,9 +56,11 @@ export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuf
       resolve(body)
     })
     if (declaredBytes > REQUEST_BYTES_MAX) return reserve(declaredBytes)
-    charge.queueBody(OVERHEAD_BYTES.request + declaredBytes, () => {
-      reserve(declaredBytes)
+    const start = async (): Promise<void> => {
+      await hold(declaredBytes)
+      if (!isRefused) reserve(declaredBytes)
       if (!isRefused) incoming.on('data', onData)
-    })
+    }
+    charge.queueBody(OVERHEAD_BYTES.request + declaredBytes, () => void start())
   })
 }

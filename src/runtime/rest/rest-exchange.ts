@@ -6,6 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { StorageError } from '../../base/errors/errors.ts'
+import { MEMORY_COSTS, type MemoryLease } from '../../base/memory-lease.ts'
 import type { Logger } from '../../env/logger.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import { PermissionDenied, type Status } from '../../milvus/status.ts'
@@ -45,6 +46,7 @@ export class RestExchange {
   async run(route: string): Promise<Uint8Array<ArrayBuffer>> {
     const { signal } = this.#controller
     let timer: NodeJS.Timeout | undefined
+    let lease: MemoryLease | undefined
     try {
       const refusal = await this.#parts.service().refuse(this.#metadata, this.#address)
       if (refusal !== null) throw loginError(refusal as Status)
@@ -54,11 +56,13 @@ export class RestExchange {
       const aborted = new Promise<never>((_, reject) => {
         signal.addEventListener('abort', () => reject(signal.reason as Error))
       })
-      return await Promise.race([aborted, this.#translate(route)])
+      lease = this.#parts.service().workingMemory.open(MEMORY_COSTS.rest)
+      return await Promise.race([aborted, this.#translate(route, lease)])
     } catch (error) {
       throw this.#toRestError(error, route)
     } finally {
       clearTimeout(timer)
+      lease?.release()
     }
   }
 
@@ -80,12 +84,12 @@ export class RestExchange {
     return this.#unknownOutcome === null ? '' : '; the write may or may not have been applied'
   }
 
-  async #translate(route: string): Promise<Uint8Array<ArrayBuffer>> {
+  async #translate(route: string, lease: MemoryLease): Promise<Uint8Array<ArrayBuffer>> {
     const request = {
       route,
       database: this.#header('db-name') ?? '',
       allowsInt64: !/^(false|f|0)$/i.test(this.#header('accept-type-allow-int64') ?? ''),
-      body: await readBody(this.#incoming),
+      body: await readBody(this.#incoming, lease),
     }
     const { signal } = this.#controller
     signal.throwIfAborted()
@@ -94,7 +98,7 @@ export class RestExchange {
         signal.throwIfAborted()
         const service = this.#parts.service()
         this.#unknownOutcome ??= service.interrupt(method) as Status | null
-        return await service.call(method, message, this.#metadata, { signal, address: this.#address })
+        return await service.call(method, message, this.#metadata, { signal, lease, address: this.#address })
       } catch (error) {
         throw this.#toRestError(error, route)
       }

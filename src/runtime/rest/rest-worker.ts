@@ -1,9 +1,12 @@
 /** The thread that translates REST requests. The RPCs themselves run on the node's event loop (rest-thread.ts). */
 import assert from 'node:assert/strict'
 import { parentPort } from 'node:worker_threads'
+import { MEMORY_COSTS, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
+import { nodeMemory } from '../../env-node/available-memory.ts'
 import { RestError, type RestFailure } from '../../milvus/rest/rest-error.ts'
 import type { SchemaCache } from '../../milvus/rest/route.ts'
 import { type RestRequest, ROUTES, translateRequest } from '../../milvus/rest/translate-request.ts'
+import { GarbageMeter } from '../../server/space/garbage-meter.ts'
 
 export type ToRestWorker =
   | { readonly kind: 'request'; readonly id: number; readonly request: RestRequest }
@@ -26,9 +29,15 @@ export type FromRestWorker =
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const schemas: SchemaCache = new Map()
 const waiting = new Map<number, PromiseWithResolvers<unknown>>()
+const garbage = new GarbageMeter(nodeMemory)
 let nextRpcId = 0
 
+function countGarbage(jsonBytes: number): void {
+  if (jsonBytes > UNLEASED_BYTES_MAX) setImmediate(() => garbage.add(jsonBytes * MEMORY_COSTS.rest.request))
+}
+
 function post(message: FromRestWorker): void {
+  if (message.kind === 'response') countGarbage(message.body.length)
   port.postMessage(message, message.kind === 'response' ? [message.body.buffer] : [])
 }
 
@@ -49,6 +58,8 @@ async function translate(id: number, request: RestRequest): Promise<void> {
   } catch (error) {
     if (!(error instanceof RestError)) return post({ kind: 'bug', id, error })
     post({ kind: 'failure', id, failure: { status: error.status, code: error.code, message: error.message } })
+  } finally {
+    countGarbage(request.body.length)
   }
 }
 

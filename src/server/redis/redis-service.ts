@@ -6,6 +6,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
+import type { MemoryLeases } from '../../base/memory-lease.ts'
 import { type Catalog, soleGroup } from '../../cluster/catalog.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
@@ -52,6 +53,7 @@ import { mergeReplies, type RequestRoute, routeOf } from './request-route.ts'
 export type RedisServiceOptions = {
   readonly clock: Clock
   readonly network: Network
+  readonly workingMemory: MemoryLeases
   readonly table: CommandTable
   readonly facts: ServerFacts
   /** null: the node does not belong to a cluster yet. */
@@ -358,6 +360,7 @@ export class RedisService {
       end: () => connection.end(),
       destroy: () => connection.destroy(),
       limits: connection.limits,
+      workingMemory: this.#options.workingMemory,
     })
   }
 

@@ -57,23 +57,36 @@ function createWorld() {
 
 test('rows are refused when they and their indexes reach the budget, until rows are deleted or the limit is raised', async () => {
   const { admission, insert } = createWorld()
-  assert.equal(await insert({ held: 120, reserved: 39 }), 'admitted')
+  assert.equal(await insert({ held: 120, reserved: 39, available: 170 }), 'admitted')
   assert.match(await insert({}, 60), /no memory for 60 MiB of rows/)
   assert.equal(admission.shortages.length, 0)
-  assert.match(await insert({ reserved: 41 }), /161 MiB of a budget of 160 MiB.*cgroup \(512 MiB\)/)
+  assert.equal(await insert({ reserved: 41 }), 'delayed')
+  assert.match(await insert({ ms: 3_000 }), /161 MiB of a budget of 160 MiB.*cgroup \(512 MiB\)/)
   assert.equal(await insert({}, 1, 'released'), 'admitted')
   assert.match(await insert({ reserved: 39 }), /no memory/)
   assert.equal(admission.shortages.length, 1)
   assert.equal(await insert({ held: 110 }), 'admitted')
-  assert.match(await insert({ held: 130 }), /no memory/)
-  assert.equal(await insert({ limit: 1_024 }), 'admitted')
+  assert.equal(await insert({ held: 130 }), 'delayed')
+  assert.match(await insert({ ms: 6_000 }), /no memory/)
+  assert.equal(await insert({ limit: 1_024, available: 682 }), 'admitted')
+})
+
+test('a node that has loaded more than the planned budget accepts writes while memory is free', async () => {
+  const { admission, insert } = createWorld()
+  assert.equal(await insert({ held: 140, reserved: 50, available: 250 }), 'admitted')
+  assert.equal(await insert({ ms: 60_000 }), 'admitted')
+  assert.equal(admission.shortages.length, 0)
+  await insert({ available: 150 })
+  assert.match(await insert({ ms: 63_000 }), /no memory for more rows/)
+  assert.equal(await insert({}, 1 / 256), 'admitted')
+  assert.match(await insert({ available: 125 }, 1 / 256), /no memory for more rows/)
 })
 
 test('rows that are not yet applied or loaded delay further ones', async () => {
   const { insert } = createWorld()
-  assert.equal(await insert({ held: 140, backlog: 8 }, 8), 'admitted')
+  assert.equal(await insert({ held: 140, available: 160, backlog: 8 }, 8), 'admitted')
   assert.equal(await insert({}), 'delayed')
-  assert.equal(await insert({ held: 10, backlog: 0, unloaded: 120 }), 'delayed')
+  assert.equal(await insert({ held: 10, available: 290, backlog: 0, unloaded: 120 }), 'delayed')
   assert.equal(await insert({ unloaded: 50 }), 'admitted')
 })
 

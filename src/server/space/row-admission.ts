@@ -10,9 +10,9 @@ import type { Logger } from '../../env/logger.ts'
 import {
   type Memory,
   memoryAdvice,
-  OVERSIZED_WRITE,
   type ProcessMemory,
   reserveBytesFor,
+  TOO_LARGE,
 } from '../../env/memory.ts'
 import type { Refusal } from '../../replica/space-gate.ts'
 import { parseShardId } from '../../vector/shard/shard-records.ts'
@@ -32,6 +32,8 @@ const BUDGET_SHARE_MIN = 1 / 8
 /** The assumed memory per byte of a record, indexes included, until the views are measured again. */
 const UNMEASURED_FACTOR = 3
 const UNLOADED_FACTOR = 1.5
+/** A write up to this size, such as an update of a few rows, needs only free memory and no room in the budget. */
+const SMALL_WRITE_BYTES = 64 * 1024
 /** A shortage ends once this share of the budget is free. */
 const RESUME_SHARE = 1 / 64
 /** Low available memory is often garbage or a burst of requests, so it first only delays inserts. */
@@ -84,11 +86,19 @@ export class RowAdmission {
     return this.#views.heldBytes + this.#views.reservedBytes
   }
 
+  /** The planned share of the limit, or more while that memory is free and leaves room for the caches to fill. */
   get budgetBytes(): number {
+    return Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes - this.#cacheBytes)
+  }
+
+  get #plannedBytes(): number {
     const { limitBytes } = this.#memory
-    const cacheBytes = Math.min(this.#sources.maxMemoryBytes * CACHE_SHARE, limitBytes * CACHE_SHARE_MAX)
-    const otherBytes = PROCESS_BYTES + cacheBytes + reserveBytesFor('write', this.#memory)
+    const otherBytes = PROCESS_BYTES + this.#cacheBytes + reserveBytesFor('write', this.#memory)
     return Math.max(limitBytes * BUDGET_SHARE_MIN, limitBytes - otherBytes)
+  }
+
+  get #cacheBytes(): number {
+    return Math.min(this.#sources.maxMemoryBytes * CACHE_SHARE, this.#memory.limitBytes * CACHE_SHARE_MAX)
   }
 
   /** Charges a write of `bytes` that adds rows to these shards. Released collections use no memory. */
@@ -99,10 +109,11 @@ export class RowAdmission {
       if (shortage !== null) return { error: shortage, isFinal: !this.#sources.transferLeadership(shard) }
     // The last write may exceed the budget a little, so that a refusal coincides with a reported shortage.
     const excessBytes = Math.max(0, UNLOADED_FACTOR * bytes - reserveBytesFor('write', this.#memory) / 2)
-    const unusedBytes = this.budgetBytes - this.usedBytes
+    const isExempt = bytes <= SMALL_WRITE_BYTES && this.#spareBytes > 0
+    const unusedBytes = isExempt ? this.#spareBytes : this.budgetBytes - this.usedBytes
     // Within the budget, the buffers of a large request can themselves cause the shortage.
     const isLarge = excessBytes > 0 && unusedBytes > 0
-    if (this.#shortage !== null || excessBytes > unusedBytes)
+    if ((this.#shortage !== null && !isExempt) || excessBytes > Math.max(0, unusedBytes))
       return {
         error: isLarge ? this.#oversized(bytes) : (this.#shortage ?? this.#overBudget()),
         isFinal: true,
@@ -152,7 +163,8 @@ export class RowAdmission {
       })
     const appliedBytes = this.#unmeasuredBytes === 0 ? 0 : Math.max(0, this.#unmeasuredBytes - backlogBytes())
     const isShort = this.shortages.length > 0 || this.#spareBytes <= UNLOADED_FACTOR * unloadedBytes
-    this.#views = await views.measureMemory({ budgetBytes: this.budgetBytes, isShort })
+    const budgetBytes = Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes)
+    this.#views = await views.measureMemory({ budgetBytes, isShort })
     this.#unmeasuredBytes -= appliedBytes
     this.#unloadedBytes = Math.min(unloadedBytes, storedBytes())
     this.#memory = memory.measure()
@@ -163,7 +175,8 @@ export class RowAdmission {
     const { clock, logger, memory } = this.#sources
     const nowMs = clock.monotonicMs()
     const marginBytes = this.#shortage === null ? 0 : this.budgetBytes * RESUME_SHARE
-    const isLow = this.usedBytes > 0 && this.#spareBytes <= marginBytes
+    const isOverBudget = this.usedBytes + marginBytes >= this.budgetBytes
+    const isLow = isOverBudget || (this.usedBytes > 0 && this.#spareBytes <= marginBytes)
     this.#lowSinceMs = isLow ? (this.#lowSinceMs ?? nowMs) : null
     const lowMs = nowMs - (this.#lowSinceMs ?? nowMs)
     // The pauses between collections grow with the age of the shortage.
@@ -177,7 +190,7 @@ export class RowAdmission {
     const graceMs =
       this.#views.buildingBytes !== null && this.#shortage === null ? BUILD_GRACE_MS : LOW_MEMORY_GRACE_MS
     let found: StorageError | null = null
-    if (this.usedBytes + marginBytes >= this.budgetBytes) found = this.#overBudget()
+    if (isOverBudget && lowMs >= LOW_MEMORY_GRACE_MS) found = this.#overBudget()
     else if (lowMs >= graceMs) found = this.#lowMemory(marginBytes)
     if (found !== null && this.#shortage === null) logger.error('rejecting new rows', { error: found })
     if (found === null && this.#shortage !== null)
@@ -187,7 +200,7 @@ export class RowAdmission {
 
   #oversized(bytes: number): StorageError {
     return storageError('memoryExhausted', {
-      message: `no memory for ${formatMib(bytes)} MiB of rows: ${OVERSIZED_WRITE}`,
+      message: `no memory for ${formatMib(bytes)} MiB of rows: the write is ${TOO_LARGE}`,
       hint: `Split the write, delete rows, release a collection, or ${memoryAdvice(this.#memory)}.`,
     })
   }

@@ -4,6 +4,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { MemoryLeases } from '../../base/memory-lease.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -38,6 +39,7 @@ const RECLAIM_INTERVAL_MS = 500
 
 export class SpaceService implements SpaceGate, DiskPressure {
   readonly monitor: StorageMonitor
+  readonly workingMemory: MemoryLeases
   readonly #node: NodeContext
   readonly #reclaimer: SpaceReclaimer | null
   readonly #peers: PeerSpace
@@ -51,6 +53,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
     const { clock, logger, engineSpace } = world
     const groups = (): readonly AnyGroup[] => [...(node.host?.groups.values() ?? [])]
     this.#node = node
+    this.workingMemory = node.workingMemory
     this.monitor = new StorageMonitor(world, {
       minFreeBytes: options.minFreeBytes,
       walBytes: () => log.metrics().bytesOnDisk,

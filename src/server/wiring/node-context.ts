@@ -4,6 +4,7 @@ import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import { type Memory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import type { Address } from '../../env/network.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -30,6 +31,7 @@ import type { MoveService } from '../moves/move-service.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
 import { ScriptService } from '../scripts/script-service.ts'
+import { WorkingMemory } from '../space/working-memory.ts'
 import { UpgradeService } from '../upgrade/upgrade-service.ts'
 import type { CollectionSnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
 import { watchAccess, wireAccess } from './wire-access.ts'
@@ -42,6 +44,7 @@ export class NodeContext {
   identity: Identity
   readonly log: SharedLog
   readonly machines: Machines
+  readonly workingMemory: MemoryLeases
   readonly transport: Transport
   readonly upgrade: UpgradeService
   readonly access: AccessService
@@ -73,6 +76,9 @@ export class NodeContext {
     this.options = options
     this.identity = identity
     this.log = log
+    const { memory } = options
+    this.workingMemory =
+      memory === undefined ? UNLIMITED_LEASES : new WorkingMemory({ clock: world.clock, memory })
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()
     this.machines = (world.makeMachines ?? makeMachines)(

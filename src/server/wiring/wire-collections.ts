@@ -24,6 +24,7 @@ export function wireCollections(node: NodeContext, disk: DiskPressure): Collecti
         memory = { latest: node.measureMemory(), untilMs: nowMs + MEMORY_SAMPLE_MS }
       return memory.latest
     },
+    workingMemory: node.workingMemory,
     transport: node.transport,
     routers: () => node.routers,
     clusterCatalog: () => node.cluster.catalog,

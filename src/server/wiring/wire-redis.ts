@@ -60,6 +60,7 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
   const messaging = wireMessaging(node, configuration, () => clusterView(node))
   const facts = wireFacts(node, admin, () => service, configuration, messaging)
   const service: RedisService = new RedisService({
+    workingMemory: node.workingMemory,
     clock: node.world.clock,
     network: node.world.network,
     table: configuration.isClustered ? REDIS_COMMANDS : standaloneCommands(),

@@ -9,6 +9,8 @@ export type Choice = {
   readonly partitions: ReadonlySet<number> | null
   /** Rows written before this Unix time have expired. Absent if rows do not expire. */
   readonly sinceSeconds?: number
+  /** A larger result throws `NeedsMemory`. */
+  readonly resultBytesMax?: number | undefined
   /** Called within long steps; throws if the read was cancelled. */
   readonly checkCancelled?: () => void
   /** Records how the read finds its rows. */

@@ -10,8 +10,7 @@ import { BLOCK_ROWS } from '../filter/blocks.ts'
 import { gatherRows } from '../gather-rows.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { bytesPerRow, checkResultSize } from './result-size.ts'
-import { gatherPlaces } from './row-places.ts'
+import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
 import { type SearchResult, ShardSearch } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
 import type { ShardRead } from './shard-read.ts'
@@ -57,7 +56,7 @@ function* findGroups(
     const fields = [...new Set([read.keyField, grouping.field, ...request.fields])]
     checkResultSize(picked.length, bytesPerRow(read.segments, fields))
     const places = picked.map((hit) => hits.places[hit] as number)
-    return { ...result, rows: gatherPlaces(read.segments, fields, places) }
+    return { ...result, rows: gatherResult(read.segments, fields, places, request.resultBytesMax) }
   }
 }
 

@@ -16,7 +16,7 @@ import type { Choice } from './choice.ts'
 import { IndexCursor } from './index-cursor.ts'
 import { hasRow, type IndexLookup, liveRowsOf, lookupIn } from './index-lookup.ts'
 import { lowestKeys } from './key-order.ts'
-import { bytesPerRow, checkResultSize } from './result-size.ts'
+import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
 import { firstRows, type OrderKey, rowComparator, withKeyOrder } from './row-order.ts'
 import { gatherPlaces, partsOf, placeOf } from './row-places.ts'
 import { FEW_ROWS, type ShardRead } from './shard-read.ts'
@@ -215,7 +215,7 @@ class TopRows {
     const { segments } = this.#read
     const { fields, limit } = this.#request
     checkResultSize(Math.min(limit, this.#places.length), bytesPerRow(segments, fields))
-    return gatherPlaces(segments, fields, this.#first())
+    return gatherResult(segments, fields, this.#first(), this.#request.resultBytesMax)
   }
 
   #first(): Uint32Array {

@@ -3,13 +3,31 @@
  * rejected before it is built.
  */
 
+import type { Column, Rows } from '../column.ts'
 import { rowsBytes } from '../rows-codec.ts'
 import { type Field, isDenseVector, vectorBytes } from '../schema.ts'
+import { gatherPlaces, partsOf } from './row-places.ts'
 import type { Segment } from './segment.ts'
 
 const ANSWER_BYTES_MAX = 256 * 1024 * 1024
 const MIB = 1024 * 1024
 const EXCEEDS_LIMIT = 'exceeds the result size limit'
+
+/** The overhead of a decoded value, in the unit of stored bytes: `MEMORY_COSTS` multiplies both. */
+const VALUE_BYTES = 8
+const SAMPLED_BYTES = 1_024
+const [COMMA, BRACKET, BRACE] = [0x2c, 0x5b, 0x7b]
+
+/** The result exceeds the memory that its call has been granted so far. */
+export class NeedsMemory extends Error {
+  override readonly name = 'NeedsMemory'
+  readonly bytes: number
+
+  constructor(bytes: number) {
+    super(`the result takes ${bytes} bytes`)
+    this.bytes = bytes
+  }
+}
 
 export class AnswerTooLarge extends Error {
   override readonly name = 'AnswerTooLarge'
@@ -28,9 +46,12 @@ export function refusalOf(rowCount: number, bytes: number): string | null {
   return `${rowCount} rows with these fields take about ${size} MiB, which ${EXCEEDS_LIMIT} of ${limit} MiB: ask for fewer rows or fields, or use an iterator`
 }
 
-/** Tests the message, because the error loses its class between threads and nodes. */
+/** Whether a smaller read may succeed. Tests the message, because the error loses its class between threads and nodes. */
 export function isResultSizeError(error: unknown): boolean {
-  return error instanceof Error && error.message.includes(EXCEEDS_LIMIT)
+  return (
+    error instanceof Error &&
+    (error.message.includes(EXCEEDS_LIMIT) || String(error).includes('memoryExhausted'))
+  )
 }
 
 /** The average size of a row with these fields. */
@@ -40,4 +61,43 @@ export function bytesPerRow(segments: readonly Segment[], fields: readonly Field
   const rowCount = segments.reduce((sum, { count }) => sum + count, 0)
   const bytes = segments.reduce((sum, segment) => sum + rowsBytes(segment.rowsWith(scalars)), 0)
   return vectors.reduce((sum, field) => sum + vectorBytes(field), bytes / Math.max(1, rowCount))
+}
+
+/** Gathers the rows of a result. Throws `NeedsMemory` instead if they exceed `bytesMax`. */
+export function gatherResult(
+  segments: readonly Segment[],
+  fields: readonly Field[],
+  places: Uint32Array,
+  bytesMax = Number.POSITIVE_INFINITY,
+): Rows {
+  const parts = segments.length === 1 ? [{ segment: 0, rows: places }] : partsOf(places)
+  const storedBytes = parts.reduce(
+    (sum, { segment, rows }) => sum + (segments[segment] as Segment).bytesOf(fields, rows),
+    0,
+  )
+  const bytes = storedBytes + places.length * fields.length * VALUE_BYTES
+  if (bytes > bytesMax) throw new NeedsMemory(bytes)
+  return gatherPlaces(segments, fields, places)
+}
+
+/** The size of rows for memory admission. Many small values cost more than their bytes once they are decoded. */
+export function decodedBytes(rows: Rows): number {
+  let bytes = rowsBytes(rows)
+  for (const column of rows.columns.values()) bytes += countValues(column) * VALUE_BYTES
+  return bytes
+}
+
+/** Estimates the values within JSON from a sample of its punctuation. An item counts half, and a container whole. */
+function countValues(column: Column): number {
+  if (column.kind === 'lists') return column.length + column.items.length / 2
+  if (column.kind !== 'texts' || column.values.length < 16 * SAMPLED_BYTES) return column.length
+  const { values } = column
+  let count = 0
+  for (let sample = 0; sample < SAMPLED_BYTES; sample++) {
+    // An irrational step cannot match the period of the text.
+    const byte = values[Math.floor(((sample * Math.SQRT2) % 1) * values.length)]
+    if (byte === COMMA) count += 0.5
+    else if (byte === BRACKET || byte === BRACE) count += 1
+  }
+  return column.length + (count * values.length) / SAMPLED_BYTES
 }

@@ -12,8 +12,8 @@ import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
 import { bitsOfRows, type IndexLookup, lookupIn } from './index-lookup.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
-import { bytesPerRow, checkResultSize } from './result-size.ts'
-import { gatherPlaces, placeOf } from './row-places.ts'
+import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
+import { placeOf } from './row-places.ts'
 import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
 import {
@@ -191,7 +191,7 @@ function merge(hits: readonly Hits[], keys: readonly Column[], { metric, limit }
 }
 
 function resultOf(
-  { segments, keyField }: ShardRead,
+  { segments, keyField, choice }: ShardRead,
   found: readonly Found[],
   fields: readonly Field[],
 ): SearchResult & Found {
@@ -209,6 +209,11 @@ function resultOf(
     counts,
     scores,
     places,
-    rows: gatherPlaces(segments, [keyField, ...fields.filter(({ id }) => id !== keyField.id)], places),
+    rows: gatherResult(
+      segments,
+      [keyField, ...fields.filter(({ id }) => id !== keyField.id)],
+      places,
+      choice.resultBytesMax,
+    ),
   }
 }

@@ -26,7 +26,7 @@ import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
-import { bytesPerRow, checkResultSize } from './result-size.ts'
+import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
 import { RowOrigins } from './row-origins.ts'
 import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-places.ts'
 import { type SearchResult, searchSegments } from './search.ts'
@@ -259,10 +259,10 @@ export class ShardView {
   }
 
   /** Returns rows in the order of `keys`, omitting keys that are absent or expired. */
-  rowsWithKeys(keys: Column, fields: readonly Field[], sinceSeconds = 0): Rows {
+  rowsWithKeys(keys: Column, fields: readonly Field[], sinceSeconds = 0, bytesMax?: number): Rows {
     const places = this.placesSince(keys, sinceSeconds)
     checkResultSize(places.length, bytesPerRow(this.#segments, fields))
-    return gatherPlaces(this.#segments, fields, places)
+    return gatherResult(this.#segments, fields, places, bytesMax)
   }
 
   /**

@@ -3,6 +3,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import type { MemoryLeases } from '../../../base/memory-lease.ts'
 import type { Catalog } from '../../../cluster/catalog.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -44,6 +45,7 @@ export type CollectionServiceSources = {
   /** This node has a replica of the group, or should have one. */
   readonly isHolder: (group: GroupId) => boolean
   readonly memory: () => Memory
+  readonly workingMemory: MemoryLeases
 }
 
 export class CollectionService {
@@ -149,6 +151,7 @@ export class CollectionService {
       router: this.router,
       storedCounts: this.#storedCounts,
       supportsCancellation,
+      workingMemory: sources.workingMemory,
       isLoaded: (shard) => {
         const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
         return collection !== null && collection.loaded !== null

@@ -8,10 +8,12 @@ import type { ByteReader } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
+import { MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { RequestKind } from '../../../replica/request-kinds.ts'
 import type { Respond, Transport } from '../../../replica/transport/transport.ts'
+import { readLeased } from './leased-reads.ts'
 import { readReply, readRequest, writeReply, writeRequest } from './view-codec.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -21,6 +23,7 @@ export type RemoteReadSources = {
   readonly clock: Clock
   readonly logger: Logger
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
+  readonly workingMemory?: MemoryLeases
   /** Whether the cluster version allows read ids and cancellations. */
   readonly supportsCancellation: () => boolean
 }
@@ -94,13 +97,17 @@ export class RemoteReads {
     const name = `${from} ${body.remaining > 0 ? body.varint() : 0}`
     this.#serving.set(name, controller)
     const stopWatching = this.#watchGateway(from, controller)
+    const lease = (this.#sources.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.peer)
+    signal.addEventListener('abort', () => lease.release())
     const finish = (reply: ViewReply | null): void => {
       stopWatching()
       if (this.#serving.get(name) === controller) this.#serving.delete(name)
       respond(reply === null ? null : (writer) => writeReply(reply, writer))
+      lease.release()
     }
-    this.#readLocally(read).then(finish, (error: unknown) =>
-      finish(signal.aborted ? null : this.#failure(error)),
+    readLeased(lease, 'result', read.request, (request) => this.#readLocally({ ...read, request })).then(
+      finish,
+      (error: unknown) => finish(signal.aborted ? null : this.#failure(error)),
     )
   }
 
@@ -110,6 +117,8 @@ export class RemoteReads {
    */
   #failure(error: unknown): ViewReply | null {
     if (error instanceof StorageError && error.type === 'temporary') return null
+    if (error instanceof StorageError && error.name === 'memoryExhausted')
+      return error.healsByItself ? null : { kind: 'refused', message: `on another node: ${error.message}` }
     this.#sources.logger.error('rows could not be read for another node', { error })
     return { kind: 'failed', message: error instanceof Error ? error.message : String(error) }
   }

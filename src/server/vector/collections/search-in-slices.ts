@@ -4,7 +4,7 @@
  */
 import { rowsBytes } from '../../../vector/rows-codec.ts'
 import { mergePlans } from '../../../vector/view/read-plan.ts'
-import { refusalOf } from '../../../vector/view/result-size.ts'
+import { decodedBytes, refusalOf } from '../../../vector/view/result-size.ts'
 import { joinHits } from './merge-replies.ts'
 import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -21,13 +21,17 @@ export async function searchInSlices(
   request: Search,
   ask: (slice: Search) => Promise<ViewReply>,
 ): Promise<ViewReply> {
-  const { queryCount } = request
+  const { queryCount, resultBytesMax = Number.POSITIVE_INFINITY } = request
   const parts: (Hits & ViewReply)[] = []
-  let [rowCount, bytes] = [0, 0]
+  let [rowCount, bytes, heldBytes] = [0, 0, 0]
   for (let from = 0; from < queryCount; from += SLICE_QUERIES) {
     const to = Math.min(queryCount, from + SLICE_QUERIES)
     const reply = await ask(sliceOf(request, from, to))
-    if (reply.kind !== 'hits') return reply
+    if (reply.kind !== 'hits' && reply.kind !== 'needsMemory') return reply
+    heldBytes += reply.kind === 'hits' ? decodedBytes(reply.rows) : reply.bytes
+    // Ask for the memory of all slices, so that the search is repeated only once.
+    if (reply.kind !== 'hits' || heldBytes > resultBytesMax)
+      return { kind: 'needsMemory', bytes: Math.ceil((heldBytes * queryCount) / to) }
     parts.push(reply)
     rowCount += reply.rows.count
     bytes += rowsBytes(reply.rows)

@@ -80,6 +80,7 @@ const Kind = {
   termStatistics: 7,
   plan: 8,
   groups: 10,
+  needsMemory: 9,
 } as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
@@ -89,6 +90,7 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
   }
   writer.u8(Kind[reply.kind])
   if (reply.kind === 'refused' || reply.kind === 'failed') writer.byteString(utf8ToBytes(reply.message))
+  else if (reply.kind === 'needsMemory') writer.varint(reply.bytes)
   else if (reply.kind === 'count') writer.varint(reply.count)
   else if (reply.kind === 'termStatistics') writer.byteString(utf8ToBytes(JSON.stringify(reply.statistics)))
   else if (reply.kind === 'groups') writer.byteString(utf8ToBytes(toWideJson(reply.groups)))
@@ -117,6 +119,8 @@ function readResult(kind: number, reader: ByteReader): ViewReply {
       return { kind: 'refused', message: bytesToUtf8(reader.byteString()) }
     case Kind.failed:
       return { kind: 'failed', message: bytesToUtf8(reader.byteString()) }
+    case Kind.needsMemory:
+      return { kind: 'needsMemory', bytes: reader.varint() }
     case Kind.count:
       return { kind: 'count', count: reader.varint() }
     case Kind.termStatistics:

@@ -54,6 +54,8 @@ export type ViewRequest = RowsQuestion & {
   readonly expiry?: Expiry
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
+  /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */
+  readonly resultBytesMax?: number
 }
 
 /** Fields are named by their ids; the primary key is always returned. */
@@ -122,6 +124,8 @@ type ReadResult =
   | { readonly kind: 'termStatistics'; readonly statistics: TermStatistics }
   /** One bit per requested key. */
   | { readonly kind: 'living'; readonly bits: Uint8Array }
+  /** The result would take `bytes`, which exceeds `resultBytesMax`. */
+  | { readonly kind: 'needsMemory'; readonly bytes: number }
   /** The request is invalid. */
   | { readonly kind: 'refused'; readonly message: string }
   /**

@@ -10,6 +10,7 @@ import { Buffer } from 'node:buffer'
 import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
 import { AccessRefused } from '../../../auth/edits.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { MemoryLeases } from '../../../base/memory-lease.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { refuseFields } from '../../../milvus/request-fields.ts'
 import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
@@ -22,6 +23,7 @@ import { METHODS } from './method-table.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
 
 export interface MilvusService {
+  readonly workingMemory: MemoryLeases
   /** Authenticates and authorizes the caller. Rejects with `PermissionDenied`, or, if cancelled, with the reason of the signal. */
   call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
   /** As `call`, for root within the process: rejects with the error itself instead of encoding it in the reply. */
@@ -74,6 +76,7 @@ export function createMilvusService(
     return calls.run(name, request, method, context)
   }
   return {
+    workingMemory: calls.workingMemory,
     execute: async (name, request, metadata) => execute(name, request, { metadata }),
     refuse: (metadata, address) => {
       const login = logIn(access, metadata('authorization'), originOf(address))

@@ -1,5 +1,6 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
+import type { MemoryLease } from '../../../base/memory-lease.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
@@ -49,6 +50,8 @@ export type CallContext = {
   readonly signal?: AbortSignal | undefined
   /** Equal in all attempts of a write. Milvus clients send it as a header instead. */
   readonly requestId?: string | undefined
+  /** The working memory of the call, which its port releases. If it is absent, the service opens a lease. */
+  readonly lease?: MemoryLease | undefined
   /** The gRPC stream of the call. Absent for calls from within the process. */
   readonly stream?:
     | {
@@ -64,6 +67,7 @@ export type Call = Omit<CollectionParts, 'catalog'> &
   CallContext & {
     /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
     readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
+    readonly lease: MemoryLease
     readonly access: Access
     readonly principal: Principal
     readonly origin: Origin

@@ -8,6 +8,12 @@
 
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import { storageError } from '../../../base/errors/errors.ts'
+import {
+  MEMORY_COSTS,
+  type MemoryLease,
+  type MemoryLeases,
+  UNLIMITED_LEASES,
+} from '../../../base/memory-lease.ts'
 import { type FailureKind, MilvusError } from '../../../milvus/status.ts'
 import { DEFAULT_DATABASE } from '../../../vector/catalog/collections.ts'
 import { type CommitRequest, type CommitResult, commitAtomically } from './atomic-commit.ts'
@@ -15,8 +21,10 @@ import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
 import type { Action, Call, CallContext, CollectionParts, Metadata } from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
+import { leasedReader } from './leased-reader.ts'
 
 export interface CollectionCalls {
+  readonly workingMemory: MemoryLeases
   /** Runs `action` under the method name `method` (method-privileges.ts). `request` names the objects to authorize. */
   run<Request, Result>(
     method: string,
@@ -54,23 +62,28 @@ export function createCollectionCalls(
   parts: () => CollectionParts | null,
   access: Access,
   observe: CallObserver = () => {},
+  workingMemory: MemoryLeases = UNLIMITED_LEASES,
 ): CollectionCalls {
-  const callOf = (context: CallerContext): Call => {
+  const enter = <Result>(context: CallerContext, work: (call: Call) => Promise<Result>): Promise<Result> => {
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-    return createCall(ready, access, context)
+    const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
+    const outcome = work(createCall(ready, access, lease, context))
+    return lease === context.lease ? outcome : outcome.finally(() => lease.release())
   }
   return {
+    workingMemory,
     async run(method, request, action, context) {
       context.signal?.throwIfAborted()
-      const call = callOf(context)
-      const outcome = retryIfStale(authorized(method, action), call, request)
-      observe(method, outcome, context.signal)
-      auditCall(call, method, request, outcome)
-      return outcome
+      return enter(context, (call) => {
+        const outcome = retryIfStale(authorized(method, action), call, request)
+        observe(method, outcome, context.signal)
+        auditCall(call, method, request, outcome)
+        return outcome
+      })
     },
     async commit(request, context = {}) {
-      const outcome = commitAtomically(callOf(context), request)
+      const outcome = enter(context, (call) => commitAtomically(call, request))
       observe('Commit', outcome, context.signal)
       return outcome
     },
@@ -99,6 +112,7 @@ async function retryIfStale<Request, Result>(
 function createCall(
   parts: CollectionParts,
   access: Access,
+  lease: MemoryLease,
   {
     principal = access.system,
     metadata = NO_METADATA,
@@ -115,7 +129,8 @@ function createCall(
     logger: parts.logger,
     catalog: parts.catalog,
     writer: parts.writer,
-    reader: parts.reader,
+    reader: leasedReader(parts.reader, lease),
+    lease,
     router: parts.router,
     feeds: parts.feeds,
     views: parts.views,

@@ -23,7 +23,7 @@ import type { Choice } from '../../../../vector/view/choice.ts'
 import { searchGroups } from '../../../../vector/view/group-hits.ts'
 import { LiveRows } from '../../../../vector/view/live-rows.ts'
 import { ReadTrace } from '../../../../vector/view/read-plan.ts'
-import { AnswerTooLarge } from '../../../../vector/view/result-size.ts'
+import { AnswerTooLarge, NeedsMemory } from '../../../../vector/view/result-size.ts'
 import { type SearchResult, ShardSearch } from '../../../../vector/view/search.ts'
 import { isSampled } from '../../../../vector/view/search-sampled.ts'
 import {
@@ -298,7 +298,7 @@ export class ViewHost {
 
   #asked(
     shard: ByteString,
-    { expiry }: ViewRequest,
+    { expiry, resultBytesMax }: ViewRequest,
     sinceSeconds: number,
     checkCancelled: () => void,
   ): Asked {
@@ -313,6 +313,7 @@ export class ViewHost {
       indexes,
       sinceSeconds,
       expiry,
+      resultBytesMax,
       checkCancelled,
       trace: new ReadTrace(),
     }
@@ -344,6 +345,7 @@ export class ViewHost {
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a vector file is corrupt' }
+      if (error instanceof NeedsMemory) return { kind: 'needsMemory', bytes: Math.ceil(error.bytes) }
       if (
         error instanceof AnswerTooLarge ||
         error instanceof LanguageLibraryError ||
@@ -392,6 +394,7 @@ type Asked = Hosted & {
   readonly indexes: SegmentIndexes | null
   readonly sinceSeconds: number
   readonly expiry: Expiry | undefined
+  readonly resultBytesMax: number | undefined
   readonly trace: ReadTrace
   readonly checkCancelled: () => void
 }
@@ -451,7 +454,7 @@ function* answer(
 function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows {
   const { view, expiry, sinceSeconds } = hosted
   const fields = fieldsOf(hosted, expiry === undefined ? ids : [...ids, expiry.field])
-  const found = view.rowsWithKeys(keys, fields, sinceSeconds)
+  const found = view.rowsWithKeys(keys, fields, sinceSeconds, hosted.resultBytesMax)
   hosted.trace.indexes.push(view.keyField.name)
   hosted.trace.rowsExamined += found.count
   const live = expiry === undefined ? found : unexpiredRows(found, expiry)
@@ -501,6 +504,7 @@ function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice):
     filter: hosted.expiry === undefined ? filter : withoutExpired(filter, hosted.expiry),
     partitions: partitions === null ? null : new Set(partitions),
     sinceSeconds: hosted.sinceSeconds,
+    resultBytesMax: hosted.resultBytesMax,
     checkCancelled: hosted.checkCancelled,
     trace: hosted.trace,
   }

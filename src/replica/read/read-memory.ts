@@ -1,0 +1,141 @@
+/**
+ * Admits the memory of key reads (docs/internals/design/memory-admission.md). The engine reports the size of a value only by
+ * reading it. So when memory is short, a read fetches in steps that start with one record, and few steps run at a time.
+ *
+ * Failure model: a fetch rejects with `memoryExhausted` if its read does not fit.
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import type { KeyRange, KeyValue } from '../../base/machine.ts'
+import {
+  MEMORY_COSTS,
+  type MemoryLease,
+  type MemoryLeases,
+  UNLEASED_BYTES_MAX,
+} from '../../base/memory-lease.ts'
+import { Queue } from '../../base/queue.ts'
+import type { EngineReader } from '../../env/engine.ts'
+import { bytesOf, isExhausted } from '../state/engine-fetch.ts'
+
+const MIB = 1024 * 1024
+/** With a larger offer, even a batch of the largest values fits into the spare memory. */
+const AMPLE_BYTES = 512 * MIB
+const STEP_BYTES = 2 * MIB
+const STEP_GROWTH = 4
+const STEP_RECORDS_MAX = 1_024
+const RUNNING_STEPS_MAX = 2
+/** The memory per byte of a reply that a long read collects. */
+const COLLECTED_COST = 2
+
+/** Opens the leases of one replica's reads, and limits their concurrent steps. */
+export class ReadMemory {
+  readonly #leases: MemoryLeases
+  readonly #waiting = new Queue<() => void>()
+  #runningSteps = 0
+
+  constructor(leases: MemoryLeases) {
+    this.#leases = leases
+  }
+
+  open(): ReadLease {
+    return new ReadLease(this.#leases.open(MEMORY_COSTS.keys), this)
+  }
+
+  async inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
+    if (this.#runningSteps < RUNNING_STEPS_MAX) this.#runningSteps += 1
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    try {
+      return await step()
+    } finally {
+      const next = this.#waiting.shift()
+      if (next === undefined) this.#runningSteps -= 1
+      else next()
+    }
+  }
+}
+
+export class ReadLease {
+  readonly #lease: MemoryLease
+  readonly #memory: ReadMemory
+  /** The first key of each charged step. A repeated fetch thus replaces its charge. */
+  readonly #parts = new Set<ByteString>()
+  #stepRecords = 1
+
+  constructor(lease: MemoryLease, memory: ReadMemory) {
+    this.#lease = lease
+    this.#memory = memory
+  }
+
+  /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
+  readonly guard = (engine: EngineReader): EngineReader => {
+    const isAmple = this.#lease.offer(this) >= AMPLE_BYTES
+    void this.#lease.hold(this, 0)
+    if (isAmple) return engine
+    return { getMany: (keys) => this.#getMany(engine, keys), range: (range) => this.#range(engine, range) }
+  }
+
+  /** A long read has dropped its pages, and keeps this much of them for its reply. */
+  keep(bytes: number): Promise<void> | null {
+    for (const part of this.#parts) this.#lease.free(part)
+    this.#parts.clear()
+    return bytes > UNLEASED_BYTES_MAX ? this.#lease.hold(this.#parts, bytes * COLLECTED_COST) : null
+  }
+
+  release(): void {
+    this.#lease.release()
+  }
+
+  async #getMany(engine: EngineReader, keys: readonly ByteString[]): Promise<(ByteString | null)[]> {
+    const values: (ByteString | null)[] = []
+    while (values.length < keys.length) {
+      const part = keys.slice(values.length, values.length + this.#stepRecords)
+      values.push(
+        ...(await this.#step(
+          part[0] as ByteString,
+          () => engine.getMany(part),
+          (value) => value?.length ?? 0,
+        )),
+      )
+    }
+    return values
+  }
+
+  async #range(engine: EngineReader, range: KeyRange): Promise<KeyValue[]> {
+    const records: KeyValue[] = []
+    let { from, bytesMax = Number.POSITIVE_INFINITY } = range
+    while (records.length < range.limit && bytesMax >= 0) {
+      const limit = Math.min(range.limit - records.length, this.#stepRecords)
+      const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES) }
+      const found = await this.#step(
+        from,
+        () => engine.range(part),
+        ({ key, value }) => key.length + value.length,
+      )
+      records.push(...found)
+      if (isExhausted(part, found)) break
+      from = `${(found.at(-1) as KeyValue).key}\x00`
+      bytesMax -= bytesOf(found)
+    }
+    return records
+  }
+
+  /** A step that must wait for memory drops its records, and reads them again in its turn. */
+  async #step<Found>(
+    part: ByteString,
+    read: () => Promise<readonly Found[]>,
+    sizeOf: (found: Found) => number,
+  ): Promise<readonly Found[]> {
+    const outcome = await this.#memory.inTurn(async () => {
+      const found = await read()
+      const sizes = found.map(sizeOf)
+      const fitting = Math.ceil(STEP_BYTES / Math.max(1, ...sizes))
+      const grown = Math.max(this.#stepRecords, found.length * STEP_GROWTH)
+      this.#stepRecords = Math.min(grown, fitting, STEP_RECORDS_MAX)
+      const bytes = sizes.reduce((sum, size) => sum + size, 0)
+      if (bytes <= UNLEASED_BYTES_MAX) return { found }
+      this.#parts.add(part)
+      const wait = this.#lease.hold(part, bytes * this.#lease.costs.result)
+      return wait === null ? { found } : { wait }
+    })
+    return outcome.found ?? outcome.wait.then(read)
+  }
+}

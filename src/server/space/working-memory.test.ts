@@ -1,0 +1,94 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { MEMORY_COSTS } from '../../base/memory-lease.ts'
+import type { Timer } from '../../env/clock.ts'
+import { WorkingMemory } from './working-memory.ts'
+
+const MIB = 2 ** 20
+
+/** Sizes are in MiB. Calls may use 100. */
+function createWorld() {
+  const now = { ms: 0, available: 132, garbage: 0 }
+  const timers = new Set<() => void>()
+  const setTimer = (_: number, run: () => void): Timer => {
+    timers.add(run)
+    return { cancel: () => void timers.delete(run) }
+  }
+  const leases = new WorkingMemory({
+    clock: { monotonicMs: () => now.ms, setTimer },
+    memory: {
+      measure: () => ({
+        limitBytes: 512 * MIB,
+        availableBytes: (now.available - now.garbage) * MIB,
+        isCgroup: true,
+      }),
+      collectGarbage: () => Object.assign(now, { garbage: 0 }),
+    },
+  })
+  const start = (mib: number, lease = leases.open(MEMORY_COSTS.grpc)) => {
+    const wait = lease.hold('part', mib * MIB)
+    const call = { lease, state: wait === null ? 'running' : 'waiting' }
+    void wait?.then(() => 'running', String).then((state) => Object.assign(call, { state }))
+    return call
+  }
+  const pass = async (ms = 2_000): Promise<void> => {
+    for (const endMs = now.ms + ms; now.ms < endMs; now.ms += 100) {
+      const [run] = timers
+      timers.clear()
+      run?.()
+    }
+    await setImmediate()
+  }
+  return { now, start, pass }
+}
+
+test('calls that do not fit together run in the order of their arrival', async () => {
+  const { start, pass } = createWorld()
+  const calls = [start(60), start(95), start(10)]
+  for (const [at, { lease }] of calls.entries()) {
+    await pass()
+    assert.deepEqual(
+      calls.map(({ state }) => state),
+      calls.map((_, other) => (other <= at ? 'running' : 'waiting')),
+    )
+    lease.release()
+  }
+})
+
+test('a call is refused only if it does not fit alone and after a garbage collection', async () => {
+  const { now, start, pass } = createWorld()
+  now.garbage = 80
+  const [large, fitting] = [start(101), start(100)]
+  await pass()
+  assert.match(large.state, /memoryExhausted: the call is too large.*101 MiB.*100 MiB/)
+  assert.equal(fitting.state, 'running')
+})
+
+test('within the reserve a small call runs, and one of ordinary size may retry', async () => {
+  const { now, start, pass } = createWorld()
+  now.available = 20
+  const [ordinary, small] = [start(30), start(4)]
+  await pass()
+  assert.match(ordinary.state, /no memory for the call at present/)
+  assert.equal(small.state, 'running')
+})
+
+test('neither calls that both grow, nor a stalled or cancelled call, block the queue', async () => {
+  const { start, pass } = createWorld()
+  const [older, younger] = [start(50), start(50)]
+  const [second, first, cancelled] = [start(90, younger.lease), start(90, older.lease), start(90)]
+  cancelled.lease.release()
+  await pass()
+  assert.deepEqual([first.state, second.state], ['running', 'waiting'])
+  assert.match(cancelled.state, /^cancelled/)
+  await pass(10_000)
+  assert.equal(second.state, 'running')
+})
+
+test('the offers to concurrent reads never exceed the available memory', () => {
+  const { start } = createWorld()
+  const offers = Array.from({ length: 100 }, () => start(0).lease.offer('result'))
+  assert.equal(offers[0], 25 * MIB)
+  assert(offers.reduce((sum, bytes) => sum + bytes) <= 100 * MIB)
+})

@@ -1,0 +1,218 @@
+/**
+ * Admits the working memory of a node's calls (docs/internals/design/memory-admission.md). A call runs if it fits into the
+ * measured available memory beside the leases of the running calls. Otherwise it waits, oldest call first, and is refused only if
+ * it does not fit while no other call runs.
+ *
+ * Failure model: a lease stops counting while its call waits here or makes no progress, because the measurement covers what the
+ * call has allocated. So neither calls that wait for each other nor a stalled client can block the queue.
+ */
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import type { MemoryCosts, MemoryLease, MemoryLeases } from '../../base/memory-lease.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import {
+  type Memory,
+  memoryAdvice,
+  type ProcessMemory,
+  reserveBytesFor,
+  TOO_LARGE,
+  UNLIMITED_MEMORY,
+} from '../../env/memory.ts'
+import { formatMib } from './disk-budget.ts'
+import { GarbageMeter } from './garbage-meter.ts'
+
+/** A measurement reads several files, so it is reused for this long, less the memory granted since. */
+const SAMPLE_MS = 250
+const POLL_MS = 100
+const STALLED_MS = 10_000
+/** After a call has ended, this long may pass until its reply is sent, its write is flushed and other threads have collected. */
+const SETTLE_MS = 1_000
+/** The share of the spare memory that a result of unknown size may use without asking again. */
+const OFFERED_SHARE = 1 / 4
+/** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
+const ROOM_SHARE_MIN = 1 / 2
+
+export type WorkingMemorySources = {
+  readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
+  readonly memory: ProcessMemory
+}
+
+type Account = {
+  readonly number: number
+  readonly parts: Map<unknown, number>
+  bytes: number
+  /** When the call last asked for memory or was granted it. */
+  activeMs: number
+  waitCount: number
+  isReleased: boolean
+}
+
+type Wait = PromiseWithResolvers<void> & {
+  readonly account: Account
+  readonly part: unknown
+  readonly bytes: number
+}
+
+export class WorkingMemory implements MemoryLeases {
+  readonly #sources: WorkingMemorySources
+  readonly #garbage: GarbageMeter
+  readonly #accounts = new Set<Account>()
+  /** Ordered by the age of the calls. */
+  #waits: Wait[] = []
+  #lastNumber = 0
+  #heldBytes = 0
+  #sample: Memory = UNLIMITED_MEMORY
+  #sampledMs = Number.NEGATIVE_INFINITY
+  /** The leases released since the sample, whose memory may still be allocated. */
+  #unsampledBytes = 0
+  #garbageBytes = 0
+  #releasedMs = Number.NEGATIVE_INFINITY
+  #collectedMs = Number.NEGATIVE_INFINITY
+  #timer: Timer | null = null
+  #isDue = false
+
+  constructor(sources: WorkingMemorySources) {
+    this.#sources = sources
+    this.#garbage = new GarbageMeter(sources.memory)
+  }
+
+  open(costs: MemoryCosts): MemoryLease {
+    const number = ++this.#lastNumber
+    const account = { number, parts: new Map(), bytes: 0, activeMs: 0, waitCount: 0, isReleased: false }
+    return {
+      costs,
+      hold: (part, bytes) => this.#hold(account, part, bytes),
+      offer: (part) => {
+        const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(this.#spareBytes() * OFFERED_SHARE))
+        this.#set(account, part, bytes)
+        return bytes
+      },
+      free: (part) => {
+        this.#addGarbage(account.parts.get(part) ?? 0)
+        this.#set(account, part, 0)
+      },
+      release: () => this.#release(account),
+    }
+  }
+
+  #hold(account: Account, part: unknown, wanted: number): Promise<void> | null {
+    const bytes = Math.ceil(wanted)
+    const growth = bytes - (account.parts.get(part) ?? 0)
+    if (growth > 0 && account.isReleased) return Promise.reject(storageError('cancelled'))
+    if (growth <= 0 || (this.#waits.length === 0 && growth <= this.#spareBytes())) {
+      this.#set(account, part, bytes)
+      return null
+    }
+    const wait = { account, part, bytes, ...Promise.withResolvers<void>() }
+    account.waitCount += 1
+    this.#waits.splice(this.#waits.findLastIndex((one) => one.account.number <= account.number) + 1, 0, wait)
+    this.#schedule(0)
+    return wait.promise
+  }
+
+  #set(account: Account, part: unknown, bytes: number): void {
+    if (account.isReleased) return
+    const growth = bytes - (account.parts.get(part) ?? 0)
+    if (bytes === 0) account.parts.delete(part)
+    else account.parts.set(part, bytes)
+    account.bytes += growth
+    account.activeMs = this.#sources.clock.monotonicMs()
+    this.#heldBytes += growth
+    this.#accounts.add(account)
+    if (growth < 0 && this.#waits.length > 0) this.#schedule(0)
+  }
+
+  #release(account: Account): void {
+    if (account.isReleased) return
+    account.isReleased = true
+    this.#accounts.delete(account)
+    if (account.bytes === 0 && account.waitCount === 0) return
+    for (const wait of this.#waits) if (wait.account === account) wait.reject(storageError('cancelled'))
+    this.#waits = this.#waits.filter((wait) => wait.account !== account)
+    this.#heldBytes -= account.bytes
+    // Ignore small calls, or steady traffic would postpone every refusal.
+    if (account.bytes > roomOf(this.#sample) / 16) this.#releasedMs = this.#sources.clock.monotonicMs()
+    this.#addGarbage(account.bytes)
+  }
+
+  #addGarbage(bytes: number): void {
+    this.#unsampledBytes += bytes
+    this.#garbageBytes += bytes
+    this.#schedule(0)
+  }
+
+  /** A cheap lower bound on the memory that can be granted. */
+  #spareBytes(): number {
+    const isOld = this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
+    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 4) this.#measure()
+    return roomOf(this.#sample) - this.#unsampledBytes - this.#heldBytes
+  }
+
+  #measure(): void {
+    this.#sample = this.#sources.memory.measure()
+    this.#sampledMs = this.#sources.clock.monotonicMs()
+    this.#unsampledBytes = 0
+  }
+
+  /** Uses a later turn, in which the buffers of an ended call are unreachable. */
+  #schedule(delayMs: number): void {
+    if (this.#isDue) return
+    this.#isDue = delayMs === 0
+    this.#timer?.cancel()
+    this.#timer = this.#sources.clock.setTimer(delayMs, () => {
+      this.#isDue = false
+      this.#garbage.add(this.#garbageBytes)
+      this.#garbageBytes = 0
+      if (this.#waits.length > 0) this.#measure()
+      while (this.#waits.length > 0 && this.#decide(this.#waits[0] as Wait))
+        (this.#waits.shift() as Wait).account.waitCount -= 1
+      if (this.#waits.length > 0) this.#schedule(POLL_MS)
+    })
+  }
+
+  /** Grants or refuses the wait. Returns false if it continues. */
+  #decide(wait: Wait): boolean {
+    const { account, part, bytes } = wait
+    const nowMs = this.#sources.clock.monotonicMs()
+    const neededBytes = account.bytes - (account.parts.get(part) ?? 0) + bytes
+    let [runningBytes, stoppedBytes] = [0, 0]
+    for (const other of this.#accounts) {
+      if (other === account) continue
+      if (other.waitCount === 0 && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
+      else stoppedBytes += other.bytes
+    }
+    if (neededBytes + runningBytes <= roomOf(this.#sample)) {
+      this.#set(account, part, bytes)
+      wait.resolve()
+      return true
+    }
+    const canFit = neededBytes < this.#sample.limitBytes
+    if (canFit && runningBytes > 0) return false
+    if (canFit && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
+      this.#garbage.collect()
+      this.#collectedMs = this.#sources.clock.monotonicMs()
+      return false
+    }
+    if (canFit && nowMs - this.#releasedMs < SETTLE_MS) return false
+    wait.reject(refusal(neededBytes, stoppedBytes, this.#sample))
+    return true
+  }
+}
+
+function roomOf(memory: Memory): number {
+  const { availableBytes } = memory
+  const bytes = Math.max(availableBytes - reserveBytesFor('write', memory), availableBytes * ROOM_SHARE_MIN)
+  return Math.min(bytes, Number.MAX_SAFE_INTEGER)
+}
+
+/** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage has room for it. */
+function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): StorageError {
+  const healthyBytes = reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
+  const isTooLarge =
+    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, roomOf(memory) + stoppedBytes))
+  const sizes = `it needs at least ${formatMib(neededBytes)} MiB of working memory, and ${formatMib(roomOf(memory))} MiB are available`
+  return storageError('memoryExhausted', {
+    message: `${isTooLarge ? `the call is ${TOO_LARGE}` : 'no memory for the call at present'}: ${sizes}`,
+    hint: `${isTooLarge ? 'Read' : 'Retry, read'} or write fewer rows, fields or keys at a time, or ${memoryAdvice(memory)}.`,
+    healsByItself: !isTooLarge,
+  })
+}

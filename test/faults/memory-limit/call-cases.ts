@@ -1,0 +1,221 @@
+/** The data and the calls of calls.ts. Each call takes a size, and checks its result if it gets one. */
+import assert from 'node:assert/strict'
+import type { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
+import type { Database } from '../../../src/index.ts'
+import { packLongs } from '../../../src/milvus/packed.ts'
+import { DataType } from '../../../src/vector/schema.ts'
+import { MIB } from './limited-cluster.ts'
+
+export type Caller = {
+  readonly number: number
+  readonly db: Database
+  readonly grpc: MilvusConnection
+  readonly rest: (route: string, body: string) => Promise<unknown[]>
+  /** Runs `holdfast export collection`. */
+  readonly exportRows: (collection: string) => Promise<void>
+}
+
+/** A call of size `min` must succeed. `max` is about the largest size that the limits or the data permit. */
+export type Case = readonly [
+  min: number,
+  max: number,
+  call: (caller: Caller, size: number) => Promise<unknown>,
+]
+
+const DIMENSION = 768
+const [LARGE_KEYS, LARGE_BYTES] = [32, 12 * MIB]
+const [PARTS, PART_BYTES] = [4_096, 64 * 1024]
+const [DOCUMENTS, DOCUMENT_BYTES] = [4_096, 60_000]
+const NESTED = Array.from({ length: 2_000 }, () => ({ a: [] }))
+
+const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, at) => first + at)
+const rows = ({ db }: Caller) => db.collections.get('rows')
+const documents = ({ db }: Caller) => db.collections.get('documents')
+const hasLength = async (result: Promise<unknown>, length: number): Promise<void> =>
+  assert.equal(((await result) as unknown[]).length, length)
+
+function vectorOf(id: number): Float32Array {
+  const weights = range(8).map((at) => Math.abs(Math.sin(id * 12.9898 + at * 78.233) * 43_758.5453) % 1)
+  return new Float32Array(DIMENSION).map((_, at) => (weights[at % 8] as number) * (1 + at / DIMENSION))
+}
+
+const VECTOR = vectorOf(0)
+const VECTOR_JSON = JSON.stringify([...VECTOR])
+const copies = (count: number) => range(count).map((id) => ({ id, vector: VECTOR, rank: id }))
+
+/** Writes everything but the vector rows. `released` is not subject to the budget, so large writes to it reach the WAL. */
+export async function writeData({ db, grpc }: Caller): Promise<void> {
+  const vectors = {
+    dimension: DIMENSION,
+    metric: 'L2',
+    schema: { rank: 'integer' },
+    vectorIndex: { efConstruction: 16 },
+  } as const
+  for (const name of ['rows', 'released']) await db.collections.create(name, vectors)
+  await db.collections.create('narrow', {})
+  for (const collection_name of ['released', 'narrow'])
+    await grpc.call('ReleaseCollection', { collection_name })
+  const [nested, texts] = [
+    await db.collections.create('nested', {}),
+    await db.collections.create('documents', {}),
+  ]
+  for (let first = 0; first < 1_024; first += 16)
+    await nested.insert(range(16, first).map((id) => ({ id, list: NESTED })))
+  // The many small rows hide the large ones from an average.
+  await texts.insert(range(50_000, DOCUMENTS).map((id) => ({ id })))
+  for (let first = 0; first < DOCUMENTS; first += 64)
+    await texts.insert(range(64, first).map((id) => ({ id, body: 'd'.repeat(DOCUMENT_BYTES) })))
+  for (const at of range(LARGE_KEYS)) await db.keys.set(`large:${at}`, 'v'.repeat(LARGE_BYTES))
+  for (let first = 0; first < PARTS; first += 64)
+    await db.keys.command('RPUSH', 'list', ...range(64).map(() => 'p'.repeat(PART_BYTES)))
+}
+
+/** Inserts rows until the node refuses them. */
+export async function fillRows(caller: Caller): Promise<never> {
+  for (let first = await rows(caller).count(); ; first += 256)
+    await rows(caller).insert(range(256, first).map((id) => ({ id, vector: vectorOf(id), rank: id })))
+}
+
+function grpcUpsert({ grpc }: Caller, count: number): Promise<unknown> {
+  const scalars = { long_data: { data: packLongs(BigInt64Array.from(range(count), BigInt)) } }
+  const data = Buffer.alloc(count * VECTOR.byteLength, new Uint8Array(VECTOR.buffer))
+  const fields_data = [
+    ...['id', 'rank'].map((field_name) => ({ field_name, type: DataType.int64, scalars })),
+    { field_name: 'vector', type: DataType.floatVector, vectors: { dim: DIMENSION, float_vector: { data } } },
+  ]
+  return grpc.call('Upsert', { collection_name: 'released', num_rows: count, fields_data })
+}
+
+export const CASES: Readonly<Record<string, Case>> = {
+  'library query': [1_024, 16_384, (c, limit) => hasLength(rows(c).query({ limit }), limit)],
+  'library get': [1_024, 24_000, (c, n) => hasLength(rows(c).get(range(n)), n)],
+  'library search': [
+    1_024,
+    16_384,
+    (c, limit) => hasLength(rows(c).search(VECTOR, { limit, fields: ['vector'] }), limit),
+  ],
+  'library hybrid search': [
+    512,
+    16_384,
+    (c, limit) =>
+      hasLength(rows(c).hybridSearch([VECTOR, vectorOf(1)], { limit, fields: ['vector'] }), limit),
+  ],
+  'library query of documents': [
+    64,
+    DOCUMENTS,
+    (c, limit) => hasLength(documents(c).query({ limit }), limit),
+  ],
+  'library query of nested JSON': [
+    32,
+    1_024,
+    ({ db }, limit) => hasLength(db.collections.get('nested').query({ limit }), limit),
+  ],
+  'library scan': [
+    4_096,
+    4_096,
+    async (c, n) => {
+      let next = 0
+      for await (const { id } of rows(c).scan({ filter: `id < ${n}` })) assert.equal(id, next++)
+      assert.equal(next, n)
+    },
+  ],
+  'library update': [
+    1,
+    24_000,
+    async (c, n) => assert.equal(await rows(c).update({ filter: `id < ${n}` }, { rank: 1 }), n),
+  ],
+  'library update to a large value': [
+    1,
+    2_048,
+    (c, n) =>
+      documents(c).update(range(n, DOCUMENTS + 2_048 * c.number), { body: 'u'.repeat(DOCUMENT_BYTES) }),
+  ],
+  'library upsert': [1_024, 40_000, ({ db }, n) => db.collections.get('released').upsert(copies(n))],
+  'library upsert of small rows': [
+    16_384,
+    1_000_000,
+    ({ db }, n) => db.collections.get('narrow').upsert(range(n).map((id) => ({ id, a: 1 }))),
+  ],
+  'library delete by IDs': [16_384, 4_000_000, (c, n) => rows(c).delete(range(n, 1e6))],
+  'library commit': [
+    1_024,
+    40_000,
+    ({ db }, n) => db.atomic().set('key', n).upsertRows('released', copies(n)).commit(),
+  ],
+  'library commit of keys': [
+    4_096,
+    400_000,
+    ({ db }, n) =>
+      range(n)
+        .reduce((all, at) => all.set(`small:${at}`, at), db.atomic())
+        .commit(),
+  ],
+  'library SET': [4, 64, ({ db, number }, mib) => db.keys.set(`set:${number}`, 'v'.repeat(mib * MIB))],
+  'library GET': [1, 1, ({ db, number }) => hasLength(db.keys.get(`large:${number}`), LARGE_BYTES)],
+  'library MGET': [
+    1,
+    LARGE_KEYS,
+    ({ db }, n) => hasLength(db.keys.command('MGET', ...range(n).map((at) => `large:${at}`)), n),
+  ],
+  'library LRANGE': [128, PARTS, ({ db }, n) => hasLength(db.keys.command('LRANGE', 'list', 0, n - 1), n)],
+  'library KEYS': [1, 1, ({ db }) => hasLength(db.keys.command('KEYS', 'large:*'), LARGE_KEYS)],
+  'gRPC query': [
+    2_048,
+    100_000,
+    ({ grpc }, n) => grpc.call('Query', { collection_name: 'rows', expr: `id < ${n}`, output_fields: ['*'] }),
+  ],
+  'gRPC upsert': [1_024, 21_000, grpcUpsert],
+  'gRPC delete by IDs': [
+    16_384,
+    4_000_000,
+    ({ grpc }, n) =>
+      grpc.call('Delete', { collection_name: 'rows', expr: `id in [${range(n, 1e6).join()}]` }),
+  ],
+  'REST query': [
+    512,
+    16_384,
+    ({ rest }, limit) =>
+      hasLength(
+        rest('query', JSON.stringify({ collectionName: 'rows', filter: '', limit, outputFields: ['*'] })),
+        limit,
+      ),
+  ],
+  'REST search of many vectors': [
+    16,
+    2_048,
+    ({ rest }, n) =>
+      hasLength(
+        rest(
+          'search',
+          `{"collectionName":"rows","limit":32,"outputFields":["*"],"data":[${range(n)
+            .map(() => VECTOR_JSON)
+            .join()}]}`,
+        ),
+        32 * n,
+      ),
+  ],
+  'REST upsert': [
+    128,
+    4_000,
+    ({ rest }, n) =>
+      rest(
+        'upsert',
+        `{"collectionName":"released","data":[${range(n)
+          .map((id) => `{"id":${id},"rank":1,"vector":${VECTOR_JSON}}`)
+          .join()}]}`,
+      ),
+  ],
+  'REST upsert of small rows': [
+    16_384,
+    3_000_000,
+    ({ rest }, n) =>
+      rest(
+        'upsert',
+        `{"collectionName":"narrow","data":[${range(n)
+          .map((id) => `{"id":${id},"a":1}`)
+          .join()}]}`,
+      ),
+  ],
+  export: [1, 1, ({ exportRows }) => exportRows('rows')],
+  'library delete by filter': [1_024, 100_000, (c, n) => rows(c).delete({ filter: `id < ${n}` })],
+}

@@ -1,0 +1,172 @@
+/**
+ * Sends large calls to nodes whose memory cgroups are filled to the budget. Each kind of call doubles in size until it is refused.
+ * Eight callers then send the largest size that was answered, and the largest permitted size. Fails if a node exits, if a call of
+ * ordinary size is refused, or on an error that does not name a limit.
+ *
+ *   node test/faults/memory-limit/calls.ts [--nodes 1] [--limit-mib 512] [--filled DIRECTORY] [--only REGEXP] [--callers 8]
+ *
+ * `--filled` keeps the filled data directory for later runs, each of which works on a copy.
+ */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { cpSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parseArgs, promisify } from 'node:util'
+import { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
+import { readEndpointsJson } from '../../integration/holdfast-process.ts'
+import { MAIN } from '../../support/cli-main.ts'
+import { CASES, type Caller, type Case, fillRows, writeData } from './call-cases.ts'
+import { LimitedCluster, MIB } from './limited-cluster.ts'
+
+const REFUSAL = /memoryExhausted|parameterTooLarge|result size limit/
+
+const { values } = parseArgs({
+  options: {
+    nodes: { type: 'string', default: '1' },
+    'limit-mib': { type: 'string', default: '512' },
+    filled: { type: 'string' },
+    only: { type: 'string', default: '' },
+    callers: { type: 'string', default: '8' },
+  },
+})
+const root = mkdtempSync(join(tmpdir(), 'holdfast-calls-'))
+const filled = values.filled ?? join(root, 'filled')
+
+async function openCaller(cluster: LimitedCluster, number: number): Promise<Caller> {
+  const { directory } = cluster.node(number)
+  const address = (await readEndpointsJson(directory)).milvus ?? assert.fail()
+  return {
+    number,
+    db: await cluster.connect(number),
+    grpc: new MilvusConnection({ address, token: null, database: 'default' }),
+    async rest(route, body) {
+      const url = `http://${address.host}:${address.port}/v2/vectordb/entities/${route}`
+      const response = await fetch(url, { method: 'POST', body })
+      const { code, message, data } = (await response.json()) as { code: number; message: string; data: [] }
+      if (code !== 0) throw new Error(message)
+      return data
+    },
+    async exportRows(collection) {
+      const to = join(root, `export-${number}`)
+      await promisify(execFile)(process.execPath, [
+        MAIN,
+        'export',
+        'collection',
+        collection,
+        '--to',
+        to,
+        '--data-dir',
+        directory,
+      ])
+      rmSync(to, { recursive: true })
+    },
+  }
+}
+
+async function isAnswered(call: Promise<unknown>): Promise<boolean> {
+  try {
+    await call
+    return true
+  } catch (error) {
+    const { code, message } = error as Error & { readonly code?: string }
+    if (REFUSAL.test(`${code} ${message}`)) return false
+    throw error
+  }
+}
+
+async function untilIndexed(cluster: LimitedCluster, { grpc }: Caller): Promise<void> {
+  const request = { collection_name: 'rows' }
+  await cluster.until('the rows are loaded and indexed', async () => {
+    const { progress } = await grpc.retry<{ progress: string }>('GetLoadingProgress', request)
+    const reply = await grpc.retry<{ index_descriptions: { pending_index_rows: string }[] }>(
+      'DescribeIndex',
+      request,
+    )
+    return (
+      Number(progress) === 100 &&
+      reply.index_descriptions.every((index) => Number(index.pending_index_rows) === 0)
+    )
+  })
+}
+
+async function fill(cluster: LimitedCluster, caller: Caller): Promise<void> {
+  await untilIndexed(cluster, caller)
+  await isAnswered(fillRows(caller))
+  await untilIndexed(cluster, caller)
+  const { usedBytes = 0, budgetBytes = 0 } = (await cluster.status()).storage.collectionMemory ?? {}
+  const count = await caller.db.collections.get('rows').count()
+  console.log(
+    `${count} rows; ${Math.round(usedBytes / MIB)} MiB used of a budget of ${Math.round(budgetBytes / MIB)}`,
+  )
+}
+
+async function runCase(
+  cluster: LimitedCluster,
+  callers: readonly Caller[],
+  [min, max, call]: Case,
+): Promise<void> {
+  const usedMib = (): number =>
+    Math.round(Math.max(...cluster.cgroups.map((one) => one.anonymousBytes())) / MIB)
+  const send = async (count: number, size: number): Promise<number> => {
+    const before = usedMib()
+    let peak = before
+    const sampler = setInterval(() => {
+      peak = Math.max(peak, usedMib())
+    }, 10)
+    process.stdout.write(`  ${count} × ${size}: `)
+    const calls = callers.slice(0, count).map((caller) => call(caller, size))
+    const outcomes = calls.map((one) => (size === min ? one.then(() => true) : isAnswered(one)))
+    const answered = await cluster.survive(Promise.all(outcomes)).finally(() => clearInterval(sampler))
+    const { length } = answered.filter(Boolean)
+    console.log(`${length} answered, ${before} to ${peak} MiB`)
+    return length
+  }
+  let size = min
+  await send(1, size)
+  while (size < max && (await send(1, Math.min(max, 2 * size))) === 1) size = Math.min(max, 2 * size)
+  if (callers.length > 1) await send(callers.length, size)
+  if (size < max) await send(callers.length, max)
+}
+
+async function withCluster(
+  count: number,
+  use: (cluster: LimitedCluster, callers: [Caller, ...Caller[]]) => Promise<void>,
+): Promise<void> {
+  const cluster = new LimitedCluster(root, count, Number(values['limit-mib']))
+  try {
+    await cluster.start()
+    const callers = await Promise.all(
+      Array.from({ length: Number(values.callers) }, (_, number) => openCaller(cluster, number)),
+    )
+    await cluster.survive(use(cluster, callers as [Caller]))
+    for (const { db, grpc } of callers) {
+      grpc.close()
+      await db.close()
+    }
+    await cluster.node().terminate()
+  } finally {
+    await cluster.close()
+  }
+}
+
+try {
+  if (existsSync(filled)) cpSync(filled, join(root, 'n1'), { recursive: true })
+  else {
+    await withCluster(1, (cluster, [caller]) => writeData(caller).then(() => fill(cluster, caller)))
+    // A restart empties the caches, after which more rows fit.
+    await withCluster(1, (cluster, [caller]) => fill(cluster, caller))
+    cpSync(join(root, 'n1'), filled, { recursive: true })
+  }
+  await withCluster(Number(values.nodes), async (cluster, callers) => {
+    for (const caller of callers.slice(0, cluster.nodes.length)) await untilIndexed(cluster, caller)
+    for (const [name, one] of Object.entries(CASES)) {
+      if (!new RegExp(values.only).test(name)) continue
+      console.log(name)
+      await runCase(cluster, callers, one)
+    }
+  })
+  console.log('passed with no OOM kill')
+} finally {
+  rmSync(root, { recursive: true, force: true })
+}

@@ -1,0 +1,74 @@
+/** Real nodes, each in a memory cgroup of its own. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { connect } from '../../../src/index.ts'
+import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
+import { ANY_PORTS } from '../../integration/holdfast-process.ts'
+import { CAN_LIMIT_MEMORY, createMemoryCgroup, type MemoryCgroup } from '../../support/memory-cgroup.ts'
+import { NodeProcess } from '../nemesis/node-process.ts'
+
+export const MIB: number = 2 ** 20
+const HANG_TIMEOUT_MS = 600_000
+
+export class LimitedCluster {
+  readonly cgroups: readonly MemoryCgroup[]
+  readonly nodes: readonly NodeProcess[]
+
+  /** The first node uses the directory `n1` under `root`, which may hold data. The others join it. */
+  constructor(root: string, count: number, limitMib: number) {
+    assert(CAN_LIMIT_MEMORY, 'this test needs root and the memory controller of cgroup v1')
+    this.cgroups = Array.from({ length: count }, () => createMemoryCgroup(limitMib * MIB))
+    this.nodes = this.cgroups.map(({ launcher }, at) => {
+      const id = `n${at + 1}`
+      return new NodeProcess({ id, directory: join(root, id), flags: ANY_PORTS, environment: {}, launcher })
+    })
+  }
+
+  /** Spreads callers over the nodes. */
+  node(caller = 0): NodeProcess {
+    return this.nodes[caller % this.nodes.length] as NodeProcess
+  }
+
+  async start(): Promise<void> {
+    await this.node().start()
+    const { host, port } = this.node().peer
+    for (const node of this.nodes.slice(1)) await node.start(['--join', `${host}:${port}`])
+    await this.until('all nodes are voters', async () =>
+      (await this.status()).groups.every(
+        ({ replicas }) => replicas.filter(({ role }) => role !== 'learner').length === this.nodes.length,
+      ),
+    )
+  }
+
+  connect(caller = 0): ReturnType<typeof connect> {
+    const { host, port } = this.node(caller).redis
+    return connect(`holdfast://${host}:${port}`, { deadlineMs: 120_000 })
+  }
+
+  async status(caller = 0): Promise<NodeStatus> {
+    const { host, port } = this.node(caller).http
+    return (await (await fetch(`http://${host}:${port}/status`)).json()) as NodeStatus
+  }
+
+  async until(what: string, isDone: () => Promise<boolean>): Promise<void> {
+    for (const endMs = performance.now() + HANG_TIMEOUT_MS; !(await isDone()); await sleep(500))
+      assert(performance.now() < endMs, `gave up waiting until ${what}`)
+  }
+
+  /** Rejects as soon as a node exits, because its clients would retry until their deadlines. */
+  async survive<Result>(work: Promise<Result>): Promise<Result> {
+    const exits = this.nodes.map(async (node, at) => {
+      await node.exited
+      return assert.fail(
+        `${node.id} exited; OOM kills: ${this.cgroups[at]?.oomKills()}\n${node.log.slice(-1_500)}`,
+      )
+    })
+    return Promise.race([work, ...exits])
+  }
+
+  async close(): Promise<void> {
+    for (const node of this.nodes) if (node.isRunning) await node.kill()
+    for (const cgroup of this.cgroups) cgroup.remove()
+  }
+}
