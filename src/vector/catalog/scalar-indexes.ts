@@ -1,5 +1,6 @@
 /** The scalar indexes that the views of a collection keep, besides that of the primary key. */
-import { isIndexable, type ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
+import { isIndexable } from '../scalar-index/key-column.ts'
+import type { ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
 import { DataType } from '../schema.ts'
 import type { Collection } from './collections.ts'
 import { compoundIndexesOf } from './compound-indexes.ts'

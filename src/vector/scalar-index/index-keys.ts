@@ -1,6 +1,7 @@
 /**
  * The entries of a scalar index in row order, each with a key and a row. A row has one entry for a scalar, one per item for an
- * array, and both for a JSON path. Entries are only appended. Strings are read from the column; other keys are encoded here.
+ * array, and both for a JSON path. Entries are only appended. Strings are read from the column as long as all of them
+ * are in memory; other keys are copied here.
  */
 import assert from 'node:assert/strict'
 import { type Column, hasValue, type Validity } from '../column.ts'
@@ -9,6 +10,7 @@ import {
   findJson,
   firstItem,
   isJsonList,
+  isJsonPresent,
   isJsonString,
   isNumberStart,
   type JsonPath,
@@ -20,13 +22,18 @@ import {
 import { compareBytes } from '../filter/text-tests.ts'
 import { consecutiveRows } from '../gather-rows.ts'
 import { withCapacity } from '../text/with-capacity.ts'
-import { JsonTag, type KeyType, NUMBER_BYTES, writeDouble, writeLong } from './key-encoding.ts'
+import { JsonTag, KEY_BYTES_MAX, type KeyType, NUMBER_BYTES, writeDouble, writeLong } from './key-encoding.ts'
 
 /** Small, so that spare capacity keeps an index within 16 bytes per row. */
 const GROWTH = 1.125
 
+type Texts = Extract<Column, { readonly kind: 'texts' }>
+
 export class IndexKeys {
-  readonly #type: KeyType
+  readonly type: KeyType
+  readonly #hasItems: boolean
+  /** `bytes` and the offsets belong to the column. */
+  #isBorrowed: boolean
   readonly #path: JsonPath
   bytes: Uint8Array = new Uint8Array(0)
   /** Null for numbers, whose keys have a fixed length. */
@@ -37,8 +44,11 @@ export class IndexKeys {
   #count = 0
   #rowCount = 0
 
-  constructor(type: KeyType, path: JsonPath) {
-    this.#type = type
+  /** Without `hasItems`, a JSON list has only its own entry. */
+  constructor(type: KeyType, path: JsonPath, hasItems = true) {
+    this.#hasItems = hasItems
+    this.#isBorrowed = type === 'texts'
+    this.type = type
     this.#path = path
     this.#offsets = type === 'json' ? new Int32Array(1) : null
   }
@@ -52,7 +62,7 @@ export class IndexKeys {
   }
 
   get memoryBytes(): number {
-    const own = this.#type === 'texts' ? 0 : this.bytes.length + (this.#offsets?.byteLength ?? 0)
+    const own = this.#isBorrowed ? 0 : this.bytes.length + (this.#offsets?.byteLength ?? 0)
     return own + (this.#rows?.byteLength ?? 0)
   }
 
@@ -66,7 +76,10 @@ export class IndexKeys {
 
   /** A null has the length -1, so that it sorts before the empty key. */
   endOf(entry: number): number {
-    return hasValue(this.#validity, entry) ? this.startOf(entry + 1) : this.startOf(entry) - 1
+    const start = this.startOf(entry)
+    return hasValue(this.#validity, entry)
+      ? Math.min(this.startOf(entry + 1), start + KEY_BYTES_MAX)
+      : start - 1
   }
 
   /** Negative if `entry` sorts before the entry `other` of `keys`. */
@@ -83,19 +96,53 @@ export class IndexKeys {
 
   /** Switches to the column's current buffers, so that the index does not retain those that it has outgrown. */
   bind(column: Column): void {
-    if (this.#type === 'json') return
+    if (this.type === 'json') return
     const values = column.kind === 'lists' ? column.items : column
     this.#validity = values.validity
-    if (values.kind !== 'texts') return
+    if (values.kind !== 'texts' || !this.#isBorrowed) return
     this.bytes = values.values
     this.#offsets = values.offsets
   }
 
-  /** Adds the entries of the rows up to `endRow`. `column` must be current. */
+  /** Whether rows must be added with `append` instead of `extend`. */
+  get isCopying(): boolean {
+    return this.#offsets !== null && !this.#isBorrowed
+  }
+
+  /** Adds the entries of the next rows, whose strings or JSON values are `batch`. Call `bind` first. */
+  append(batch: Column): void {
+    assert(batch.kind === 'texts')
+    if (this.#isBorrowed) this.#copyBorrowed()
+    // Discard the entries of an earlier call that failed to allocate.
+    while (this.#count > 0 && this.rowOf(this.#count - 1) >= this.#rowCount) this.#count -= 1
+    if (this.type === 'json') this.#appendJson(batch)
+    else
+      for (let at = 0; at < batch.length; at++) {
+        const text = batch.values.subarray(batch.offsets[at], batch.offsets[at + 1])
+        this.#addEntry(this.#rowCount + at, this.#writeText(text, this.startOf(this.#count)))
+      }
+    this.#rowCount += batch.length
+  }
+
+  #copyBorrowed(): void {
+    const offsets = (this.#offsets as Int32Array).slice(0, this.#count + 1)
+    this.bytes = new Uint8Array(this.bytes.subarray(0, offsets[this.#count]))
+    this.#offsets = offsets
+    this.#isBorrowed = false
+  }
+
+  /** Returns the length of the copy. */
+  #writeText(text: Uint8Array, to: number): number {
+    const key = text.subarray(0, KEY_BYTES_MAX)
+    this.bytes = withCapacity(this.bytes, to + key.length, GROWTH)
+    this.bytes.set(key, to)
+    return key.length
+  }
+
+  /** Adds the entries of the rows up to `endRow`. `column` must be current, and have all its values in memory. */
   extend(column: Column, endRow: number): void {
     this.bind(column)
-    if (this.#type === 'json') this.#extendJson(column, endRow)
-    else if (column.kind === 'lists') {
+    if (column.kind === 'lists') {
       const { offsets, items } = column
       this.#rows = withCapacity(this.#rows ?? new Uint32Array(0), items.length, GROWTH)
       for (let row = this.#rowCount; row < endRow; row++) this.#rows.fill(row, offsets[row], offsets[row + 1])
@@ -116,16 +163,12 @@ export class IndexKeys {
     this.#count = end
   }
 
-  #extendJson(column: Column, endRow: number): void {
-    assert(column.kind === 'texts')
-    const { values, offsets, validity } = column
-    // Discard the entries of an earlier call that failed to allocate.
-    while (this.#count > 0 && this.rowOf(this.#count - 1) >= this.#rowCount) this.#count -= 1
-    for (let row = this.#rowCount; row < endRow; row++) {
-      const end = offsets[row + 1] as number
-      const at = hasValue(validity, row) ? findJson(values, offsets[row] as number, end, this.#path) : -1
-      this.#addEntry(row, at < 0 ? 0 : this.#writeJson(values, at, end, 0))
-      if (!isJsonList(values, at)) continue
+  #appendJson({ values, offsets, validity, length: rowCount }: Texts): void {
+    for (let own = 0; own < rowCount; own++) {
+      const [row, end] = [this.#rowCount + own, offsets[own + 1] as number]
+      const at = hasValue(validity, own) ? findJson(values, offsets[own] as number, end, this.#path) : -1
+      this.#addEntry(row, isJsonPresent(values, at) ? this.#writeJson(values, at, end, 0) : 0)
+      if (!this.#hasItems || !isJsonList(values, at)) continue
       for (let item = firstItem(values, at + 1, end); item >= 0; item = nextItem(values, item, end)) {
         const length = this.#writeJson(values, item, end, JsonTag.item)
         if (length > 0) this.#addEntry(row, length)
@@ -136,15 +179,20 @@ export class IndexKeys {
   /** Writes the key of the next entry, and returns its length. */
   #writeJson(json: Uint8Array, at: number, end: number, baseTag: number): number {
     const to = this.startOf(this.#count)
-    if (isJsonString(json, at)) {
-      const textEnd = skipJson(json, at, end)
-      this.bytes = withCapacity(this.bytes, to + textEnd - at, GROWTH)
+    const textEnd = isJsonString(json, at) ? skipJson(json, at, end) : at
+    this.bytes = withCapacity(this.bytes, to + 1 + Math.min(textEnd - at, KEY_BYTES_MAX), GROWTH)
+    if (textEnd > at) {
       this.bytes[to] = baseTag + JsonTag.text
-      return 1 + copyText(json, at, textEnd, this.bytes, to + 1)
+      if (textEnd - at <= KEY_BYTES_MAX) return 1 + copyText(json, at, textEnd, this.bytes, to + 1)
+      const text = new Uint8Array(textEnd - at)
+      return 1 + this.#writeText(text.subarray(0, copyText(json, at, textEnd, text, 0)), to + 1)
     }
     const isNumber = isNumberStart(json[at])
     const value = isNumber ? readNumber(json, at, end) : readBoolean(json, at)
-    if (Number.isNaN(value)) return 0
+    if (Number.isNaN(value)) {
+      this.bytes[to] = JsonTag.container
+      return baseTag === JsonTag.item ? 0 : 1
+    }
     this.bytes = withCapacity(this.bytes, to + 1 + NUMBER_BYTES, GROWTH)
     this.bytes[to] = baseTag + (isNumber ? JsonTag.number : JsonTag.boolean)
     writeDouble(value, this.bytes, to + 1)

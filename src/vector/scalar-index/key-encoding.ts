@@ -6,12 +6,14 @@ import { DataType, type Field } from '../schema.ts'
 export type KeyType = Form | 'json'
 
 export const NUMBER_BYTES = 8
+/** A longer key is truncated, so that neither an index nor a comparison grows with the values. */
+export const KEY_BYTES_MAX = 256
 
 /**
- * The first byte of a JSON value's key. Types sort as in `rowComparator`; a value of any other type has the empty key. The tag
- * of a list's item is `item` plus the tag of its type.
+ * The first byte of a JSON value's key. Types sort as in `compareOrderValues`, where a list or an object (`container`) counts as
+ * null. A null or missing value has the empty key. The tag of a list's item is `item` plus the tag of its type.
  */
-export const JsonTag = { boolean: 1, number: 2, text: 3, item: 4 } as const
+export const JsonTag = { container: 0, boolean: 1, number: 2, text: 3, item: 4 } as const
 
 /** For an array, the type of its items' keys. */
 export function keyTypeOf({ type, elementType }: Field): KeyType {

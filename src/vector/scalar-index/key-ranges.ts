@@ -4,8 +4,9 @@ import { literalStartOf, prefixOf } from '../filter/like-pattern.ts'
 import type { Condition } from '../filter/plan.ts'
 import { type JsonPath, readToken } from '../filter/read-json.ts'
 import { type TextSet, wideValuesOf } from '../filter/value-sets.ts'
+import type { OrderKey, OrderValue } from '../view/row-order.ts'
 import type { IndexKeys } from './index-keys.ts'
-import { JsonTag, type KeyType, NUMBER_BYTES, writeDouble, writeLong } from './key-encoding.ts'
+import { JsonTag, KEY_BYTES_MAX, type KeyType, NUMBER_BYTES, writeDouble, writeLong } from './key-encoding.ts'
 
 /**
  * The keys from `low` up to, but excluding, `high`. A bound has one character per byte, so bounds compare as strings. Null
@@ -27,11 +28,13 @@ type Of<Kind> = Extract<Condition, { readonly kind: Kind }>
 const VALUE = '\x01'
 /** Sorts after every byte. */
 const TOP = '\u0100'
+const BOUND_CHARS_MAX = VALUE.length + KEY_BYTES_MAX
 
 /** The field or path whose index can serve the condition. Null if none can, or if it lists more than `membersMax` values. */
 export function targetOf(condition: Condition, membersMax: number): IndexTarget | null {
   if (condition.kind === 'not')
-    return condition.operand.kind === 'isNull' ? targetOf(condition.operand, 0) : null
+    return ['isNull', 'exists'].includes(condition.operand.kind) ? targetOf(condition.operand, 0) : null
+  if (condition.kind === 'exists') return condition
   if (condition.kind === 'isNull') return { field: condition.field, path: [] }
   if (condition.kind === 'contains')
     return condition.members.set.size > membersMax ? null : { field: condition.field, path: [] }
@@ -50,14 +53,24 @@ function isBounded(condition: Extract<Condition, { readonly source: unknown }>, 
 
 /** The condition must have a target, whose keys are of `type`. Null if the index cannot narrow it. */
 export function rangesOf(condition: Condition, type: KeyType): KeyRanges | null {
+  const found = wholeRangesOf(condition, type)
+  return found && truncated(found)
+}
+
+function wholeRangesOf(condition: Condition, type: KeyType): KeyRanges | null {
   const isJson = type === 'json'
   const source = 'source' in condition ? condition.source : null
   const prefix = source?.kind === 'json' && source.type !== 'length' ? tagged(JsonTag[source.type]) : VALUE
   switch (condition.kind) {
     case 'isNull':
-      return { ranges: [nullRange(type)], isExact: true }
+      return { ranges: nullRanges(type), isExact: true }
+    case 'exists':
+      return { ranges: [{ low: tagged(JsonTag.container), high: tagged(JsonTag.item) }], isExact: true }
     case 'not':
-      return { ranges: [valueRange(type)], isExact: true }
+      return {
+        ranges: condition.operand.kind === 'exists' ? points([VALUE]) : [valueRange(type)],
+        isExact: true,
+      }
     case 'textOrder':
       return { ranges: [textRange(condition, prefix)], isExact: true }
     case 'textMember':
@@ -86,13 +99,73 @@ export function rangesOf(condition: Condition, type: KeyType): KeyRanges | null 
   }
 }
 
+/** The keys of the rows that tie with `value` in an order. */
+export function rangesOfValue(value: OrderValue, type: KeyType): KeyRanges {
+  const ranges = value === null ? nullRanges(type) : points([keyOf(value, type)])
+  return truncated({ ranges, isExact: !isRounded(value, type) })
+}
+
+/** The keys of the rows that follow `value` in an order. */
+export function rangesBeyond(value: OrderValue, type: KeyType, order: OrderKey): KeyRanges {
+  const { low, high } = valueRange(type)
+  if (value === null) return { ranges: order.isNullFirst ? [{ low, high }] : [], isExact: true }
+  const [key, isExact] = [keyOf(value, type), !isRounded(value, type)]
+  const range = order.isDescending
+    ? { low, high: isExact ? key : after(key) }
+    : { low: isExact ? after(key) : key, high }
+  return truncated({ ranges: [...(order.isNullFirst ? [] : nullRanges(type)), range], isExact })
+}
+
+function keyOf(value: NonNullable<OrderValue>, type: KeyType): string {
+  if (typeof value === 'string') return (type === 'json' ? tagged(JsonTag.text) : VALUE) + value
+  if (typeof value === 'boolean') return tagged(JsonTag.boolean) + numberKey(Number(value))
+  return type === 'json' ? tagged(JsonTag.number) + numberKey(Number(value)) : VALUE + numberKey(value)
+}
+
+function isRounded(value: OrderValue, type: KeyType): boolean {
+  return type === 'json' && typeof value !== 'string' && Math.abs(Number(value)) > Number.MAX_SAFE_INTEGER
+}
+
+/** Widens the ranges to include the truncated keys of their values. */
+function truncated(whole: KeyRanges): KeyRanges {
+  if (whole.ranges.every(({ low, high }) => Math.max(low.length, high.length) <= BOUND_CHARS_MAX))
+    return whole
+  const ranges: KeyRange[] = []
+  for (const { low, high } of whole.ranges)
+    appendRange(ranges, {
+      low: low.slice(0, BOUND_CHARS_MAX),
+      high: high.length > BOUND_CHARS_MAX ? after(high.slice(0, BOUND_CHARS_MAX)) : high,
+    })
+  return { ranges, isExact: false }
+}
+
+/** Merges `range` with the last one if they overlap. */
+function appendRange(ranges: KeyRange[], range: KeyRange): void {
+  const last = ranges.at(-1)
+  if (last !== undefined && range.low < last.high) ranges[ranges.length - 1] = { ...last, high: range.high }
+  else ranges.push(range)
+}
+
+/** Whether the range contains a single key. */
+export function isPoint({ low, high }: KeyRange): boolean {
+  return high === after(low)
+}
+
+/** One key for each row. */
+export function allKeys(type: KeyType): KeyRange {
+  return { low: '', high: valueRange(type).high }
+}
+
+const NULL_KEYS = points([''])
+const JSON_NULL_KEYS = points([VALUE, tagged(JsonTag.container)])
+
 /** The keys of the rows that sort as null. */
-export function nullRange(type: KeyType): KeyRange {
-  return { low: '', high: valueRange(type).low }
+export function nullRanges(type: KeyType): readonly KeyRange[] {
+  return type === 'json' ? JSON_NULL_KEYS : NULL_KEYS
 }
 
 /** The keys of all other rows, without the items of JSON lists. */
-export function valueRange(type: KeyType): KeyRange {
+function valueRange(type: KeyType): KeyRange {
   return type === 'json'
     ? { low: tagged(JsonTag.boolean), high: tagged(JsonTag.item) }
     : { low: VALUE, high: TOP }
@@ -124,13 +197,12 @@ export function isBelow(keys: IndexKeys, entry: number, bound: string): boolean 
   return length < bound.length
 }
 
-/** Whether the entry of a JSON path has a number beyond the safe integers. */
-export function isRoundedNumber(keys: IndexKeys, entry: number): boolean {
-  const isWithin = (max: number): boolean =>
-    numberRange(-max, max, tagged(JsonTag.number)).some(
-      ({ low, high }) => !isBelow(keys, entry, low) && isBelow(keys, entry, high),
-    )
-  return isWithin(Infinity) && !isWithin(Number.MAX_SAFE_INTEGER)
+/** Whether the entry's key can stand for several values: it is truncated, or a JSON number beyond the safe integers. */
+export function isLossy(keys: IndexKeys, entry: number): boolean {
+  const start = keys.startOf(entry)
+  if (keys.endOf(entry) - start === KEY_BYTES_MAX) return true
+  if (keys.type !== 'json' || keys.bytes[start] !== JsonTag.number) return false
+  return SAFE_JSON_NUMBERS.every(({ low, high }) => isBelow(keys, entry, low) || !isBelow(keys, entry, high))
 }
 
 function textRange({ operator, text }: Of<'textOrder'>, prefix: string): KeyRange {
@@ -162,10 +234,7 @@ function memberRanges({ form, set }: Of<'wideMember'>, prefix: string, isJson: b
       isJson && typeof value === 'bigint'
         ? jsonLongRange(value, value, prefix)
         : numberRange(value, value, prefix)
-    if (range === undefined) continue
-    const last = ranges.at(-1)
-    if (last !== undefined && range.low < last.high) ranges[ranges.length - 1] = { ...last, high: range.high }
-    else ranges.push(range)
+    if (range !== undefined) appendRange(ranges, range)
   }
   return ranges
 }
@@ -192,6 +261,11 @@ function points(keys: readonly string[]): KeyRange[] {
 }
 
 const scratch = new Uint8Array(NUMBER_BYTES)
+const SAFE_JSON_NUMBERS = numberRange(
+  Number.MIN_SAFE_INTEGER,
+  Number.MAX_SAFE_INTEGER,
+  tagged(JsonTag.number),
+)
 
 function numberKey(value: number | bigint): string {
   if (typeof value === 'bigint') writeLong(value, scratch, 0)

@@ -3,14 +3,14 @@
  *
  * Failure model: an index whose build does not fit into memory stays incomplete, and reads scan instead.
  */
-import { Buffer } from 'node:buffer'
+import assert from 'node:assert/strict'
 import { compilePath } from '../filter/compile-operands.ts'
-import { DataType, type Field, isVector } from '../schema.ts'
+import { primaryKeyOf, type Schema } from '../schema.ts'
 import type { Task } from '../task.ts'
 import type { Segment, SegmentSnapshot } from '../view/segment.ts'
-import { type KeyType, keyTypeOf } from './key-encoding.ts'
-import type { IndexTarget } from './key-ranges.ts'
-import { SegmentIndex } from './segment-index.ts'
+import { type KeyColumn, keyColumn } from './key-column.ts'
+import { KEY_BYTES_MAX, NUMBER_BYTES } from './key-encoding.ts'
+import { SegmentIndex, valuesInMemory } from './segment-index.ts'
 
 /** `path` is empty unless the field holds JSON. */
 type ColumnDefinition = { readonly field: number; readonly path: readonly string[] }
@@ -22,29 +22,34 @@ export type MemoryCheck = (bytes: number, purpose: 'scalarIndex' | 'textIndex' |
 
 /** From this many new rows, a build checks the memory first and is worth running in the background. */
 export const LARGE_BUILD_ROWS = 4_096
-/** An entry with a number as its key, and the scratch arrays of the sort and merge. */
-const BUILD_BYTES_PER_ENTRY = 32
+/** An entry without its keys, and the scratch arrays of the sort and merge. */
+const BUILD_BYTES_PER_ENTRY = 24
 /** The assumed size of a row's JSON keys, which is unknown before they are extracted. */
 const JSON_KEY_BYTES = 96
 
 export class ScalarIndex {
+  /** Equal for indexes with the same declared columns. */
+  readonly id: string
   readonly name: string
-  readonly target: IndexTarget
-  readonly keyType: KeyType
+  /** A compound index also has the primary key, which breaks the ties of every query. */
+  readonly columns: readonly KeyColumn[]
+  readonly leading: KeyColumn
   readonly #hasMemoryFor: MemoryCheck
   readonly #parts = new WeakMap<Segment, SegmentIndex>()
 
-  constructor(field: Field, path: readonly string[], hasMemoryFor: MemoryCheck) {
-    this.target = { field: field.id, path: compilePath(path) }
-    this.name = nameOfTarget(field, this.target)
-    this.keyType = keyTypeOf(field)
+  constructor(schema: Schema, definition: ScalarIndexDefinition, hasMemoryFor: MemoryCheck) {
+    const declared = [definition, ...(definition.rest ?? [])].map(({ field, path }) =>
+      keyColumn(
+        schema.fields.find(({ id }) => id === field) ?? assert.fail('the indexed field is unknown'),
+        compilePath(path),
+      ),
+    )
+    const isComplete = declared.length === 1 || declared.some(({ field }) => field.isPrimaryKey)
+    this.columns = isComplete ? declared : [...declared, keyColumn(primaryKeyOf(schema), [])]
+    this.leading = declared[0] as KeyColumn
+    this.id = declared.map(({ id }) => id).join()
+    this.name = declared.length === 1 ? this.leading.name : `(${declared.map(({ name }) => name).join(', ')})`
     this.#hasMemoryFor = hasMemoryFor
-  }
-
-  serves({ field, path }: IndexTarget): boolean {
-    const own = this.target
-    if (field !== own.field || path.length !== own.path.length) return false
-    return path.every(({ key }, at) => Buffer.compare(key, own.path[at]?.key as Uint8Array) === 0)
   }
 
   memoryBytesOf(segment: Segment): number {
@@ -58,14 +63,14 @@ export class ScalarIndex {
 
   /** Call after rows were appended to the segment. */
   appended(segment: Segment): void {
-    this.#parts.get(segment)?.keys.bind(segment.columnOf(this.target.field))
+    this.#parts.get(segment)?.bind()
   }
 
   /** Returns a part that covers each snapshot, or null if there is not enough memory. */
   *partsFor(snapshots: readonly SegmentSnapshot[]): Task<readonly SegmentIndex[] | null> {
     const parts: SegmentIndex[] = []
     for (const { segment, count } of snapshots) {
-      const part = this.#parts.get(segment) ?? new SegmentIndex(segment, this.target, this.keyType)
+      const part = this.#parts.get(segment) ?? new SegmentIndex(segment, this.columns)
       this.#parts.set(segment, part)
       if (
         count - part.rowCount >= LARGE_BUILD_ROWS &&
@@ -80,20 +85,14 @@ export class ScalarIndex {
 
   /** The memory that indexing the pending rows needs. */
   buildBytesOf(segment: Segment): number {
-    const column = segment.columnOf(this.target.field)
-    const entriesPerRow = column.kind === 'lists' ? column.items.length / Math.max(1, column.length) : 1
-    const rowBytes = entriesPerRow * BUILD_BYTES_PER_ENTRY + (this.keyType === 'json' ? JSON_KEY_BYTES : 0)
-    return this.pendingRowsOf(segment) * rowBytes
+    const rowCount = this.pendingRowsOf(segment)
+    const first = valuesInMemory(segment, this.leading)
+    const entryCount =
+      rowCount * (first.kind === 'lists' ? first.items.length / Math.max(1, first.length) : 1)
+    return this.columns.reduce((sum, { keyType, field }) => {
+      const keyBytes = entryCount * NUMBER_BYTES + (keyType === 'json' ? rowCount * JSON_KEY_BYTES : 0)
+      const longBytes = keyType === 'texts' ? segment.longBytesOf(field.id) : 0
+      return sum + keyBytes + Math.min(longBytes, rowCount * KEY_BYTES_MAX)
+    }, entryCount * BUILD_BYTES_PER_ENTRY)
   }
-}
-
-export function isIndexable({ type }: Field, path: readonly unknown[]): boolean {
-  return type === DataType.json ? path.length > 0 : !isVector(type) && type !== DataType.geometry
-}
-
-/** The field or path as a filter writes it. */
-export function nameOfTarget(field: Field, { path }: IndexTarget): string {
-  const keys = path.map(({ key }) => Buffer.from(key).toString())
-  const root = field.isDynamic && /^[a-z_]\w*$/i.test(keys[0] ?? '') ? keys.shift() : field.name
-  return `${root}${keys.map((key) => `[${JSON.stringify(key)}]`).join('')}`
 }

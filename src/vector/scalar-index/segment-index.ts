@@ -1,17 +1,19 @@
 /**
- * The scalar index of one field or JSON path in one segment: its entries in key order, in a large run and a small run of
+ * The part of a scalar index for one segment: its entries in key order, in a large run and a small run of
  * recent rows. Writes do not touch it; a read first indexes the rows that were appended since the last one.
  *
  * A run is replaced, never modified, so a suspended read can keep using it.
  */
 import { hasBit } from '../bitmap.ts'
+import type { Column } from '../column.ts'
 import { consecutiveRows } from '../gather-rows.ts'
 import type { Task } from '../task.ts'
 import type { Segment } from '../view/segment.ts'
 import { IndexKeys } from './index-keys.ts'
-import type { KeyType } from './key-encoding.ts'
-import { type IndexTarget, isBelow, type KeyRange } from './key-ranges.ts'
-import { bisect, gallop, mergeEntries, sortEntries } from './sort-entries.ts'
+import type { KeyColumn } from './key-column.ts'
+import type { Box } from './restriction.ts'
+import { searchRun } from './search-run.ts'
+import { mergeEntries, sortEntries } from './sort-entries.ts'
 
 const RECENT_ENTRIES_MAX = 2_048
 /** Rows whose keys are extracted per step. */
@@ -19,9 +21,12 @@ const STEP_ROWS = 2_048
 const NO_ENTRIES = new Uint32Array(0)
 
 export class SegmentIndex {
+  /** With several columns, each row has one entry, which has the row's number. */
+  readonly columns: readonly IndexKeys[]
+  /** The first column. */
   readonly keys: IndexKeys
   readonly #segment: Segment
-  readonly #field: number
+  readonly #sources: readonly KeyColumn[]
   #main: Uint32Array = NO_ENTRIES
   #recent: Uint32Array = NO_ENTRIES
   #sortedEntries = 0
@@ -33,14 +38,18 @@ export class SegmentIndex {
   /** Entries of dead rows that reads have skipped since the last purge. */
   skippedEntries = 0
 
-  constructor(segment: Segment, { field, path }: IndexTarget, type: KeyType) {
+  constructor(segment: Segment, sources: readonly KeyColumn[]) {
     this.#segment = segment
-    this.#field = field
-    this.keys = new IndexKeys(type, path)
+    this.#sources = sources
+    this.columns = sources.map(({ keyType, path }) => new IndexKeys(keyType, path, sources.length === 1))
+    this.keys = this.columns[0] as IndexKeys
   }
 
   get memoryBytes(): number {
-    return this.keys.memoryBytes + this.#main.byteLength + this.#recent.byteLength
+    return this.columns.reduce(
+      (sum, keys) => sum + keys.memoryBytes,
+      this.#main.byteLength + this.#recent.byteLength,
+    )
   }
 
   /** The number of leading rows that the index covers. */
@@ -66,28 +75,42 @@ export class SegmentIndex {
     this.skippedEntries = 0
   }
 
-  /** The entries in `range`, as up to two non-empty sorted runs. They may include dead rows. */
-  find({ low, high }: KeyRange): Uint32Array[] {
-    const found: Uint32Array[] = []
-    for (const run of [this.#main, this.#recent]) {
-      const from = bisect(run, 0, run.length, (entry) => isBelow(this.keys, entry, low))
-      const to = gallop(run, from, (entry) => isBelow(this.keys, entry, high))
-      if (to > from) found.push(run.subarray(from, to))
+  /** See `IndexKeys.bind`. */
+  bind(): void {
+    for (const [at, source] of this.#sources.entries())
+      this.columns[at]?.bind(valuesInMemory(this.#segment, source))
+  }
+
+  /** The entries in `boxes`, as sorted runs. They may include dead rows. */
+  *find(boxes: readonly Box[]): Task<Uint32Array[]> {
+    // Take both runs now, because another read may merge them between the steps.
+    const [main, recent] = [this.#main, this.#recent]
+    return (yield* searchRun(this.columns, main, boxes)).concat(yield* searchRun(this.columns, recent, boxes))
+  }
+
+  *#extractKeys(keys: IndexKeys, source: KeyColumn, rowCount: number): Task<void> {
+    const [segment, { field }] = [this.#segment, source]
+    while (keys.rowCount < rowCount) {
+      const count = Math.min(STEP_ROWS, rowCount - keys.rowCount)
+      if (keys.isCopying || segment.longBytesOf(field.id) > 0) {
+        const [rows = NO_ENTRIES] = segment.batchesOf([field.id], consecutiveRows(keys.rowCount, count))
+        keys.bind(valuesInMemory(segment, source))
+        keys.append(segment.gather(field, rows))
+      } else keys.extend(valuesInMemory(segment, source), keys.rowCount + count)
+      if (keys.rowCount < rowCount) yield
     }
-    return found
   }
 
   *#addRows(rowCount: number): Task<void> {
-    const { keys } = this
-    while (keys.rowCount < rowCount) {
-      keys.extend(this.#segment.columnOf(this.#field), Math.min(rowCount, keys.rowCount + STEP_ROWS))
-      if (keys.rowCount < rowCount) yield
-    }
+    const { keys, columns } = this
+    // The first column is ahead if an earlier update failed.
+    for (const [at, source] of this.#sources.entries())
+      yield* this.#extractKeys(columns[at] as IndexKeys, source, Math.max(rowCount, keys.rowCount))
     const added = consecutiveRows(this.#sortedEntries, keys.count - this.#sortedEntries)
-    yield* sortEntries(keys, added)
-    const recent = yield* mergeEntries(keys, this.#recent, added)
+    yield* sortEntries(columns, added)
+    const recent = yield* mergeEntries(columns, this.#recent, added)
     const isFull = recent.length > RECENT_ENTRIES_MAX
-    if (isFull) this.#main = yield* mergeEntries(keys, this.#main, this.#withoutDead(recent))
+    if (isFull) this.#main = yield* mergeEntries(columns, this.#main, this.#withoutDead(recent))
     this.#recent = isFull ? NO_ENTRIES : recent
     this.#sortedEntries = keys.count
     this.#sortedRows = keys.rowCount
@@ -105,4 +128,9 @@ export class SegmentIndex {
     }
     return count === run.length ? run : kept.slice(0, count)
   }
+}
+
+/** Values that are in a file are empty. */
+export function valuesInMemory(segment: Segment, { field: { id } }: KeyColumn): Column {
+  return segment.rowsWith([id]).columns.get(id) as Column
 }

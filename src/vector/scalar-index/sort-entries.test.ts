@@ -18,9 +18,9 @@ test('sorting and merging runs of several steps equals a stable sort', () => {
   const keys = new IndexKeys('doubles', [])
   keys.extend(makeColumn(makeField(100, 'value', DataType.int32), values), values.length)
   const [older, newer] = [consecutiveRows(0, 20_000), consecutiveRows(20_000, 10_000)]
-  for (const run of [older, newer]) finish(sortEntries(keys, run))
+  for (const run of [older, newer]) finish(sortEntries([keys], run))
   const expected = [...values.keys()].toSorted(
     (left, right) => (values[left] as number) - (values[right] as number),
   )
-  assert.deepEqual([...finish(mergeEntries(keys, older, newer))], expected)
+  assert.deepEqual([...finish(mergeEntries([keys], older, newer))], expected)
 })

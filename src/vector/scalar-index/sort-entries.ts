@@ -9,17 +9,19 @@ const INSERTION_SORT_MAX = 12
 const FIRST_BYTE_BUCKET = 2
 const BUCKETS = FIRST_BYTE_BUCKET + 256
 
-/** Entries whose keys agree in the first `depth` bytes. */
-type Part = { readonly from: number; readonly to: number; readonly depth: number }
+/** Entries whose keys agree in the columns before `column`, and in its first `depth` bytes. */
+type Part = { readonly from: number; readonly to: number; readonly column: number; readonly depth: number }
 
-/** Sorts in place, with a most-significant-byte radix sort. */
-export function* sortEntries(keys: IndexKeys, entries: Uint32Array): Task<void> {
-  if (entries.length <= INSERTION_SORT_MAX) return insertionSort(keys, entries, 0, entries.length)
-  yield* new RadixSort(keys, entries).run()
+/** Sorts in place by each column in turn, with a most-significant-byte radix sort. */
+export function* sortEntries(columns: readonly IndexKeys[], entries: Uint32Array): Task<void> {
+  if (entries.length <= INSERTION_SORT_MAX) return insertionSort(columns, 0, entries, 0, entries.length)
+  yield* new RadixSort(columns, entries).run()
 }
 
 class RadixSort {
-  readonly #keys: IndexKeys
+  readonly #columns: readonly IndexKeys[]
+  /** The column of the current pass. */
+  #keys: IndexKeys
   readonly #entries: Uint32Array
   readonly #moved: Uint32Array
   readonly #buckets: Uint16Array
@@ -30,19 +32,20 @@ class RadixSort {
   #lowest = BUCKETS
   #highest = 0
 
-  constructor(keys: IndexKeys, entries: Uint32Array) {
-    this.#keys = keys
+  constructor(columns: readonly IndexKeys[], entries: Uint32Array) {
+    this.#columns = columns
+    this.#keys = columns[0] as IndexKeys
     this.#entries = entries
     this.#moved = new Uint32Array(entries.length)
     this.#buckets = new Uint16Array(entries.length)
-    this.#unsorted = [{ from: 0, to: entries.length, depth: 0 }]
+    this.#unsorted = [{ from: 0, to: entries.length, column: 0, depth: 0 }]
   }
 
   *run(): Task<void> {
     let work = 0
     for (let part = this.#unsorted.pop(); part !== undefined; part = this.#unsorted.pop()) {
       const { from, to } = part
-      if (to - from <= INSERTION_SORT_MAX) insertionSort(this.#keys, this.#entries, from, to)
+      if (to - from <= INSERTION_SORT_MAX) insertionSort(this.#columns, part.column, this.#entries, from, to)
       else yield* this.#distribute(part)
       work += to - from
       if (work < STEP_ENTRIES) continue
@@ -54,6 +57,7 @@ class RadixSort {
   /** Orders a part by the first byte in which its keys differ. */
   *#distribute(part: Part): Task<void> {
     const { from, to } = part
+    this.#keys = this.#columns[part.column] as IndexKeys
     const first = this.#entries[from] as number
     let depth = Math.max(part.depth, this.#keys.endOf(first) - this.#keys.startOf(first))
     for (let at = from; at < to && depth > part.depth; at += STEP_ENTRIES) {
@@ -99,12 +103,14 @@ class RadixSort {
   }
 
   /** Moves the counted entries to their buckets, and queues the buckets that are not sorted yet. */
-  #move({ from, to }: Part, depth: number): void {
+  #move({ from, to, column }: Part, depth: number): void {
     const counts = this.#counts
     for (let bucket = this.#lowest, next = from; bucket <= this.#highest; bucket++) {
       const count = counts[bucket] as number
       if (count > 1 && bucket >= FIRST_BYTE_BUCKET)
-        this.#unsorted.push({ from: next, to: next + count, depth: depth + 1 })
+        this.#unsorted.push({ from: next, to: next + count, column, depth: depth + 1 })
+      else if (count > 1 && column + 1 < this.#columns.length)
+        this.#unsorted.push({ from: next, to: next + count, column: column + 1, depth: 0 })
       counts[bucket] = next
       next += count
     }
@@ -121,24 +127,44 @@ class RadixSort {
   }
 }
 
-function insertionSort(keys: IndexKeys, entries: Uint32Array, from: number, to: number): void {
+/** Compares the keys from the column `first` on. */
+function compareEntries(columns: readonly IndexKeys[], first: number, left: number, right: number): number {
+  for (let at = first; at < columns.length; at++) {
+    const keys = columns[at] as IndexKeys
+    const order = keys.compare(left, keys, right)
+    if (order !== 0) return order
+  }
+  return 0
+}
+
+function insertionSort(
+  columns: readonly IndexKeys[],
+  first: number,
+  entries: Uint32Array,
+  from: number,
+  to: number,
+): void {
   for (let next = from + 1; next < to; next++) {
     const entry = entries[next] as number
     let at = next
-    for (; at > from && keys.compare(entry, keys, entries[at - 1] as number) < 0; at--)
+    for (; at > from && compareEntries(columns, first, entry, entries[at - 1] as number) < 0; at--)
       entries[at] = entries[at - 1] as number
     entries[at] = entry
   }
 }
 
 /** Merges two sorted runs without modifying them. The comparisons grow with `newer`, and only logarithmically with `older`. */
-export function* mergeEntries(keys: IndexKeys, older: Uint32Array, newer: Uint32Array): Task<Uint32Array> {
+export function* mergeEntries(
+  columns: readonly IndexKeys[],
+  older: Uint32Array,
+  newer: Uint32Array,
+): Task<Uint32Array> {
   if (older.length === 0) return newer
   const merged = new Uint32Array(older.length + newer.length)
   let from = 0
   for (let at = 0; at < newer.length; at++) {
     const entry = newer[at] as number
-    const to = gallop(older, from, (other) => keys.compare(other, keys, entry) <= 0)
+    const to = gallop(older, from, (other) => compareEntries(columns, 0, other, entry) <= 0)
     if (to > from) merged.set(older.subarray(from, to), from + at)
     merged[to + at] = entry
     from = to
@@ -149,29 +175,34 @@ export function* mergeEntries(keys: IndexKeys, older: Uint32Array, newer: Uint32
 }
 
 /** The first position in [from, to) whose entry fails `isBefore`, or else `to`. */
-export function bisect(
-  run: Uint32Array,
+export function bisect<Entry>(
+  run: ArrayLike<Entry>,
   from: number,
   to: number,
-  isBefore: (entry: number) => boolean,
+  isBefore: (entry: Entry) => boolean,
 ): number {
   let [low, high] = [from, to]
   while (low < high) {
     const middle = (low + high) >>> 1
-    if (isBefore(run[middle] as number)) low = middle + 1
+    if (isBefore(run[middle] as Entry)) low = middle + 1
     else high = middle
   }
   return low
 }
 
-/** As `bisect` up to the end of the run, but faster if the position is near `from`. */
-export function gallop(run: Uint32Array, from: number, isBefore: (entry: number) => boolean): number {
+/** As `bisect`, but faster if the position is near `from`. */
+export function gallop(
+  run: Uint32Array,
+  from: number,
+  isBefore: (entry: number) => boolean,
+  to: number = run.length,
+): number {
   // Open ranges and ascending inserts reach the end of the run.
-  if (from === run.length || isBefore(run[run.length - 1] as number)) return run.length
+  if (from === to || isBefore(run[to - 1] as number)) return to
   let [low, high] = [from, from]
-  for (let stride = 1; high < run.length && isBefore(run[high] as number); stride *= 4) {
+  for (let stride = 1; high < to && isBefore(run[high] as number); stride *= 4) {
     low = high + 1
     high += stride
   }
-  return bisect(run, low, Math.min(high, run.length), isBefore)
+  return bisect(run, low, Math.min(high, to), isBefore)
 }

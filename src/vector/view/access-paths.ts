@@ -4,96 +4,110 @@ import type { Column } from '../column.ts'
 import { indexableSuperset } from '../filter/caseless.ts'
 import type { Condition } from '../filter/plan.ts'
 import { wideValuesOf } from '../filter/value-sets.ts'
-import {
-  type IndexTarget,
-  intersectRanges,
-  type KeyRange,
-  rangesOf,
-  targetOf,
-} from '../scalar-index/key-ranges.ts'
+import { isIndexable, type KeyColumn } from '../scalar-index/key-column.ts'
+import { type IndexTarget, rangesOf, targetOf } from '../scalar-index/key-ranges.ts'
+import { allOf, type Box, boxesOf, conjunctsOf, isSearchable, isSearchExact, type ListedRows, type Restriction, type RowsWithTerms } from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
-import { DataType, type Field, type Schema } from '../schema.ts'
+import { DataType, type Field } from '../schema.ts'
+import type { ColumnUse } from './read-plan.ts'
 
 /** A way to list a superset of a condition's matches. With `isExact`, it lists no other live row. */
-export type AccessPath = { readonly isExact: boolean } & (
-  | { readonly kind: 'keys'; readonly places: Uint32Array }
-  | {
-      /** `items` tests the items of lists, so a row can occur several times and under different keys. */
-      readonly kind: 'values' | 'items'
-      readonly index: ScalarIndex
-      readonly ranges: readonly KeyRange[]
-    }
-  /** Any operand of `and` is a superset by itself. */
-  | { readonly kind: 'and' | 'or'; readonly operands: readonly AccessPath[] }
-)
+export type AccessPath =
+  | ListedRows
+  | RowsWithTerms
+  | { readonly kind: 'index'; readonly index: ScalarIndex; readonly boxes: readonly Box[]; readonly isExact: boolean }
+  /** Each operand of `any` is a superset by itself. Either kind is exact only if the operands that it uses are too. */
+  | { readonly kind: 'any' | 'union'; readonly operands: readonly AccessPath[]; readonly isExact: boolean }
 
 export type AccessSources = {
-  readonly schema: Schema
   readonly keyField: Field
-  /** A longer list of values costs more to look up than to scan for. */
+  /** A longer list of values costs more to look up than to scan for. Primary keys have no such limit. */
   readonly membersMax: number
-  readonly indexOn: (target: IndexTarget) => ScalarIndex | null
+  readonly columnOf: (target: IndexTarget) => KeyColumn
+  /** Whether any index has the column. */
+  readonly wantIndex: (column: KeyColumn, use: ColumnUse) => boolean
   /** The positions of the rows with these primary keys. */
   readonly placesOf: (keys: Column) => Uint32Array
 }
 
-/** Null if only a scan can evaluate the condition. */
-export function accessPathOf(condition: Condition, sources: AccessSources): AccessPath | null {
-  if (condition.kind === 'always')
-    return condition.isTrue ? null : { kind: 'or', operands: [], isExact: true }
-  if (condition.kind === 'and') return conjunctionPath(conjunctsOf(condition), sources)
-  if (condition.kind === 'caseless') {
-    const path = accessPathOf(indexableSuperset(condition), sources)
-    return path && { ...path, isExact: false }
+const UNKNOWN: Restriction = { kind: 'unknown' }
+/** The operands of an `or` are planned together with the conditions around it, unless there are more of either. */
+const DISTRIBUTED_OPERANDS_MAX = 8
+
+export function restrictionOf(condition: Condition, sources: AccessSources): Restriction {
+  if (condition.kind === 'always') return { kind: condition.isTrue ? 'and' : 'or', operands: [] }
+  if (condition.kind === 'and' || condition.kind === 'or') {
+    const operands = condition.operands.map((operand) => restrictionOf(operand, sources))
+    return condition.kind === 'and' ? allOf(operands) : { kind: 'or', operands }
   }
-  if (condition.kind === 'or') {
-    const operands = condition.operands.map((operand) => accessPathOf(operand, sources))
-    if (!operands.every((operand) => operand !== null)) return null
-    return { kind: 'or', operands, isExact: operands.every(({ isExact }) => isExact) }
+  if (condition.kind === 'caseless')
+    return allOf([restrictionOf(indexableSuperset(condition), sources), UNKNOWN])
+  if (condition.kind === 'textMatch') {
+    const { terms, minimum, phrase } = condition
+    const { field } = sources.columnOf({ field: condition.field, path: [] })
+    return { kind: 'terms', field, terms, minimum, isExact: minimum === 1 && phrase === null }
   }
-  const target = targetOf(condition, sources.membersMax)
-  if (target === null) return null
-  const keys = target.field === sources.keyField.id ? listedKeys(condition) : null
+  const isOnKey = targetOf(condition, Number.POSITIVE_INFINITY)?.field === sources.keyField.id
+  const keys = isOnKey ? listedKeys(condition) : null
   if (keys !== null) return { kind: 'keys', places: sources.placesOf(keys), isExact: true }
+  const target = targetOf(condition, sources.membersMax)
+  if (target === null) return UNKNOWN
+  const column = sources.columnOf(target)
   const kind = 'members' in condition ? 'items' : 'values'
   // The index of an array has no entry for a null array.
-  const isArray = sources.schema.fields.some(({ id, type }) => id === target.field && type === DataType.array)
-  const index = isArray && kind === 'values' ? null : sources.indexOn(target)
-  const found = index === null ? null : rangesOf(condition, index.keyType)
-  return index === null || found === null ? null : { kind, index, ...found }
+  if (!isIndexable(column.field, column.path) || (column.field.type === DataType.array && kind === 'values'))
+    return UNKNOWN
+  const isIndexed = sources.wantIndex(column, isEquality(condition) ? 'equality' : 'range')
+  const found = isIndexed ? rangesOf(condition, column.keyType) : null
+  return found === null ? UNKNOWN : { kind, column, ...found }
 }
 
-/** The ranges of `index` that contain all matches; null if the path does not restrict that index. */
-export function rangesOn(path: AccessPath | null, index: ScalarIndex): readonly KeyRange[] | null {
-  for (const one of path?.kind === 'and' ? path.operands : [path])
-    if (one?.kind === 'values' && one.index === index) return one.ranges
-  return null
-}
-
-function conjunctsOf(condition: Condition): readonly Condition[] {
-  return condition.kind === 'and' ? condition.operands.flatMap(conjunctsOf) : [condition]
-}
-
-function conjunctionPath(conditions: readonly Condition[], sources: AccessSources): AccessPath | null {
-  const operands: AccessPath[] = []
-  const byIndex = new Map<ScalarIndex, AccessPath & { readonly kind: 'values' | 'items' }>()
-  let isExact = true
-  for (const condition of conditions) {
-    const path = accessPathOf(condition, sources)
-    // Listed keys bound the cost by the size of the request, so no index needs to catch up.
-    if (path?.kind === 'keys') return { ...path, isExact: false }
-    isExact &&= path?.isExact === true
-    if (path?.kind === 'values') {
-      const earlier = byIndex.get(path.index)?.ranges
-      byIndex.set(
-        path.index,
-        earlier === undefined ? path : { ...path, ranges: intersectRanges(earlier, path.ranges) },
-      )
-    } else if (path !== null) operands.push(path)
+/** Null if only a scan can find the rows. */
+export function accessPathOf(restriction: Restriction, indexes: readonly ScalarIndex[], isNested = false): AccessPath | null {
+  const conjuncts = conjunctsOf(restriction)
+  const isSole = conjuncts.length === 1
+  // Listed keys bound the cost by the size of the request, so no index needs to catch up.
+  const listed = conjuncts.find((one) => one.kind === 'keys')
+  if (listed !== undefined) return { kind: 'keys', places: listed.places, isExact: isSole }
+  const paths: AccessPath[] = []
+  for (const index of indexes) {
+    if (!hasColumn(restriction, index.leading)) continue
+    const found = boxesOf(restriction, index.columns)
+    if (isSearchable(found)) paths.push({ kind: 'index', index, boxes: found.boxes, isExact: isSearchExact(found) })
   }
-  operands.push(...byIndex.values())
-  if (operands.length > 1) return { kind: 'and', operands, isExact: false }
-  return operands[0] === undefined ? null : { ...operands[0], isExact }
+  const exact = paths.find(({ isExact }) => isExact)
+  if (exact !== undefined) return exact
+  const isDistributed = !isNested && conjuncts.length <= DISTRIBUTED_OPERANDS_MAX
+  const around = isDistributed ? conjuncts.filter(({ kind }) => kind === 'values') : []
+  for (const conjunct of conjuncts) {
+    const path = conjunctPath(conjunct, around, indexes)
+    if (path !== null) paths.push({ ...path, isExact: isSole && path.isExact })
+  }
+  return paths.length > 1 ? { kind: 'any', operands: paths, isExact: true } : (paths[0] ?? null)
+}
+
+/** A path for a condition that the boxes of one index cannot express. */
+function conjunctPath(conjunct: Restriction, around: readonly Restriction[], indexes: readonly ScalarIndex[]): AccessPath | null {
+  if (conjunct.kind === 'terms') return conjunct
+  if (conjunct.kind === 'items') {
+    const index = indexes.find(({ id }) => id === conjunct.column.id)
+    return index === undefined ? null : { kind: 'index', index, boxes: [[conjunct.ranges]], isExact: false }
+  }
+  if (conjunct.kind !== 'or') return null
+  const shared = conjunct.operands.length <= DISTRIBUTED_OPERANDS_MAX ? around : []
+  const operands = conjunct.operands.map((operand) => accessPathOf(allOf([operand, ...shared]), indexes, true))
+  return operands.every((path) => path !== null) ? { kind: 'union', operands, isExact: true } : null
+}
+
+function hasColumn(restriction: Restriction, column: KeyColumn): boolean {
+  if ('operands' in restriction) return restriction.operands.some((operand) => hasColumn(operand, column))
+  return restriction.kind === 'values' && restriction.column.id === column.id
+}
+
+function isEquality(condition: Condition): boolean {
+  if ('low' in condition) return condition.low === condition.high
+  if (condition.kind === 'not') return condition.operand.kind === 'exists'
+  return condition.kind === 'textOrder' ? condition.operator === '==' : 'set' in condition || condition.kind === 'isNull'
 }
 
 /** The values of an `==` or `in` condition. */

@@ -1,107 +1,130 @@
-/** Visits the rows of a shard in the order of a scalar index, by merging the sorted runs of all segments. */
-import { hasBit } from '../bitmap.ts'
-import { isRoundedNumber, type KeyRange } from '../scalar-index/key-ranges.ts'
-import type { SegmentIndex } from '../scalar-index/segment-index.ts'
-import { bisect, gallop } from '../scalar-index/sort-entries.ts'
-import { type IndexLookup, lookupOf } from './index-lookup.ts'
-import { placeOf } from './row-places.ts'
-import type { SegmentSnapshot } from './segment.ts'
+/**
+ * Visits index entries in the order of a query, whatever the direction of each column. It splits the sorted spans of all
+ * segments at a pivot key, and the entries that equal the pivot by the next column. Batches are ordered among each other, but
+ * not within.
+ */
+import type { IndexKeys } from '../scalar-index/index-keys.ts'
+import { isBelow, isLossy, nullRanges } from '../scalar-index/key-ranges.ts'
+import { gallop } from '../scalar-index/sort-entries.ts'
+import { entryCountOf, type IndexSpan } from './index-lookup.ts'
+import type { OrderKey } from './row-order.ts'
 
-type Run = {
-  readonly segment: number
-  readonly part: SegmentIndex
-  readonly entries: Uint32Array
-  at: number
+/** A column of the index, by its position, and the ordering key that it serves. */
+export type Level = { readonly column: number; readonly key: OrderKey }
+
+export type Batch = {
+  readonly spans: readonly IndexSpan[]
+  /** The batch exceeds the requested size, and has all entries with certain values at every level. */
+  readonly isTied: boolean
 }
 
+/** Entries that are equal in the levels above `depth`. The keys of a `lossy` group are equal, but its values may differ. */
+type Group = {
+  readonly spans: readonly IndexSpan[]
+  readonly depth: number
+  readonly state: 'withNulls' | 'values' | 'lossy'
+}
+
+/** Bounds the work of one call. */
+const SPLIT_SPANS_MAX = 8_192
+
 export class IndexCursor {
-  readonly #parts: readonly SegmentIndex[]
-  readonly #snapshots: readonly SegmentSnapshot[]
-  readonly #ranges: Iterator<KeyRange, undefined>
-  readonly #direction: 1 | -1
-  /** The unfinished runs of the current range. Each is positioned on a live row. */
-  #runs: Run[] = []
-  #lastPart: SegmentIndex | null = null
-  #lastEntry = 0
-  /** Entries of dead rows that the cursor has passed. */
-  skipped = 0
+  readonly #levels: readonly Level[]
+  /** The last group comes first. */
+  readonly #groups: Group[] = []
 
-  /** Visits `ranges` in the given order, and the keys within each in the given direction. */
-  constructor(
-    parts: readonly SegmentIndex[],
-    snapshots: readonly SegmentSnapshot[],
-    ranges: readonly KeyRange[],
-    isDescending: boolean,
-  ) {
-    this.#parts = parts
-    this.#snapshots = snapshots
-    this.#ranges = ranges.values()
-    this.#direction = isDescending ? -1 : 1
+  /** Each span must be sorted by the columns of `levels`. */
+  constructor(spans: readonly IndexSpan[], levels: readonly Level[]) {
+    this.#levels = levels
+    this.#push(spans, 0, 'withNulls')
   }
 
-  /** The positions of up to `count` further live rows. */
-  take(count: number): Uint32Array {
-    const places: number[] = []
-    while (places.length < count) {
-      const run = this.#firstRun()
-      if (run === null) break
-      const { keys } = run.part
-      const entry = run.entries[run.at] as number
-      places.push(placeOf(run.segment, keys.rowOf(entry)))
-      this.#lastPart = run.part
-      this.#lastEntry = entry
-      if (!this.#advance(run)) this.#runs = this.#runs.filter((other) => other !== run)
+  get isDone(): boolean {
+    return this.#groups.length === 0
+  }
+
+  /** Up to `count` further entries, or more if the index does not order them. They include dead rows. */
+  take(count: number): Batch {
+    const spans: IndexSpan[] = []
+    for (let missing = count, work = 0; missing > 0 && work < SPLIT_SPANS_MAX; ) {
+      const group = this.#groups.pop()
+      if (group === undefined) break
+      const [size, level] = [entryCountOf(group.spans), this.#levels[group.depth]]
+      work += group.spans.length
+      if (size <= missing) {
+        for (const span of group.spans) spans.push(span)
+        missing -= size
+      } else if (level === undefined || group.state === 'lossy') {
+        if (spans.length === 0) return { spans: group.spans, isTied: group.state !== 'lossy' }
+        this.#groups.push(group)
+        break
+      } else if (group.state === 'withNulls') this.#splitNulls(group, level)
+      else this.#splitValues(group, level, missing)
     }
-    return new Uint32Array(places)
+    return { spans, isTied: false }
   }
 
-  /** The unvisited entries with the same key as the last row. Each span is in row order. */
-  ties(): IndexLookup {
-    const spans = this.#runs.flatMap(({ segment, part, entries, at }) => {
-      const isTied = (entry: number): boolean =>
-        this.#lastPart?.keys.compare(this.#lastEntry, part.keys, entry) === 0
-      if (!isTied(entries[at] as number)) return []
-      const from = this.#direction > 0 ? at : bisect(entries, 0, at, (entry) => !isTied(entry))
-      const to = this.#direction > 0 ? gallop(entries, at, isTied) : at + 1
-      return { segment, part, entries: entries.subarray(from, to) }
+  #splitNulls({ spans, depth }: Group, level: Level): void {
+    const [nulls, values]: [IndexSpan[], IndexSpan[]] = [[], []]
+    for (const span of spans) {
+      const keys = keysOf(span, level)
+      let from = 0
+      for (const { high } of nullRanges(keys.type)) {
+        const to = gallop(span.entries, from, (entry) => isBelow(keys, entry, high))
+        addPart(nulls, span, from, to)
+        from = to
+      }
+      addPart(values, span, from, span.entries.length)
+    }
+    if (level.key.isNullFirst) this.#push(values, depth, 'values')
+    this.#push(nulls, depth + 1, 'withNulls')
+    if (!level.key.isNullFirst) this.#push(values, depth, 'values')
+  }
+
+  #splitValues({ spans, depth }: Group, level: Level, count: number): void {
+    const pivot = pivotOf(spans, level, count)
+    const [lower, equal, higher]: [IndexSpan[], IndexSpan[], IndexSpan[]] = [[], [], []]
+    for (const span of spans) {
+      const keys = keysOf(span, level)
+      const from = gallop(span.entries, 0, (entry) => keys.compare(entry, pivot.keys, pivot.entry) < 0)
+      const to = gallop(span.entries, from, (entry) => keys.compare(entry, pivot.keys, pivot.entry) === 0)
+      addPart(lower, span, 0, from)
+      addPart(equal, span, from, to)
+      addPart(higher, span, to, span.entries.length)
+    }
+    const { isDescending } = level.key
+    this.#push(isDescending ? lower : higher, depth, 'values')
+    this.#push(equal, depth + 1, isLossy(pivot.keys, pivot.entry) ? 'lossy' : 'withNulls')
+    this.#push(isDescending ? higher : lower, depth, 'values')
+  }
+
+  #push(spans: readonly IndexSpan[], depth: number, state: Group['state']): void {
+    if (spans.length > 0) this.#groups.push({ spans, depth, state })
+  }
+}
+
+/** An entry that fewer than `count` entries precede. */
+function pivotOf(
+  spans: readonly IndexSpan[],
+  level: Level,
+  count: number,
+): { readonly keys: IndexKeys; readonly entry: number } {
+  const share = Math.ceil(count / spans.length)
+  const sign = level.key.isDescending ? -1 : 1
+  return spans
+    .map((span) => {
+      const taken = Math.min(share, span.entries.length)
+      return { keys: keysOf(span, level), entry: span.entries.at(sign < 0 ? -taken : taken - 1) as number }
     })
-    return lookupOf(spans, [])
-  }
+    .reduce((first, one) => (sign * one.keys.compare(one.entry, first.keys, first.entry) < 0 ? one : first))
+}
 
-  /** For the index of a JSON path: whether the last row's key can stand for several integers. */
-  get isKeyRounded(): boolean {
-    return this.#lastPart !== null && isRoundedNumber(this.#lastPart.keys, this.#lastEntry)
-  }
+function keysOf({ part }: IndexSpan, { column }: Level): IndexKeys {
+  return part.columns[column] as IndexKeys
+}
 
-  #firstRun(): Run | null {
-    while (this.#runs.length === 0) {
-      const range = this.#ranges.next().value
-      if (range === undefined) return null
-      for (const [segment, part] of this.#parts.entries())
-        for (const entries of part.find(range)) {
-          const run = { segment, part, entries, at: this.#direction > 0 ? -1 : entries.length }
-          if (this.#advance(run)) this.#runs.push(run)
-        }
-    }
-    return this.#runs.reduce((first, run) => {
-      const order = run.part.keys.compare(
-        run.entries[run.at] as number,
-        first.part.keys,
-        first.entries[first.at] as number,
-      )
-      return order * this.#direction < 0 ? run : first
-    })
-  }
-
-  /** Moves to the next live row. False at the end of the run. */
-  #advance(run: Run): boolean {
-    const { count, alive } = this.#snapshots[run.segment] as SegmentSnapshot
-    for (run.at += this.#direction; run.at >= 0 && run.at < run.entries.length; run.at += this.#direction) {
-      const row = run.part.keys.rowOf(run.entries[run.at] as number)
-      if (row < count && hasBit(alive, row)) return true
-      run.part.skippedEntries += 1
-      this.skipped += 1
-    }
-    return false
-  }
+function addPart(spans: IndexSpan[], span: IndexSpan, from: number, to: number): void {
+  const { segment, part, entries } = span
+  if (to > from)
+    spans.push(to - from === entries.length ? span : { segment, part, entries: entries.subarray(from, to) })
 }

@@ -1,10 +1,12 @@
 /**
- * The second stage of planning: locates an access path's entries in the indexes, and picks the smallest operand of each
- * conjunction. Binary searches give the exact number of entries, so the planner needs no statistics.
+ * The second stage of planning: locates an access path's entries in the indexes, and picks the smallest of its
+ * alternatives. Binary searches give the exact number of entries, so the planner needs no statistics.
  */
+import assert from 'node:assert/strict'
 import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
+import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
+import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'
-import { bisect } from '../scalar-index/sort-entries.ts'
 import type { Task } from '../task.ts'
 import type { AccessPath } from './access-paths.ts'
 import { partsOf } from './row-places.ts'
@@ -12,74 +14,120 @@ import type { SegmentSnapshot } from './segment.ts'
 
 /** Entries of `part`, or row numbers if that is null. */
 type Span = { readonly segment: number; readonly part: SegmentIndex | null; readonly entries: Uint32Array }
+export type IndexSpan = Span & { readonly part: SegmentIndex }
 
 export type IndexLookup = {
   readonly spans: readonly Span[]
   /** The number of entries, including duplicates and dead rows. */
   readonly count: number
   readonly indexNames: readonly string[]
+  /** Every live row matches. */
+  readonly isExact: boolean
 }
 
-const STEP_RANGES = 256
+const STEP_OPERANDS = 256
 /** Above this share of a segment, a bitmap orders rows faster than a sort. */
 const SORTED_SHARE_MAX = 1 / 256
 
+export type LookupScope = {
+  readonly snapshots: readonly SegmentSnapshot[]
+  readonly keyName: string
+  /** Postings are copied, so a lookup of more than this many is not attempted. */
+  readonly postingsMax: number
+}
+
 /** Null if an index that the path needs is unavailable. */
-export function* lookUp(
-  path: AccessPath,
-  snapshots: readonly SegmentSnapshot[],
-  keyName: string,
-): Task<IndexLookup | null> {
-  if (path.kind === 'keys')
-    return lookupOf(
-      partsOf(path.places).map(({ segment, rows }) => ({ segment, part: null, entries: rows })),
-      [keyName],
-    )
-  if ('index' in path) {
-    const parts = yield* path.index.partsFor(snapshots)
-    if (parts === null) return null
-    const spans: Span[] = []
-    for (const [at, range] of path.ranges.entries()) {
-      for (const [segment, part] of parts.entries())
-        for (const entries of part.find(range)) spans.push({ segment, part, entries })
-      if ((at + 1) % STEP_RANGES === 0) yield
+export function* lookUp(path: AccessPath, scope: LookupScope): Task<IndexLookup | null> {
+  if (path.kind === 'keys') {
+    const spans = partsOf(path.places).map(({ segment, rows }) => ({ segment, part: null, entries: rows }))
+    return lookupOf(spans, [scope.keyName], path.isExact)
+  }
+  if (path.kind === 'terms') return lookUpTerms(path, scope.snapshots, scope.postingsMax)
+  if (path.kind === 'index') {
+    const spans = yield* searchIndex(path.index, path.boxes, scope.snapshots)
+    return spans && lookupOf(spans, [path.index.name], path.isExact)
+  }
+  let found: IndexLookup[] = []
+  let { postingsMax } = scope
+  for (const [at, operand] of path.operands.entries()) {
+    if ((at + 1) % STEP_OPERANDS === 0) yield
+    const lookup = yield* lookUp(operand, { ...scope, postingsMax })
+    if (path.kind === 'union') {
+      if (lookup === null) return null
+      found.push(lookup)
+      postingsMax -= lookup.count
+    } else if (lookup !== null && found.every(({ count }) => lookup.count < count)) {
+      found = [lookup]
+      postingsMax = Math.min(postingsMax, lookup.count)
     }
-    return lookupOf(spans, [path.index.name])
   }
-  const found: IndexLookup[] = []
-  for (const operand of path.operands) {
-    const lookup = yield* lookUp(operand, snapshots, keyName)
-    if (lookup !== null) found.push(lookup)
-    else if (path.kind === 'or') return null
-    if (found.length % STEP_RANGES === 0) yield
-  }
-  if (path.kind === 'and') return found.toSorted((left, right) => left.count - right.count)[0] ?? null
+  if (path.kind === 'any' && found.length === 0) return null
   return lookupOf(
     found.flatMap(({ spans }) => spans),
     found.flatMap(({ indexNames }) => indexNames),
+    path.isExact && found.every(({ isExact }) => isExact),
   )
 }
 
-export function lookupOf(spans: readonly Span[], indexNames: readonly string[]): IndexLookup {
-  return { spans, count: spans.reduce((sum, { entries }) => sum + entries.length, 0), indexNames }
+/** Each box must restrict the first column. Null if the index is unavailable. */
+export function* searchIndex(
+  index: ScalarIndex,
+  boxes: readonly Box[],
+  snapshots: readonly SegmentSnapshot[],
+): Task<IndexSpan[] | null> {
+  const parts = yield* index.partsFor(snapshots)
+  if (parts === null) return null
+  const spans: IndexSpan[] = []
+  for (const [segment, part] of parts.entries())
+    for (const entries of yield* part.find(boxes)) spans.push({ segment, part, entries })
+  return spans
+}
+
+/** Null if the terms have more than `postingsMax` postings. */
+export function lookUpTerms(
+  { field, terms, minimum, isExact }: RowsWithTerms,
+  snapshots: readonly SegmentSnapshot[],
+  postingsMax: number,
+): IndexLookup | null {
+  const lists = snapshots.flatMap(({ segment: { indexes }, count }, segment) => {
+    const index = indexes.get(field.id) ?? assert.fail(`field ${field.name} has no inverted index`)
+    // Every match has one of the terms that remain without the `minimum - 1` most frequent.
+    return terms
+      .map((term) => ({
+        segment,
+        size: index.postingsOf(term).rows.length,
+        rows: () => index.rowsWith(term, count),
+      }))
+      .sort((left, right) => right.size - left.size)
+      .slice(minimum - 1)
+  })
+  if (lists.reduce((sum, { size }) => sum + size, 0) > postingsMax) return null
+  return lookupOf(
+    lists.map(({ segment, rows }) => ({ segment, part: null, entries: rows() })),
+    [field.name],
+    isExact,
+  )
+}
+
+export function lookupOf(
+  spans: readonly Span[],
+  indexNames: readonly string[],
+  isExact: boolean,
+): IndexLookup {
+  return { spans, count: entryCountOf(spans), indexNames, isExact }
+}
+
+export function entryCountOf(spans: readonly Span[]): number {
+  return spans.reduce((sum, { entries }) => sum + entries.length, 0)
 }
 
 /** The part of a lookup in one segment. */
-export function lookupIn({ spans, indexNames }: IndexLookup, number: number): IndexLookup {
+export function lookupIn({ spans, indexNames, isExact }: IndexLookup, number: number): IndexLookup {
   return lookupOf(
     spans.filter(({ segment }) => segment === number),
     indexNames,
+    isExact,
   )
-}
-
-/** Each span of the lookup must be in row order. */
-export function hasRow({ spans }: IndexLookup, number: number, row: number): boolean {
-  return spans.some(({ segment, part, entries }) => {
-    if (segment !== number) return false
-    const rowOf = (entry: number): number => part?.keys.rowOf(entry) ?? entry
-    const entry = entries[bisect(entries, 0, entries.length, (other) => rowOf(other) < row)]
-    return entry !== undefined && rowOf(entry) === row
-  })
 }
 
 /** The live rows of a lookup in one segment, ascending and distinct. */

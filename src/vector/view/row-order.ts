@@ -12,7 +12,6 @@ import {
   readToken,
   skipJson,
 } from '../filter/read-json.ts'
-import { compareKeys } from './key-order.ts'
 
 export type OrderKey = {
   readonly field: number
@@ -25,20 +24,15 @@ export type OrderKey = {
 /** Negative if the left row comes first. */
 export type RowComparator = (left: number, right: number) => number
 
-type Values = { readonly isNull: (row: number) => boolean; readonly compare: RowComparator }
-/** JSON values of different types sort by `rank`: booleans, numbers, strings. */
-type JsonValue = { readonly rank: number; readonly value: number | bigint | string }
+/** A string has one character per UTF-8 byte. Only JSON has booleans; those of a column are numbers. */
+export type OrderValue = null | boolean | number | bigint | string
 
 export function rowComparator(rows: Rows, keys: readonly OrderKey[]): RowComparator {
-  const steps = keys.map(({ field, path, isDescending, isNullFirst }): RowComparator => {
-    const column = rows.columns.get(field) ?? assert.fail('the rows lack an ordering field')
-    const { isNull, compare } = path.length === 0 ? columnValues(column) : jsonValues(column, path)
-    return (left, right) => {
-      const [isLeftNull, isRightNull] = [isNull(left), isNull(right)]
-      if (isLeftNull || isRightNull)
-        return (Number(isLeftNull) - Number(isRightNull)) * (isNullFirst ? -1 : 1)
-      return isDescending ? compare(right, left) : compare(left, right)
-    }
+  const steps = keys.map((key): RowComparator => {
+    const column = rows.columns.get(key.field) ?? assert.fail('the rows lack an ordering field')
+    const valueAt = orderValuesOf(column, key.path)
+    const values = Array.from({ length: column.length }, (_, row) => valueAt(row))
+    return (left, right) => compareOrderValues(values[left] ?? null, values[right] ?? null, key)
   })
   return (left, right) => {
     for (const step of steps) {
@@ -63,48 +57,47 @@ export function firstRows(count: number, limit: number, compare: RowComparator):
   return Uint32Array.from(first.sort(compare).slice(0, limit))
 }
 
-/** Breaks ties by ascending primary key. */
+/** Breaks ties by ascending primary key. Keys after the primary key have no effect, and are omitted. */
 export function withKeyOrder(keys: readonly OrderKey[], keyField: number): readonly OrderKey[] {
+  const last = keys.findIndex(({ field }) => field === keyField)
+  if (last >= 0) return keys.slice(0, last + 1)
   return [...keys, { field: keyField, path: [], isDescending: false, isNullFirst: false }]
 }
 
-function columnValues(column: Column): Values {
-  const isNull = (row: number): boolean => !hasValue(column.validity, row)
-  if (column.kind === 'texts' || column.kind === 'longs')
-    return { isNull, compare: (left, right) => compareKeys(column, left, right) }
-  assert(column.kind === 'numbers' || column.kind === 'booleans', 'rows are ordered by scalars')
-  return {
-    isNull,
-    compare: (left, right) => (column.values[left] as number) - (column.values[right] as number),
-  }
+/** Negative if `left` comes first. JSON values of different types ascend from booleans over numbers to strings. */
+export function compareOrderValues(left: OrderValue, right: OrderValue, key: OrderKey): number {
+  if (left === null || right === null)
+    return (Number(left === null) - Number(right === null)) * (key.isNullFirst ? -1 : 1)
+  const order = rankOf(left) - rankOf(right) || (left < right ? -1 : Number(left > right))
+  return key.isDescending ? -order : order
 }
 
-function jsonValues(column: Column, path: OrderKey['path']): Values {
-  assert(column.kind === 'texts')
-  const steps = compilePath(path)
-  const values = Array.from({ length: column.length }, (_, row) => {
-    if (!hasValue(column.validity, row)) return null
-    const end = column.offsets[row + 1] as number
-    const at = findJson(column.values, column.offsets[row] as number, end, steps)
-    return at < 0 ? null : readJsonValue(column.values, at, skipJson(column.values, at, end))
-  })
-  return {
-    isNull: (row) => values[row] === null,
-    compare: (left, right) => {
-      const [one, other] = [values[left] as JsonValue, values[right] as JsonValue]
-      return one.rank - other.rank || (one.value < other.value ? -1 : Number(one.value > other.value))
-    },
+function rankOf(value: OrderValue): number {
+  return typeof value === 'string' ? 2 : Number(typeof value !== 'boolean')
+}
+
+export function orderValuesOf(column: Column, path: OrderKey['path']): (row: number) => OrderValue {
+  assert(column.kind !== 'lists' && column.kind !== 'vectors', 'rows are ordered by scalars')
+  const { validity } = column
+  if (column.kind !== 'texts') return (row) => (hasValue(validity, row) ? (column.values[row] ?? null) : null)
+  const { offsets, values } = column
+  const [bytes, steps] = [Buffer.from(values.buffer, values.byteOffset, values.length), compilePath(path)]
+  return (row) => {
+    if (!hasValue(validity, row)) return null
+    const [start, end] = [offsets[row] as number, offsets[row + 1] as number]
+    if (steps.length === 0) return bytes.latin1Slice(start, end)
+    const at = findJson(values, start, end, steps)
+    return at < 0 ? null : readJsonValue(values, at, skipJson(values, at, end))
   }
 }
 
 /** Null for JSON's null, arrays and objects. */
-function readJsonValue(bytes: Uint8Array, start: number, end: number): JsonValue | null {
-  if (isJsonString(bytes, start))
-    return { rank: 2, value: Buffer.from(readString(bytes, start, end)).toString('latin1') }
+function readJsonValue(bytes: Uint8Array, start: number, end: number): OrderValue {
+  if (isJsonString(bytes, start)) return Buffer.from(readString(bytes, start, end)).toString('latin1')
   if (isNumberStart(bytes[start])) {
     const token = readToken(bytes, start, end)
-    return { rank: 1, value: /^-?\d{16,19}$/.test(token) ? BigInt(token) : Number(token) }
+    return /^-?\d{16,19}$/.test(token) ? BigInt(token) : Number(token)
   }
   const value = readBoolean(bytes, start)
-  return Number.isNaN(value) ? null : { rank: 0, value }
+  return Number.isNaN(value) ? null : value === 1
 }

@@ -4,13 +4,15 @@
  * scanned.
  */
 
+import { Buffer } from 'node:buffer'
 import { hasBit, intersect } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import { type Hits, isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { bitsOfRows, type IndexLookup, lookupIn } from './index-lookup.ts'
+import { analyzerOf } from '../text/analyzer.ts'
+import { bitsOfRows, type IndexLookup, lookUpTerms, lookupIn } from './index-lookup.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
 import { placeOf } from './row-places.ts'
@@ -35,6 +37,9 @@ export type SearchResult = {
   readonly scores: Float32Array
   readonly rows: Rows
 }
+
+/** Testing a filter on the row of a posting costs about as much as listing this many index entries. */
+const POSTING_COST_ENTRIES = 4
 
 /** Row positions and their scores, best first. */
 type Found = { readonly places: Uint32Array; readonly scores: Float32Array }
@@ -65,7 +70,7 @@ export class ShardSearch {
     this.#proposer =
       proposer === null || sparse !== undefined ? null : withinSnapshots(proposer, read.snapshots)
     this.#keys = read.segments.map((segment) => segment.columnOf(read.keyField.id))
-    if (read.path === null || request.allowed !== undefined) this.#lookup = null
+    if (read.choice.filter === null || request.allowed !== undefined) this.#lookup = null
   }
 
   /** `request` may differ from the constructor's in its limit and output fields. */
@@ -73,7 +78,7 @@ export class ShardSearch {
     const { segments, keyField } = this.#read
     const { queries, queryCount, sparse } = request
     if (sparse !== undefined) this.#searchSparse ??= yield* sparseSearcher(this.#read, request, sparse)
-    if (this.#lookup === undefined) this.#lookup = yield* this.#read.selectiveLookup()
+    if (this.#lookup === undefined) this.#lookup = yield* this.#findLookup()
     const sampled = segments.map((_, number) => this.#planSampled(number, request))
     const width = queries.length / queryCount
     const found: Found[] = []
@@ -103,7 +108,7 @@ export class ShardSearch {
     const known = this.#searched[number]
     if (known !== undefined) return known
     const read = this.#read
-    if (this.#lookup === undefined) this.#lookup = yield* read.selectiveLookup()
+    if (this.#lookup === undefined) this.#lookup = yield* this.#findLookup()
     const snapshot = read.snapshots[number] as SegmentSnapshot
     const { segment, count } = snapshot
     const present = segment.vectorsOf(this.#request.field.id)?.present ?? null
@@ -125,6 +130,22 @@ export class ShardSearch {
     const searched = { segment, number, count, listed, allowed, compareRows: this.#orderOf(number), examine }
     this.#searched[number] = searched
     return searched
+  }
+
+  /** A text search for rare words tests its filter on the rows that have them, instead of listing the filter's matches. */
+  *#findLookup(): Task<IndexLookup | null> {
+    const read = this.#read
+    const { sparse, queries, queryCount } = this.#request
+    const lookup = yield* read.selectiveLookup()
+    const field = sparse?.bm25?.input
+    if (field === undefined || queryCount !== 1) return lookup
+    const text = Buffer.from(queries.subarray(sparse?.offsets[0], sparse?.offsets[1])).toString()
+    const terms = [...analyzerOf(field).frequencies(text).keys()]
+    const postingsMax = Math.min(read.postingsMax, (lookup?.count ?? read.rowCount) / POSTING_COST_ENTRIES)
+    return (
+      lookUpTerms({ kind: 'terms', field, terms, minimum: 1, isExact: false }, read.snapshots, postingsMax) ??
+      lookup
+    )
   }
 
   *#chosenBits({ segment, count }: SegmentSnapshot, number: number): Task<Uint8Array | null> {

@@ -2,17 +2,20 @@
  * One read of a shard: a snapshot of its segments, and the two ways to find the chosen rows in them, by index and by scan.
  * Writes and compactions that run between the read's steps do not change its result.
  */
+import assert from 'node:assert/strict'
 import { countBits, intersect } from '../bitmap.ts'
 import type { Column } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
+import { type KeyColumn, keyColumn } from '../scalar-index/key-column.ts'
 import type { IndexTarget } from '../scalar-index/key-ranges.ts'
-import { isIndexable, nameOfTarget, type ScalarIndex } from '../scalar-index/scalar-index.ts'
+import { allOf, type Restriction } from '../scalar-index/restriction.ts'
+import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { Field, Schema } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { type AccessPath, accessPathOf } from './access-paths.ts'
+import { type AccessPath, accessPathOf, restrictionOf } from './access-paths.ts'
 import type { Choice } from './choice.ts'
 import { type IndexLookup, liveRowsOf, lookUp, lookupIn } from './index-lookup.ts'
-import { ReadTrace } from './read-plan.ts'
+import { type ColumnUse, ReadTrace } from './read-plan.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
 import type { TextIndexer } from './text-indexer.ts'
 
@@ -29,6 +32,8 @@ export type ReadSources = {
 export const FEW_ROWS = 1_024
 /** Above this share of the rows, a sequential scan costs less than visiting index entries. */
 const SELECTIVE_SHARE_MAX = 1 / 4
+/** The same for postings, which a scan reads without the texts. */
+const POSTINGS_SHARE_MAX = 1 / 32
 /** Looking up one value costs about as much as scanning this many rows. */
 const LOOKUP_COST_ROWS = 64
 
@@ -42,8 +47,11 @@ export class ShardRead {
   readonly rowCount: number
   readonly choice: Choice
   readonly trace: ReadTrace
-  readonly path: AccessPath | null
-  readonly #indexes: readonly ScalarIndex[]
+  readonly indexes: readonly ScalarIndex[]
+  restriction: Restriction = { kind: 'and', operands: [] }
+  path: AccessPath | null = null
+  /** The columns on which the read could use an index. */
+  readonly #wanted = new Map<string, KeyColumn>()
 
   /** The caller must call `close`. */
   constructor(sources: ReadSources, choice: Choice) {
@@ -55,37 +63,60 @@ export class ShardRead {
     this.rowCount = segments.reduce((sum, { count }) => sum + count, 0)
     this.choice = choice
     this.trace = choice.trace ?? new ReadTrace()
-    this.#indexes = sources.scalarIndexes
+    this.indexes = sources.scalarIndexes
     // Resolve listed primary keys now, because the snapshot does not include their hash table.
-    this.path =
-      choice.filter &&
-      accessPathOf(choice.filter.condition, {
-        schema,
-        keyField,
-        membersMax: Math.max(FEW_ROWS, this.rowCount / LOOKUP_COST_ROWS),
-        indexOn: (target) => this.indexOn(target),
-        placesOf: (keys) => sources.placesOf(keys),
-      })
+    if (choice.filter !== null)
+      this.restrict(
+        restrictionOf(choice.filter.condition, {
+          keyField,
+          membersMax: Math.max(FEW_ROWS, this.rowCount / LOOKUP_COST_ROWS),
+          columnOf: (target) => this.columnOf(target),
+          wantIndex: (column, use) => this.wantIndex(column, use),
+          placesOf: (keys) => sources.placesOf(keys),
+        }),
+      )
     this.snapshots = segments.map((segment) => segment.openSnapshot())
   }
 
   close(): void {
     for (const snapshot of this.snapshots) snapshot.segment.closeSnapshot(snapshot)
+    const { indexes: used, unindexed } = this.trace
+    for (const { id, name } of this.#wanted.values()) {
+      const serves = (index: ScalarIndex): boolean =>
+        index.leading.id === id || (used.includes(index.name) && index.columns.some((one) => one.id === id))
+      if (!this.indexes.some(serves)) unindexed.push(name)
+    }
   }
 
-  /** Records a missing index in the trace. */
-  indexOn(target: IndexTarget): ScalarIndex | null {
-    const index = this.#indexes.find((one) => one.serves(target))
-    if (index !== undefined) return index
-    const field = this.schema.fields.find(({ id }) => id === target.field)
-    if (field !== undefined && isIndexable(field, target.path))
-      this.trace.unindexed.push(nameOfTarget(field, target))
-    return null
+  /** Lets lookups omit the rows outside `restriction`. Scans still return them. */
+  restrict(restriction: Restriction): void {
+    this.restriction = allOf([this.restriction, restriction])
+    this.path = accessPathOf(this.restriction, this.indexes)
+  }
+
+  columnOf({ field, path }: IndexTarget): KeyColumn {
+    return keyColumn(
+      this.schema.fields.find(({ id }) => id === field) ?? assert.fail('the field is unknown'),
+      path,
+    )
+  }
+
+  /** Records the column for the trace, and returns whether any index has it. */
+  wantIndex(column: KeyColumn, use: ColumnUse): boolean {
+    this.#wanted.set(column.id, column)
+    this.trace.columns[use].add(column.name)
+    return this.indexes.some(({ columns }) => columns.some(({ id }) => id === column.id))
+  }
+
+  get postingsMax(): number {
+    return Math.max(FEW_ROWS, this.rowCount * POSTINGS_SHARE_MAX)
   }
 
   /** The smallest lookup that contains all matches. Null if there is none that costs less than a scan. */
   *selectiveLookup(shareMax: number = SELECTIVE_SHARE_MAX): Task<IndexLookup | null> {
-    const lookup = this.path && (yield* lookUp(this.path, this.snapshots, this.keyField.name))
+    const { path, snapshots, postingsMax } = this
+    const lookup = path && (yield* lookUp(path, { snapshots, keyName: this.keyField.name, postingsMax }))
+    if (path?.kind === 'keys') return lookup
     return lookup !== null && lookup.count <= Math.max(FEW_ROWS, this.rowCount * shareMax) ? lookup : null
   }
 
@@ -95,15 +126,15 @@ export class ShardRead {
     for (const name of own.indexNames) this.trace.indexes.push(name)
     this.trace.rowsExamined += own.count
     const rows = liveRowsOf(own, this.snapshots[number] as SegmentSnapshot)
-    const isMatched = this.path?.isExact === true
-    if (rows.length <= BLOCK_ROWS) return this.select(number, rows, isMatched)
     let count = 0
     for (let from = 0; from < rows.length; from += BLOCK_ROWS) {
-      const selected = this.select(number, rows.subarray(from, from + BLOCK_ROWS), isMatched)
+      if (from > 0) yield
+      const selected = this.select(number, rows.subarray(from, from + BLOCK_ROWS), lookup.isExact)
       rows.set(selected, count)
       count += selected.length
-      yield
     }
+    this.trace.rowsTested += rows.length
+    this.trace.rowsMatched += count
     return rows.subarray(0, count)
   }
 
@@ -128,8 +159,12 @@ export class ShardRead {
     const visible = segment.visible(partitions, sinceSeconds, snapshot)
     if (!this.isUnrestricted(snapshot)) this.recordScan(count)
     if (filter === null) return visible
-    if (segment.resultOf(filter) === undefined) this.trace.unindexedRows += count
+    const isCached = segment.resultOf(filter) !== undefined
     const passing = yield* segment.passing(filter, count)
+    if (!isCached) {
+      this.trace.rowsTested += count
+      this.trace.rowsMatched += countBits(passing, count)
+    }
     return visible === null ? passing : intersect(passing, visible, count)
   }
 
@@ -148,7 +183,7 @@ export class ShardRead {
     const { path } = this
     // Counting an index entry costs less than comparing a string or parsing JSON, however many rows match.
     const isScanCostlier =
-      path?.kind === 'values' && path.isExact && ['texts', 'json'].includes(path.index.keyType)
+      path?.kind === 'index' && path.isExact && ['texts', 'json'].includes(path.index.leading.keyType)
     const lookup = yield* this.selectiveLookup(isScanCostlier ? 1 : SELECTIVE_SHARE_MAX)
     let total = 0
     for (const [number, snapshot] of this.snapshots.entries()) {

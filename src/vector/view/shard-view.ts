@@ -90,7 +90,7 @@ export class ShardView {
     this.keyField = primaryKeyOf(schema)
     this.#keys = createKeyIndex(kindOfKeys(this.keyField))
     this.#hasMemoryFor = hasMemoryFor
-    this.#scalarIndexes = [new ScalarIndex(this.keyField, [], hasMemoryFor)]
+    this.#scalarIndexes = [new ScalarIndex(schema, { field: this.keyField.id, path: [] }, hasMemoryFor)]
   }
 
   get schema(): Schema {
@@ -188,13 +188,12 @@ export class ShardView {
 
   /** Replaces the declared scalar indexes. Those that remain keep their contents. */
   declareIndexes(definitions: readonly ScalarIndexDefinition[]): void {
-    const declared = definitions.map(({ field, path }) => {
-      const indexed =
-        this.#schema.fields.find(({ id }) => id === field) ?? assert.fail('the indexed field is unknown')
-      const index = new ScalarIndex(indexed, path, this.#hasMemoryFor)
-      return this.#scalarIndexes.find((known) => known.serves(index.target)) ?? index
-    })
-    this.#scalarIndexes = [...this.#scalarIndexes.slice(0, 1), ...declared]
+    const declared = new Map<string, ScalarIndex>()
+    for (const definition of [{ field: this.keyField.id, path: [] }, ...definitions]) {
+      const index = new ScalarIndex(this.#schema, definition, this.#hasMemoryFor)
+      declared.set(index.id, this.#scalarIndexes.find(({ id }) => id === index.id) ?? index)
+    }
+    this.#scalarIndexes = [...declared.values()]
   }
 
   /** The declared indexes that lack so many rows that the next read would wait noticeably. */

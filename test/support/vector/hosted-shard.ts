@@ -1,5 +1,6 @@
 /** One shard in a `ViewHost`, written and read with plain values. */
 import { Buffer } from 'node:buffer'
+import { parseIndex } from '../../../src/api/operations/scalar-indexes.ts'
 import { ViewHost } from '../../../src/server/vector/collections/view/view-host.ts'
 import type {
   RowChoice,
@@ -7,6 +8,7 @@ import type {
   ViewReply,
   ViewRequest,
 } from '../../../src/server/vector/collections/view-messages.ts'
+import type { CompoundIndex } from '../../../src/vector/catalog/compound-indexes.ts'
 import { scalarIndexesOf } from '../../../src/vector/catalog/scalar-indexes.ts'
 import type { Rows } from '../../../src/vector/column.ts'
 import { hybridTime } from '../../../src/vector/hybrid-time.ts'
@@ -39,17 +41,23 @@ export function storedBatch(sequence: number, batch: RecordBatch, seconds = 0): 
   return extractBatch(sequence, u64Bytes(hybridTime(seconds * 1_000)) + encodeRecordBatch(batch))
 }
 
-/** Declares indexes as the catalog stores them. `names` are written as in a filter. */
+/** Declares indexes as the catalog stores them. `names` are written as by `listIndexes`. */
 export function definitionOf(schema: Schema, names: readonly string[]): ShardDefinition {
-  const indexes = names.map((name, id) => {
-    const field = (fieldNamed(schema, name.replace(/\[.*/, '')) ?? dynamicFieldOf(schema)) as Field
-    return { id, name, field: field.id, parameters: name === field.name ? {} : { json_path: name } }
-  })
+  const compound = names.filter((name) => name.startsWith('('))
+  const properties = Object.fromEntries(
+    compound.map((name) => [(parseIndex(schema, name) as CompoundIndex).property, 'true']),
+  )
+  const indexes = names
+    .filter((name) => !compound.includes(name))
+    .map((name, id) => {
+      const field = (fieldNamed(schema, name.replace(/\[.*/, '')) ?? dynamicFieldOf(schema)) as Field
+      return { id, name, field: field.id, parameters: name === field.name ? {} : { json_path: name } }
+    })
   return {
     schema,
     graphs: [],
     lifeSeconds: null,
-    scalarIndexes: scalarIndexesOf({ schema, indexes, properties: {} }),
+    scalarIndexes: scalarIndexesOf({ schema, indexes, properties }),
   }
 }
 

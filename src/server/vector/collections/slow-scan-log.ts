@@ -1,4 +1,4 @@
-/** Warns about reads that scanned many rows for lack of a scalar index. It logs field names, never filter values. */
+/** Warns about reads that examined far more rows than they needed. It logs field names, never filter values. */
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { ReadPlan } from '../../../vector/view/read-plan.ts'
@@ -19,20 +19,20 @@ export class SlowScanLog {
     this.#logger = logger
   }
 
-  record(collection: string, { rowsExamined, unindexed }: ReadPlan): void {
+  record(collection: string, { access, rowsExamined, unindexed, fields: all = [] }: ReadPlan): void {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs >= this.#intervalEndMs) {
       this.#logged.clear()
       this.#intervalEndMs = nowMs + INTERVAL_MS
     }
-    const fields = unindexed.slice(0, FIELDS_MAX).join(', ')
+    const lacksIndex = access === 'scan' && unindexed.length > 0
+    const fields = (lacksIndex ? unindexed : all).slice(0, FIELDS_MAX).join(', ')
     const key = `${collection} ${fields}`
     if (this.#logged.has(key) || this.#logged.size >= WARNINGS_PER_INTERVAL_MAX) return
     this.#logged.add(key)
-    this.#logger.warning('slow full scan; consider an index on one of these fields', {
-      collection,
-      fields,
-      rowsExamined,
-    })
+    const message = lacksIndex
+      ? 'slow full scan; consider an index on one of these fields'
+      : `slow read; ${all.length > 1 ? 'consider a compound index on these fields' : 'no index narrows its filter enough'}`
+    this.#logger.warning(message, { collection, fields, rowsExamined })
   }
 }

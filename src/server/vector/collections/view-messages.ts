@@ -67,6 +67,8 @@ type RowsQuestion =
       readonly fields: readonly number[]
       readonly limit: number
       readonly orderBy?: readonly OrderKey[]
+      /** The encoded position after which the rows start (order-position.ts). Requires cluster version 6. */
+      readonly after?: readonly string[]
       /**
        * The shard is not loaded, so its stored records are read. The expression may refer only to the primary key, and no
        * field can be returned.

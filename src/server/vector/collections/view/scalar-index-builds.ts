@@ -3,6 +3,7 @@
  * need not. Reads never depend on it.
  */
 import type { ByteString } from '../../../../base/bytes.ts'
+import { isCorruption } from '../../../../base/errors/errors.ts'
 import { LARGE_BUILD_ROWS } from '../../../../vector/scalar-index/scalar-index.ts'
 import type { Task } from '../../../../vector/task.ts'
 import type { ShardView } from '../../../../vector/view/shard-view.ts'
@@ -33,9 +34,15 @@ export class ScalarIndexBuilds {
       const isOpen = (): boolean => this.#lagging.get(shard) === lagging
       for (const index of view.laggingIndexes) {
         if (!isOpen()) break
-        for (const step of view.read(ALL_ROWS, ({ snapshots }) => index.partsFor(snapshots))) {
-          yield step
-          if (!isOpen()) break
+        try {
+          for (const step of view.read(ALL_ROWS, ({ snapshots }) => index.partsFor(snapshots))) {
+            yield step
+            if (!isOpen()) break
+          }
+        } catch (error) {
+          // The node reloads a view whose file is corrupt.
+          if (!view.isCorrupt || !isCorruption(error)) throw error
+          if (isOpen()) this.close(shard)
         }
       }
       if (isOpen() && view.laggingIndexes.length === 0) this.#lagging.delete(shard)

@@ -17,13 +17,14 @@ import { sliceRows } from '../../../../vector/gather-rows.ts'
 import type { RecordBatch } from '../../../../vector/record-batch.ts'
 import { DataType, type Field } from '../../../../vector/schema.ts'
 import { finish, type Task } from '../../../../vector/task.ts'
-import type { OrderKey } from '../../../../vector/view/row-order.ts'
+import { encodePosition } from '../../../../vector/view/order-position.ts'
+import { type OrderKey, withKeyOrder } from '../../../../vector/view/row-order.ts'
 import { Segment } from '../../../../vector/view/segment.ts'
 import type { RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
 
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
 const ROUNDS = 30
-const READS_PER_ROUND = 25
+const READS_PER_ROUND = 36
 const KEYS = 3_000
 const SEGMENT_ROWS = 3_500
 
@@ -34,6 +35,7 @@ const SCALARS = [
   makeField(103, 'small', DataType.int16),
   makeField(104, 'single', DataType.float, NULLABLE),
   makeField(105, 'flag', DataType.bool, NULLABLE),
+  makeField(114, 'tenant', DataType.varChar),
 ]
 const META = makeField(106, 'meta', DataType.json, NULLABLE)
 const DYNAMIC = makeField(107, '$meta', DataType.json, { isDynamic: true })
@@ -46,7 +48,21 @@ const TERMS = makeField(113, 'terms', DataType.sparseFloatVector, {
   bm25: { name: 'f', description: '', input: TEXT.id },
 })
 const PATHS = ['meta["a"]["b"]', 'extra']
-const INDEXED = [...[...SCALARS, EXPIRES, TAGS, LONGS].map(({ name }) => name), ...PATHS]
+const COMPOUND = [
+  ['tenant', 'long'],
+  ['tenant', 'flag', 'name'],
+  ['tenant', ...PATHS],
+  ['extra', 'small'],
+  ['name', 'single'],
+  ['flag', 'id'],
+]
+const INDEXED = [
+  ...[...SCALARS, EXPIRES, TAGS, LONGS].map(({ name }) => name),
+  ...PATHS,
+  ...COMPOUND.map((names) => `(${names.join(', ')})`),
+]
+/** With a few more characters, it exceeds the length of an index key. */
+const LONG_TEXT = 'x'.repeat(254)
 const EDGE_LONGS = [-(2n ** 63n), -(2n ** 53n) - 1n, 2n ** 32n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n]
 
 type Request = Extract<ViewRequest, { readonly choice: RowChoice }>
@@ -55,6 +71,7 @@ class Workload {
   readonly #random: SimRandom
   readonly #key: Field
   readonly stored: readonly Field[]
+  #seconds = 0
 
   constructor(random: SimRandom, keyType: DataType) {
     this.#random = random
@@ -65,6 +82,7 @@ class Workload {
   batch(seconds: number): RecordBatch {
     const random = this.#random
     const length = random.pick([1, 5, 40, 700, 1_500])
+    this.#seconds = seconds
     if (seconds % 10 === 9) return { kind: 'expiry', beforeSeconds: seconds - 7 }
     if (random.chance(0.2))
       return {
@@ -86,6 +104,7 @@ class Workload {
 
   request(): Request {
     const random = this.#random
+    if (random.chance(0.3)) return this.#compoundRequest()
     const choice = {
       ...where(random.chance(0.1) ? '' : this.#filter(2)),
       partitions: random.chance(0.1) ? [1] : null,
@@ -102,15 +121,62 @@ class Workload {
         { ...dense, bounds: { radius: 90, rangeFilter: 4 } },
         { ...dense, groupBy: { field: 105, size: 2, isStrict: true } },
       ]),
-      textSearch(TERMS, TEXT, this.#words(), choice),
+      textSearch(TERMS, TEXT, this.#someWords(), choice),
     ])
     return random.chance(0.2)
       ? { ...request, expiry: { field: EXPIRES.id, nowMs: random.below(10) } }
       : request
   }
 
+  /** Equalities on the first fields of a compound index, and a range or keyset condition and an order on the others. */
+  #compoundRequest(): Request {
+    const random = this.#random
+    const names = [...random.pick(COMPOUND), 'id']
+    const pinned = names.splice(0, random.below(names.length))
+    const test = (name: string, operator: string, value = this.#literal(name)): string =>
+      `${name} ${/true|false/.test(value) ? '==' : operator} ${value}`
+    const equalities = (): string[] =>
+      pinned.map((name) =>
+        random.chance(0.7)
+          ? test(name, '==')
+          : `${test(name, '==')} or ${random.pick([test(name, '=='), `${name} is null`])}`,
+      )
+    const [first = 'id', second = 'id'] = names
+    const value = this.#literal(first)
+    const keyset = `${test(first, '<', value)} or (${test(first, '==', value)} and ${test(second, '>')})`
+    const conjunction = (): string =>
+      [
+        ...equalities(),
+        ...random.pick([[], [], [keyset], [test(first, '>=')], [test(second, '<')], [this.#filter(0)]]),
+      ]
+        .map((condition) => `(${condition})`)
+        .join(' and ')
+    const choice = where(
+      pinned.length > 0 && random.chance(0.2) ? `${conjunction()} or ${conjunction()}` : conjunction(),
+    )
+    if (random.chance(0.15)) return { kind: 'count', choice }
+    const ordered = [...names.slice(0, random.between(1, 3)), ...pinned.filter(() => random.chance(0.2))]
+    const orderBy = ordered.map((name) => this.#order(where(name), 0))
+    return { kind: 'query', choice, fields: [102], limit: random.pick([1, 3, 20, 300]), orderBy }
+  }
+
+  #literal(name: string): string {
+    const [text, flag] = [JSON.stringify(this.#text()), `${this.#random.chance(0.5)}`]
+    if (PATHS.includes(name)) return this.#random.pick([text, flag, `${this.#long()}`])
+    const id = this.#key.type === DataType.int64 ? `${this.#id()}` : `"${this.#id()}"`
+    const tenant = `"${this.#tenant(this.#random.below(this.#seconds + 1))}"`
+    return { id, tenant, flag, name: text, single: `${this.#fraction()}` }[name] ?? `${this.#long()}`
+  }
+
+  /** One tenant has most rows, others fall dormant after five seconds, and the rest are small. */
+  #tenant(seconds: number): string {
+    const random = this.#random
+    if (random.chance(0.6)) return 'large'
+    return random.chance(0.7) ? `dormant ${Math.floor(seconds / 5)}` : `t${random.below(30)}`
+  }
+
   /** Prefers a field that the filter restricts. */
-  #order({ expression }: RowChoice): OrderKey {
+  #order({ expression }: RowChoice, others = 1): OrderKey {
     const random = this.#random
     const all = [
       ...[this.#key, ...SCALARS].map(({ id, name }) => ({ name, field: id, path: [] })),
@@ -118,7 +184,7 @@ class Workload {
       { name: 'extra', field: DYNAMIC.id, path: ['extra'] },
     ]
     const { field, path } = random.pick([
-      random.pick(all),
+      ...Array.from({ length: others }, () => random.pick(all)),
       ...all.filter(({ name }) => expression.includes(name)),
     ])
     return { field, path, isDescending: random.chance(0.5), isNullFirst: random.chance(0.5) }
@@ -157,7 +223,8 @@ class Workload {
       `${random.pick([name, list, 'place'])} is ${random.pick(['', 'not'])} null`,
       random.pick([
         `${random.pick(['flag', path])} == ${random.chance(0.5)}`,
-        `text_match(text, "${this.#words()}")`,
+        `text_match(text, "${this.#someWords()}", minimum_should_match=${random.between(1, 3)})`,
+        `phrase_match(text, "${this.#someWords()}")`,
       ]),
     ])
   }
@@ -167,6 +234,7 @@ class Workload {
     const orNull = (value: Value): Value => (random.chance(0.1) ? null : value)
     return {
       id: this.#id(),
+      tenant: this.#tenant(this.#seconds),
       name: orNull(this.#text()),
       long: orNull(this.#long()),
       small: random.between(-20, 20),
@@ -195,7 +263,9 @@ class Workload {
   }
 
   #text(): string {
-    return this.#some(() => this.#random.pick(['a', 'b', 'é', '😀', '"', 'a long prefix'])).join('')
+    return this.#some(() => this.#random.pick(['a', 'b', 'é', '😀', '"', 'a long prefix', LONG_TEXT])).join(
+      '',
+    )
   }
 
   #long(): bigint {
@@ -210,19 +280,47 @@ class Workload {
     return `common w${this.#random.below(5)} w${this.#random.below(50)}`
   }
 
+  #someWords(): string {
+    return this.#words().split(' ').slice(this.#random.below(3)).join(' ')
+  }
+
   #some<Item>(make: () => Item): Item[] {
     return Array.from({ length: this.#random.below(4) }, make)
   }
 }
 
-/** No index serves `id != id`, and a query without a limit walks none, so not even the primary key's is used. */
-function scan(shard: HostedShard, request: Request, sinceSeconds: number): unknown {
+/**
+ * No index serves `id != id`, a query without a limit walks none, and a search with a second, empty text looks up no postings.
+ */
+function scan(shard: HostedShard, request: Request, sinceSeconds: number): ViewReply {
   const choice = { ...request.choice, expression: `(${request.choice.expression || 'id == id'}) or id != id` }
   const unlimited = request.kind === 'query' && { limit: Number.MAX_SAFE_INTEGER }
-  const reply = shard.ask({ ...request, ...unlimited, choice, explain: true }, sinceSeconds)
+  const twice = request.kind === 'search' &&
+    request.sparse !== undefined && {
+      queryCount: 2,
+      sparse: { ...request.sparse, offsets: [...request.sparse.offsets, request.queries.length] },
+    }
+  const reply = shard.ask({ ...request, ...unlimited, ...twice, choice, explain: true }, sinceSeconds)
   assert.deepEqual(reply.plan?.indexes, [], choice.expression)
-  if (reply.kind !== 'rows' || request.kind !== 'query') return resultOf(reply)
-  return resultOf({ ...reply, rows: sliceRows(reply.rows, 0, Math.min(request.limit, reply.rows.count)) })
+  return reply.kind === 'hits' ? { ...reply, counts: reply.counts.slice(0, 1) } : reply
+}
+
+/** Returns the request and its result. Half of the queries get the cursor of a random match. */
+function withResult(
+  random: SimRandom,
+  request: Request,
+  ask: (request: Request) => ViewReply,
+): [Request, ViewReply] {
+  if (request.kind !== 'query') return [request, ask(request)]
+  const order = withKeyOrder(request.orderBy ?? [], 100)
+  const query = { ...request, fields: [...request.fields, ...order.map(({ field }) => field)] }
+  const all = ask(query)
+  assert(all.kind === 'rows')
+  const skipped = random.chance(0.5) ? 0 : random.below(all.rows.count + 1)
+  return [
+    skipped === 0 ? query : { ...query, after: encodePosition(all.rows, skipped - 1, order) },
+    { ...all, rows: sliceRows(all.rows, skipped, Math.min(query.limit, all.rows.count - skipped)) },
+  ]
 }
 
 function resultOf(reply: ViewReply): unknown {
@@ -243,15 +341,15 @@ for (let seed = 1; seed <= SEEDS; seed++)
     const log: RecordBatch[] = []
     const used = new Set<string>()
     let reads: Task<void>[] = []
-    function* compare(request: Request, sinceSeconds: number): Task<void> {
-      const expected = scan(plain, request, sinceSeconds)
+    function* compare(wanted: Request, sinceSeconds: number): Task<void> {
+      const [request, expected] = withResult(random, wanted, (one) => scan(plain, one, sinceSeconds))
       const reply = yield* indexed.host.read({
         shard: SHARD,
         request: { ...request, explain: true },
         sinceSeconds,
         checkCancelled: () => {},
       })
-      assert.deepEqual(resultOf(reply), expected, JSON.stringify(request))
+      assert.deepEqual(resultOf(reply), resultOf(expected), JSON.stringify(request))
       for (const name of reply.plan?.indexes ?? []) used.add(name)
     }
     for (let seconds = 0; seconds < ROUNDS; seconds++) {
@@ -278,5 +376,5 @@ for (let seed = 1; seed <= SEEDS; seed++)
     }
     assert(reads.length > 0 && compactions.mock.callCount() > 0)
     for (const read of reads) finish(read)
-    assert.deepEqual(used, new Set(['id', ...INDEXED]))
+    assert.deepEqual(used, new Set(['id', 'text', ...INDEXED]))
   })

@@ -56,8 +56,6 @@ import type { VectorFiles } from './vector-files.ts'
 import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
 
-/** A read that filters or sorts this many rows without an index is reported as slow. */
-const SLOW_SCAN_ROWS = 100_000
 /** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */
 const PREPARE_STEPS_MAX = 16
 
@@ -340,8 +338,10 @@ export class ViewHost {
     try {
       const reply = yield* cancellable(answer(hosted, request, prepared), checkCancelled)
       const { trace } = hosted
-      const isSlow = trace.unindexedRows >= SLOW_SCAN_ROWS && trace.unindexed.length > 0
-      return request.explain || isSlow ? { ...reply, plan: trace.plan } : reply
+      const plan = request.explain
+        ? trace.plan
+        : trace.slowPlan(reply.kind === 'rows' ? reply.rows.count : undefined)
+      return plan === null ? reply : { ...reply, plan }
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a vector file is corrupt' }
@@ -428,8 +428,8 @@ function* answer(
       )
     }
     case 'query': {
-      const { choice, fields, limit, orderBy } = request
-      const query = { fields: fieldsOf(hosted, fields), limit, orderBy, ...choiceOf(hosted, choice) }
+      const { choice, fields, limit, orderBy, after } = request
+      const query = { fields: fieldsOf(hosted, fields), limit, orderBy, after, ...choiceOf(hosted, choice) }
       return { kind: 'rows', rows: yield* view.query(query) }
     }
     case 'keys':

@@ -1,0 +1,26 @@
+/** A field or JSON path as a column of a scalar index. */
+import { Buffer } from 'node:buffer'
+import type { JsonPath } from '../filter/read-json.ts'
+import { DataType, type Field, isVector } from '../schema.ts'
+import { type KeyType, keyTypeOf } from './key-encoding.ts'
+
+export type KeyColumn = {
+  /** Equal for the same field and path. Names can collide, because a field hides a dynamic key. */
+  readonly id: string
+  /** As a filter writes it. */
+  readonly name: string
+  readonly field: Field
+  readonly path: JsonPath
+  readonly keyType: KeyType
+}
+
+export function keyColumn(field: Field, path: JsonPath): KeyColumn {
+  const keys = path.map(({ key }) => Buffer.from(key).toString())
+  const root = field.isDynamic && /^[a-z_]\w*$/i.test(keys[0] ?? '') ? keys.shift() : field.name
+  const name = `${root}${keys.map((key) => `[${JSON.stringify(key)}]`).join('')}`
+  return { id: `${field.id} ${name}`, name, field, path, keyType: keyTypeOf(field) }
+}
+
+export function isIndexable({ type }: Field, path: readonly unknown[]): boolean {
+  return type === DataType.json ? path.length > 0 : !isVector(type) && type !== DataType.geometry
+}

@@ -1,0 +1,61 @@
+/** A position in the order of a query: a row's value for each ordering key, up to the primary key. Cursors hold one. */
+import type { Column, Rows } from '../column.ts'
+import type { KeyColumn } from '../scalar-index/key-column.ts'
+import { keyTypeOf } from '../scalar-index/key-encoding.ts'
+import { rangesBeyond, rangesOfValue } from '../scalar-index/key-ranges.ts'
+import { allOf, type Restriction } from '../scalar-index/restriction.ts'
+import type { Field } from '../schema.ts'
+import { type OrderKey, type OrderValue, orderValuesOf } from './row-order.ts'
+
+export type Position = readonly OrderValue[]
+export type OrderColumn = OrderKey & { readonly column: KeyColumn }
+
+/** The rows whose first ordering keys have these values. */
+export function rowsAt(order: readonly OrderColumn[], values: Position): Restriction {
+  return allOf(
+    values.map((value, at) => {
+      const { column } = order[at] as OrderColumn
+      return { kind: 'values', column, ...rangesOfValue(value, column.keyType) }
+    }),
+  )
+}
+
+export function rowsAfter(order: readonly OrderColumn[], position: Position): Restriction {
+  const operands = order.map((key, at) =>
+    allOf([
+      rowsAt(order, position.slice(0, at)),
+      { kind: 'values', column: key.column, ...rangesBeyond(position[at] ?? null, key.column.keyType, key) },
+    ]),
+  )
+  return { kind: 'or', operands }
+}
+
+/** `rows` must have the ordering fields. */
+export function encodePosition(rows: Rows, row: number, order: readonly OrderKey[]): string[] {
+  return order.map(({ field, path }) =>
+    encodeOrderValue(orderValuesOf(rows.columns.get(field) as Column, path)(row)),
+  )
+}
+
+/** A letter for the type, and then the value. JSON would lose the infinities and large integers. */
+function encodeOrderValue(value: OrderValue): string {
+  if (value === null) return ''
+  return `${typeof value === 'bigint' ? 'i' : (typeof value)[0]}${value}`
+}
+
+export function decodeOrderValue(text: string): OrderValue {
+  const rest = text.slice(1)
+  if (text.startsWith('s')) return rest
+  if (text.startsWith('n')) return Number(rest)
+  if (text.startsWith('b')) return rest === 'true'
+  return /^i-?\d{1,19}$/.test(text) ? BigInt(rest) : null
+}
+
+/** Whether `text` encodes a value that the field can have. */
+export function isOrderValueOf(field: Field, text: string): boolean {
+  const [value, type] = [decodeOrderValue(text), keyTypeOf(field)]
+  if (encodeOrderValue(value) !== text || Number.isNaN(value) || /[\u0100-\uffff]/.test(text)) return false
+  if (value === null || type === 'json') return !field.isPrimaryKey
+  if (typeof value === 'bigint') return type === 'longs' && BigInt.asIntN(64, value) === value
+  return typeof value === 'string' ? type === 'texts' : typeof value === 'number' && type === 'doubles'
+}
