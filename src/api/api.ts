@@ -10,7 +10,16 @@ import type {
 import type { AtomicOperation } from './atomic-types.ts'
 import type { Keys } from './key-types.ts'
 import type { Queues } from './queue-types.ts'
-import type { IfDates, Indexes, OrderBy, Selection, TypedCollection, TypedOptions } from './schema-types.ts'
+import type {
+  IfDates,
+  Indexes,
+  OrderBy,
+  PageOptions,
+  RowPage,
+  Selection,
+  TypedCollection,
+  TypedOptions,
+} from './schema-types.ts'
 import type {
   Argument,
   CollectionOptions,
@@ -353,6 +362,15 @@ export interface Collection<R extends object = Row> extends Indexes {
    * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
    */
   query(options: QueryOptions & Matching & { readonly orderBy?: OrderBy }): Promise<R[]>
+  /**
+   * One page of the matching rows, ordered by `orderBy` and then by key.
+   *
+   * @example
+   * const first = await books.page({ orderBy: { year: 'desc' }, limit: 20 })
+   * if (first.next !== null) await books.page({ orderBy: { year: 'desc' }, limit: 20, after: first.next })
+   * @throws The errors of `query`; `parameterInvalid` for a cursor that is malformed or belongs to another order.
+   */
+  page(options?: Matching & Pick<QueryOptions, 'fields' | 'signal'> & PageOptions): Promise<RowPage<R>>
   /**
    * Iterates over any number of rows in key order. It sees concurrent writes to keys that it has not reached yet.
    *

@@ -113,9 +113,24 @@ export type OrderBy<Name extends string = string> = {
   readonly [Key in Name | `${Name}[${string}]`]?: 'asc' | 'desc'
 }
 
-/** The options of `query`, or those of `search` with its query in `search`. */
+export type PageOptions<Name extends string = string> = {
+  readonly orderBy?: OrderBy<Name>
+  /** From 1 to 16,384. Default: 100. */
+  readonly limit?: number
+  /** The `next` of the previous page. Without it, the result is the first page. */
+  readonly after?: string | null | undefined
+}
+
+export type RowPage<R> = {
+  readonly rows: R[]
+  /** A URL-safe cursor for the option `after`, or null on the last page. */
+  readonly next: string | null
+}
+
+/** The options of `query` or `page`, or those of `search` with its query in `search`. */
 export type ExplainOptions<Name extends string = string> = SearchOptions & {
   readonly orderBy?: OrderBy<Name>
+  readonly after?: PageOptions['after']
   readonly search?: SearchQuery
 }
 
@@ -227,6 +242,17 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
         readonly orderBy?: OrderBy<FieldOf<O>>
       },
   ): Promise<Rows<O, Name>>
+  /**
+   * One page of the matching rows, ordered by `orderBy` and then by key.
+   *
+   * @example
+   * const first = await notes.page({ orderBy: { views: 'desc' }, limit: 20 })
+   * if (first.next !== null) await notes.page({ orderBy: { views: 'desc' }, limit: 20, after: first.next })
+   * @throws The errors of `query`; `parameterInvalid` for a cursor that is malformed or belongs to another order.
+   */
+  page<Name extends FieldOf<O> = FieldOf<O>>(
+    options?: Matching<RowOf<O>> & Fields<Name> & PageOptions<FieldOf<O>>,
+  ): Promise<RowPage<Rows<O, Name>[number]>>
   /**
    * Iterates over any number of rows in key order.
    *

@@ -71,6 +71,11 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
     get: async (ids, options = {}) =>
       rows(abortable(thread, options).call('get', name, plain(ids), withoutSignal(options)), options),
     query: async (options) => rows(abortable(thread, options).call('query', name, sent(options)), options),
+    async page(options = {}) {
+      const page = await abortable(thread, options).call('page', name, sent(options))
+      for (const row of page.rows) decode?.(row, options.fields)
+      return page
+    },
     async *scan(options = {}) {
       let cursor: Page['next'] = null
       const signal = signalOf(options)

@@ -82,6 +82,8 @@ export type QueryRequest = {
   readonly output: OutputFields | null
   /** Rows are ordered by these, and then by ascending primary key. */
   readonly orderBy: readonly OrderKey[]
+  /** The encoded position after which the rows start. */
+  readonly after?: readonly string[]
   /** The maximum number of rows after `offset`. Null means no limit. */
   readonly limit: number | null
   readonly offset: number

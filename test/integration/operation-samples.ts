@@ -35,6 +35,7 @@ export function sampleCalls(
     update: [collection, [1], { note: 'n' }],
     get: [collection, [1], { fields: ['id'] }],
     query: [collection, { filter: 'id >= {id}', values: { id: 0 }, limit: 1, orderBy: { id: 'asc' } }],
+    page: [collection, { limit: 1, orderBy: { id: 'desc' }, after: null }],
     scan: [collection, {}, null],
     count: [collection, {}],
     countBy: [collection, 'id', {}],

@@ -8,17 +8,18 @@ import { timeZoneOf } from '../../milvus/properties.ts'
 import { type QueryRequest, withTimeZone } from '../../milvus/read-plans.ts'
 import type { Action, Call } from '../../server/vector/service/call.ts'
 import { PlanCache } from '../../server/vector/service/plan-cache.ts'
-import { queryRows } from '../../server/vector/service/query-rows.ts'
+import { queryRows, requireCursors } from '../../server/vector/service/query-rows.ts'
 import { updateRows } from '../../server/vector/service/update-rows.ts'
 import { deleteAndCount, insertRows, upsertRows } from '../../server/vector/service/write-rows.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import { primaryKeyOf } from '../../vector/schema.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
-import type { OrderBy } from '../schema-types.ts'
+import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
 import type { CollectionCaller } from './collection-caller.ts'
 import { countBy, type GroupOptions } from './grouped-counts.ts'
+import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
   byIds,
   countOption,
@@ -33,7 +34,7 @@ import {
 import { rowSource } from './row-encoding.ts'
 import { type Cursor, type Page, readPage } from './row-pages.ts'
 
-type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy }
+type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
 export type RowOperations = {
   write(
@@ -50,6 +51,7 @@ export type RowOperations = {
   ): Promise<number>
   get(name: string, ids: readonly Id[], options?: QueryOptions): Promise<Row[]>
   query(name: string, options: OrderedQuery): Promise<Row[]>
+  page(name: string, options: OrderedQuery): Promise<RowPage<Row>>
   scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
   count(name: string, options: Filter): Promise<number>
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
@@ -57,6 +59,8 @@ export type RowOperations = {
 }
 
 export const ORDERED_QUERY_OPTIONS: readonly string[] = [...QUERY_OPTIONS, 'orderBy']
+
+const DEFAULT_PAGE_ROWS = 100
 
 const projections = new PlanCache<Pick<QueryRequest, 'output' | 'orderBy'>>()
 
@@ -73,6 +77,10 @@ export function rowOperations(caller: CollectionCaller): RowOperations {
       const read: Action<Collection, Row[]> = (call, collection) =>
         runQuery(call, collection, Object.assign(byIds(collection.schema, ids), options))
       return caller.read('Query', name, read, ids)
+    },
+    page(name, options) {
+      checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
+      return caller.read('Query', name, (call, collection) => runPage(call, collection, options), options)
     },
     scan(name, options, cursor) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
@@ -159,6 +167,19 @@ async function runQuery(call: Call, collection: Collection, options: OrderedQuer
   return plan.output === null ? [{ 'count(*)': rows.count }] : objectsFromRows(rows, plan.output)
 }
 
+async function runPage(call: Call, collection: Collection, options: OrderedQuery): Promise<RowPage<Row>> {
+  requireCursors(call)
+  const limit = countOption('limit', options.limit, 1) ?? DEFAULT_PAGE_ROWS
+  const plan = planQuery(collection, { ...options, limit })
+  if (plan.output === null) throw invalidArgument('page() cannot count rows; use count()')
+  // One more row shows whether another page follows.
+  const rows = await queryRows(call, collection, { ...plan, limit: limit + 1 })
+  return {
+    rows: objectsFromRows(rows, plan.output).slice(0, limit),
+    next: rows.count > limit ? cursorAt(collection, plan.orderBy, rows, limit - 1) : null,
+  }
+}
+
 export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {
   const { schema, properties } = collection
   const [fields, order, zone] = [outputOf(options), orderOf(options.orderBy), timeZoneOf(properties)]
@@ -175,7 +196,17 @@ export function planQuery(collection: Collection, options: OrderedQuery): QueryR
   if (limit === null && filter.expression === '' && output !== null)
     throw invalidArgument('a query without a filter needs a limit')
   const offset = offsetOf(options, limit)
-  return { partitions: [], filter, output, orderBy, limit, offset, consistency: ConsistencyLevel.strong }
+  const plan = {
+    partitions: [],
+    filter,
+    output,
+    orderBy,
+    limit,
+    offset,
+    consistency: ConsistencyLevel.strong,
+  }
+  const after = options.after ?? ''
+  return after === '' ? plan : { ...plan, after: parseCursor(collection, orderBy, after) }
 }
 
 function orderOf(orderBy: OrderBy | undefined): string {

@@ -69,7 +69,10 @@ export function searchOperations(caller: CollectionCaller): SearchOperations {
     },
     explain(name, options) {
       const isSearch = isPlainObject(options) && options.search !== undefined
-      checkOptions('explain()', options, [...(isSearch ? SEARCH_OPTIONS : ORDERED_QUERY_OPTIONS), 'search'])
+      checkOptions('explain()', options, [
+        ...(isSearch ? SEARCH_OPTIONS : [...ORDERED_QUERY_OPTIONS, 'after']),
+        'search',
+      ])
       const keysOnly = { fields: [], ...options }
       return caller.read(isSearch ? 'Search' : 'Query', name, (outer, collection) =>
         explainRead(outer, (call) =>

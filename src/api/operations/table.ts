@@ -124,6 +124,7 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   write: rows('once', 'DescribeCollection', 'Insert', 'Upsert'),
   get: rows('read', 'Query'),
   query: rows('read', 'Query'),
+  page: rows('read', 'Query'),
   scan: rows('read', 'Query'),
   update: rows('once', 'UpdateRows'),
   count: rows('read', 'Query'),

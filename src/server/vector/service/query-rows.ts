@@ -1,11 +1,12 @@
 /** Runs a query or a count on the shards of a collection. */
 
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Filter, QueryRequest } from '../../../milvus/read-plans.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { Rows } from '../../../vector/column.ts'
 import { SEED_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
 import { sliceRows } from '../../../vector/gather-rows.ts'
-import { type Call, requireVersion3 } from './call.ts'
+import { type Call, requireVersion, requireVersion3 } from './call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
 
@@ -13,7 +14,7 @@ import { countRows } from './row-counts.ts'
 export async function queryRows(
   call: Call,
   collection: Collection,
-  { partitions, filter, output, orderBy, limit, offset, consistency }: QueryRequest,
+  { partitions, filter, output, orderBy, after, limit, offset, consistency }: QueryRequest,
 ): Promise<Rows> {
   refuseOwnPartitions(collection, partitions, 'parameterInvalid')
   requireLoaded(collection)
@@ -22,6 +23,7 @@ export async function queryRows(
   if (output === null)
     return { count: await countRows(call, collection, choice, isStrong), columns: new Map() }
   if (orderBy.length > 0) requireVersion3(call, 'an ordered query')
+  if (after !== undefined) requireCursors(call)
   const fields = output.fields.map(({ id }) => id)
   for (const { field } of orderBy) fields.push(field)
   const request = {
@@ -30,9 +32,15 @@ export async function queryRows(
     fields,
     limit: limit === null ? Number.MAX_SAFE_INTEGER : offset + limit,
     ...(orderBy.length > 0 && { orderBy }),
+    ...(after !== undefined && { after }),
   } as const
   const rows = await askForRows(call, collection, request, isStrong)
   return offset === 0 ? rows : sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
+}
+
+/** A node of an earlier release would ignore the cursor, and return the first page again. */
+export function requireCursors(call: Call): void {
+  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'paging with a cursor')
 }
 
 function withSeed({ random }: Call, filter: Filter): Filter {
