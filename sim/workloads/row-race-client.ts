@@ -8,9 +8,18 @@ import { isSerializable, type RaceOutcome, type RaceWrite } from '../checkers/ro
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
 import { CollectionWorkload } from './collection-workload.ts'
-import { deleteWhereRequest, longsOf, ofCollection, queryRequest, updateRequest } from './row-messages.ts'
+import {
+  createRequest,
+  deleteWhereRequest,
+  longsOf,
+  ofCollection,
+  queryRequest,
+  updateRequest,
+} from './row-messages.ts'
 
 const SIDES = ['left', 'right'] as const
+/** Serves the deletes by `right`. */
+const COMPOUND_INDEX = { key: 'compound_index.[["right"],["left"]]', value: 'true' }
 const INITIAL = 1
 const WRITES_MAX = 5
 const STAGGER_MS_MAX = 10
@@ -39,7 +48,10 @@ export class RowRaceClient extends CollectionWorkload {
     let collection: { readonly name: string; readonly id: number } | null = null
     for (let key = 0; !this.isStopping; key++) {
       await sleep(clock, this.random.next() * PAUSE_MS_MAX)
-      collection ??= await this.admin.create(shape)
+      collection ??= await this.admin.create(shape, (name) => ({
+        ...createRequest(name, shape),
+        properties: [COMPOUND_INDEX],
+      }))
       if (collection === null) continue
       const compaction = { ...ofCollection(collection.name), collectionID: String(collection.id) }
       if (this.random.chance(COMPACTION_SHARE))
@@ -77,7 +89,7 @@ export class RowRaceClient extends CollectionWorkload {
     const serial = ++this.#serial
     const { kind, value } = write
     const counters = kind === 'upsert' ? { left: value, right: value } : { [write.side]: value }
-    // The arithmetic hides the primary key from the planner, so the read uses the counter's index or scans.
+    // The arithmetic hides the primary key from the planner, so the read uses the counter's index.
     const id = key % 2 === 0 ? 'id' : 'id + 0'
     const [method, request] =
       kind === 'deleteIf'

@@ -83,7 +83,7 @@ test("an export and an import keep the library's indexes", async (t) => {
   const [dataDir, to] = [join(directory, 'data'), join(directory, 'export')]
   const db = await open({ dataDir, listen: { redis: 0, milvus: 0, http: 0 }, onLog: () => {} })
   try {
-    const indexes = ['tenant', 'meta["source"]', '$meta["a-b"]']
+    const indexes = ['tenant', 'meta["source"]', '$meta["a-b"]', '(tenant, meta["source"])']
     const notes = await db.collections.create('notes', { dimension: 2, indexes })
     await notes.insert([{ id: 1, vector: [1, 0], tenant: 'a' }])
     const exported = await runHoldfast(t, [

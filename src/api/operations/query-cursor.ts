@@ -5,7 +5,7 @@
  * Failure model: applications pass cursors through their own clients, so a cursor is validated like any other input.
  */
 import { Buffer } from 'node:buffer'
-import { hash } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import { isString, listOf } from '../../base/json-shape.ts'
 import { type Collection, fieldWithId } from '../../vector/catalog/collections.ts'
 import type { Rows } from '../../vector/column.ts'
@@ -62,5 +62,5 @@ function hashOf(collection: Collection, order: readonly OrderKey[]): string {
     path,
     isDescending,
   ])
-  return hash('sha256', JSON.stringify(keys), 'base64url').slice(0, HASH_CHARS)
+  return createHash('sha256').update(JSON.stringify(keys)).digest('base64url').slice(0, HASH_CHARS)
 }

@@ -6,7 +6,17 @@ import type { Condition } from '../filter/plan.ts'
 import { wideValuesOf } from '../filter/value-sets.ts'
 import { isIndexable, type KeyColumn } from '../scalar-index/key-column.ts'
 import { type IndexTarget, rangesOf, targetOf } from '../scalar-index/key-ranges.ts'
-import { allOf, type Box, boxesOf, conjunctsOf, isSearchable, isSearchExact, type ListedRows, type Restriction, type RowsWithTerms } from '../scalar-index/restriction.ts'
+import {
+  allOf,
+  type Box,
+  boxesOf,
+  conjunctsOf,
+  isSearchable,
+  isSearchExact,
+  type ListedRows,
+  type Restriction,
+  type RowsWithTerms,
+} from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import { DataType, type Field } from '../schema.ts'
 import type { ColumnUse } from './read-plan.ts'
@@ -15,7 +25,12 @@ import type { ColumnUse } from './read-plan.ts'
 export type AccessPath =
   | ListedRows
   | RowsWithTerms
-  | { readonly kind: 'index'; readonly index: ScalarIndex; readonly boxes: readonly Box[]; readonly isExact: boolean }
+  | {
+      readonly kind: 'index'
+      readonly index: ScalarIndex
+      readonly boxes: readonly Box[]
+      readonly isExact: boolean
+    }
   /** Each operand of `any` is a superset by itself. Either kind is exact only if the operands that it uses are too. */
   | { readonly kind: 'any' | 'union'; readonly operands: readonly AccessPath[]; readonly isExact: boolean }
 
@@ -63,7 +78,11 @@ export function restrictionOf(condition: Condition, sources: AccessSources): Res
 }
 
 /** Null if only a scan can find the rows. */
-export function accessPathOf(restriction: Restriction, indexes: readonly ScalarIndex[], isNested = false): AccessPath | null {
+export function accessPathOf(
+  restriction: Restriction,
+  indexes: readonly ScalarIndex[],
+  isNested = false,
+): AccessPath | null {
   const conjuncts = conjunctsOf(restriction)
   const isSole = conjuncts.length === 1
   // Listed keys bound the cost by the size of the request, so no index needs to catch up.
@@ -73,7 +92,8 @@ export function accessPathOf(restriction: Restriction, indexes: readonly ScalarI
   for (const index of indexes) {
     if (!hasColumn(restriction, index.leading)) continue
     const found = boxesOf(restriction, index.columns)
-    if (isSearchable(found)) paths.push({ kind: 'index', index, boxes: found.boxes, isExact: isSearchExact(found) })
+    if (isSearchable(found))
+      paths.push({ kind: 'index', index, boxes: found.boxes, isExact: isSearchExact(found) })
   }
   const exact = paths.find(({ isExact }) => isExact)
   if (exact !== undefined) return exact
@@ -87,7 +107,11 @@ export function accessPathOf(restriction: Restriction, indexes: readonly ScalarI
 }
 
 /** A path for a condition that the boxes of one index cannot express. */
-function conjunctPath(conjunct: Restriction, around: readonly Restriction[], indexes: readonly ScalarIndex[]): AccessPath | null {
+function conjunctPath(
+  conjunct: Restriction,
+  around: readonly Restriction[],
+  indexes: readonly ScalarIndex[],
+): AccessPath | null {
   if (conjunct.kind === 'terms') return conjunct
   if (conjunct.kind === 'items') {
     const index = indexes.find(({ id }) => id === conjunct.column.id)
@@ -95,7 +119,9 @@ function conjunctPath(conjunct: Restriction, around: readonly Restriction[], ind
   }
   if (conjunct.kind !== 'or') return null
   const shared = conjunct.operands.length <= DISTRIBUTED_OPERANDS_MAX ? around : []
-  const operands = conjunct.operands.map((operand) => accessPathOf(allOf([operand, ...shared]), indexes, true))
+  const operands = conjunct.operands.map((operand) =>
+    accessPathOf(allOf([operand, ...shared]), indexes, true),
+  )
   return operands.every((path) => path !== null) ? { kind: 'union', operands, isExact: true } : null
 }
 
@@ -107,7 +133,9 @@ function hasColumn(restriction: Restriction, column: KeyColumn): boolean {
 function isEquality(condition: Condition): boolean {
   if ('low' in condition) return condition.low === condition.high
   if (condition.kind === 'not') return condition.operand.kind === 'exists'
-  return condition.kind === 'textOrder' ? condition.operator === '==' : 'set' in condition || condition.kind === 'isNull'
+  return condition.kind === 'textOrder'
+    ? condition.operator === '=='
+    : 'set' in condition || condition.kind === 'isNull'
 }
 
 /** The values of an `==` or `in` condition. */

@@ -58,6 +58,6 @@ export class ReadTrace {
     if (!isWasteful && !(examined >= SLOW_SCAN_ROWS && this.hasScanned && this.unindexed.length > 0))
       return null
     const { equality, order, range } = this.columns
-    return { ...this.plan, fields: [...equality.union(order).union(range)] }
+    return { ...this.plan, fields: [...new Set([...equality, ...order, ...range])] }
   }
 }
