@@ -135,7 +135,7 @@ test('a write and a read overtake a long scan, which keeps its snapshot and repo
   await settled
   assert.deepEqual(await Promise.race([scan, lookup]), { kind: 'count', count: 1 })
   const plan = { access: 'scan', indexes: [], rowsExamined: 100_000, unindexed: ['meta["a"]'] }
-  assert.deepEqual(await scan, { kind: 'count', count: 100_000, plan })
+  assert.deepEqual(await scan, { kind: 'count', count: 100_000, plan: { ...plan, fields: plan.unindexed } })
 })
 
 test('end() lets the worker exit by itself, and pending reads fail with a temporary error', async (t) => {
