@@ -429,11 +429,18 @@ export interface Collection<R extends object = Row> extends Indexes {
    */
   delete(rows: Selection<Id, Row>): Promise<number | null>
   /**
-   * Loads a collection that a Milvus client released or never loaded.
+   * Loads a collection that was released, or that a Milvus client never loaded.
    *
    * @throws `collectionNotFound`.
    */
   load(): Promise<void>
+  /**
+   * Frees the collection's memory on every node. Its rows stay stored, and reads reject with `collectionNotLoaded` until `load()`
+   * or `create()`.
+   *
+   * @throws `collectionNotFound`.
+   */
+  release(): Promise<void>
 }
 
 /** A snapshot of this database, a snapshot at its `url`, or one collection of the backup `backup` in the store at `url`. */

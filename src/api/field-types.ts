@@ -2,6 +2,7 @@
  * The run-time definitions of the field types in a collection's `schema` option: the column type of each, and how stored
  * values are converted for reads.
  */
+import { isUint8Array } from 'node:util/types'
 import { DataType } from '../vector/schema.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 import type { FieldType } from './schema-types.ts'
@@ -55,6 +56,7 @@ const COLUMNS: Readonly<Record<Exclude<FieldType, `${string}?`>, Column>> = {
     typeof value === 'string' && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined,
   ),
   json: scalar(DataType.json, 'JSON', (value) => value),
+  bytes: checked(DataType.bytes, 'a Uint8Array', isUint8Array),
   'string[]': arrayOf(STRING),
   'integer[]': arrayOf(INTEGER),
   'number[]': arrayOf(NUMBER),

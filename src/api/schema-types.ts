@@ -29,6 +29,7 @@ type Values = {
   boolean: boolean
   date: Date
   json: NonNullable<Json>
+  bytes: Uint8Array
   'string[]': string[]
   'integer[]': number[]
   'number[]': number[]
@@ -45,13 +46,14 @@ type JsonInput =
  *
  * | Type | Value | Milvus column |
  * |---|---|---|
- * | `'string'` | `string` of up to 65,535 bytes | VarChar |
+ * | `'string'` | `string` of up to 16 MiB | VarChar |
  * | `'integer'` | `number`, a safe integer | Int64 |
  * | `'bigint'` | `bigint` | Int64 |
  * | `'number'` | `number`, finite | Double |
  * | `'boolean'` | `boolean` | Bool |
  * | `'date'` | `Date` in the years 1 to 9999 | Timestamptz |
- * | `'json'` | {@link Json} of up to 65,536 bytes | JSON |
+ * | `'json'` | {@link Json} of up to 16 MiB | JSON |
+ * | `'bytes'` | `Uint8Array` of up to 16 MiB | VarChar, in base64 |
  * | `'string[]'`, `'integer[]'`, `'number[]'`, `'boolean[]'` | Up to 4,096 items | Array |
  */
 export type FieldType = keyof Values | `${keyof Values}?`
@@ -86,7 +88,11 @@ type OptionalNames<Schema> = {
 
 type IdOf<O> = O extends { readonly id: 'string' } ? string : number
 
-type SearchFields<O, V> = (O extends { readonly dimension: number } ? { vector: V } : unknown) &
+type SearchFields<O, V, Optional = { vector: V | null }> = (O extends { readonly dimension: number }
+  ? O extends { readonly optionalVector: true }
+    ? Optional
+    : { vector: V }
+  : unknown) &
   (O extends { readonly analyzer: string | object } ? { text: string } : unknown)
 
 /** A row as reads return it. */
@@ -96,7 +102,11 @@ export type RowOf<O extends TypedOptions> = Flatten<
     }
 >
 
-type Content<O extends TypedOptions, Schema = O['schema']> = SearchFields<O, Vector> & {
+type Content<O extends TypedOptions, Schema = O['schema']> = SearchFields<
+  O,
+  Vector,
+  { vector?: Vector | null | undefined }
+> & {
   [Name in Exclude<keyof Schema, OptionalNames<Schema>>]: InputOf<Schema[Name]>
 } & { [Name in OptionalNames<Schema>]?: InputOf<Schema[Name]> | undefined }
 
@@ -318,11 +328,18 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    */
   delete(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
   /**
-   * Loads a collection that a Milvus client released or never loaded.
+   * Loads a collection that was released, or that a Milvus client never loaded.
    *
    * @throws `collectionNotFound`.
    */
   load(): Promise<void>
+  /**
+   * Frees the collection's memory on every node. Its rows stay stored, and reads reject with `collectionNotLoaded` until `load()`
+   * or `create()`.
+   *
+   * @throws `collectionNotFound`.
+   */
+  release(): Promise<void>
 }
 
 /** `T` with a string in place of every Date. JSON stores a Date as a string. */

@@ -29,6 +29,11 @@ export type SearchQuery = Vector | Readonly<Record<number, number>> | string
 export type CollectionOptions = {
   /** Adds the field `vector`. Without `dimension` and `analyzer`, the collection can be queried but not searched. */
   readonly dimension?: number
+  /**
+   * Lets rows omit `vector`, which then reads as null. Vector searches skip those rows. Also adds `vector` to an existing
+   * collection that has a schema.
+   */
+  readonly optionalVector?: boolean
   /** Adds the field `text` with full-text search. Name its language, such as `'german'`, or `'standard'`. An object is a custom analyzer in Milvus' format. */
   readonly analyzer?: AnalyzerName | Readonly<Record<string, unknown>>
   /** Default: COSINE. */
@@ -50,8 +55,13 @@ export type CollectionOptions = {
     /** The candidates from which a row's links are chosen, from 1 to 1,024. Default: 200, or 100 below 256 dimensions. */
     readonly efConstruction?: number
   }
-  /** Keeps the original vectors in files instead of memory. Default: the existing collection's setting, or false. */
+  /**
+   * Keeps the original vectors in files instead of memory. A different value changes and reloads an existing collection.
+   * Default: the existing collection's setting, or false.
+   */
   readonly onDisk?: boolean
+  /** Raises the limit of an existing collection's string fields to 16 MiB, which new collections have by default. */
+  readonly longStrings?: boolean
   /**
    * Stores the rows in the same Raft group as the keys that contain `{hashTag}`, so that one atomic commit can always change
    * both.

@@ -113,6 +113,7 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
     listIndexes: async (options) => abortable(thread, options).call('listIndexes', name),
     explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
     load: () => thread.call('load', name),
+    release: () => thread.call('release', name),
   }
 }
 

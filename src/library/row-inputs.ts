@@ -37,7 +37,7 @@ function readsBack({ type, decode }: SchemaField, value: unknown): boolean {
     (isDate(value) || (typeof value === 'string' && parseTimestamp(value) !== null))
   )
     return true
-  return decode(asStored(value)) !== undefined
+  return decode(type === DataType.bytes ? value : asStored(value)) !== undefined
 }
 
 function asStored(value: unknown): unknown {

@@ -19,6 +19,7 @@ const NAMES: Readonly<Record<number, string>> = {
   [DataType.geometry]: 'Geometry',
   [DataType.text]: 'Text',
   [DataType.timestamptz]: 'Timestamptz',
+  [DataType.bytes]: 'Bytes',
   [DataType.binaryVector]: 'BinaryVector',
   [DataType.floatVector]: 'FloatVector',
   [DataType.float16Vector]: 'Float16Vector',
@@ -37,7 +38,10 @@ const NAMES: Readonly<Record<number, string>> = {
   201: 'Struct',
 }
 
-const TYPES: ReadonlySet<number> = new Set(Object.values(DataType))
+export const MILVUS_TYPES: readonly DataType[] = Object.values(DataType).filter(
+  (type) => type !== DataType.bytes,
+)
+const TYPES: ReadonlySet<number> = new Set(MILVUS_TYPES)
 
 export function typeName(type: number): string {
   return NAMES[type] ?? `data type ${type}`
@@ -45,7 +49,7 @@ export function typeName(type: number): string {
 
 /** The inverse of `typeName`, ignoring case. Returns null for an unknown or unsupported type. */
 export function typeNamed(name: string): DataType | null {
-  return Object.values(DataType).find((type) => typeName(type).toLowerCase() === name.toLowerCase()) ?? null
+  return MILVUS_TYPES.find((type) => typeName(type).toLowerCase() === name.toLowerCase()) ?? null
 }
 
 export function isDataType(type: number): type is DataType {
@@ -73,6 +77,7 @@ export const SCALAR_KEYS = {
   [DataType.double]: 'double_data',
   [DataType.varChar]: 'string_data',
   [DataType.text]: 'string_data',
+  [DataType.bytes]: 'string_data',
   [DataType.array]: 'array_data',
   [DataType.json]: 'json_data',
   [DataType.geometry]: 'geometry_wkt_data',

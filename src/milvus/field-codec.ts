@@ -14,10 +14,11 @@ import {
   isVector,
   type ScalarValue,
 } from '../vector/schema.ts'
+import { toMilvusField } from './bytes-fields.ts'
 import { isDataType, SCALAR_KEYS, type ScalarType, typeName } from './data-types.ts'
 import type { FieldSchemaMessage, KeyValue, ValueFieldMessage } from './messages.ts'
 import { checkFlags } from './properties.ts'
-import { checkFieldName, MAX_CAPACITY_MAX, MAX_LENGTH_MAX } from './schema-rules.ts'
+import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from './schema-rules.ts'
 import { MilvusError } from './status.ts'
 import { decodeTextSettings, encodeTextSettings } from './text-schema.ts'
 import { formatTimestamp, isTimestamp, parseTimestamp } from './timestamps.ts'
@@ -59,6 +60,8 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
   const isArray = type === DataType.array
   const elementType = isArray ? elementTypeOf(message) : null
   const hasLength = type === DataType.varChar || elementType === DataType.varChar
+  const hinted = decodeHints(message.type_params)
+  const lengthMax = maxLengthLimit({ type, isPrimaryKey: message.is_primary_key, ...hinted })
   const field: Field = {
     id,
     name,
@@ -66,7 +69,7 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
     type,
     elementType,
     dimension: dimensionOf(message, type),
-    maxLength: hasLength ? parameter(message, 'max_length', MAX_LENGTH_MAX) : 0,
+    maxLength: hasLength ? parameter(message, 'max_length', lengthMax) : 0,
     maxCapacity: isArray ? parameter(message, 'max_capacity', MAX_CAPACITY_MAX) : 0,
     isPrimaryKey: message.is_primary_key,
     isAutoId: message.autoID,
@@ -75,7 +78,7 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
     isDynamic: false,
     defaultValue: null,
     ...(message.is_clustering_key && { isClusteringKey: true }),
-    ...decodeHints(message.type_params),
+    ...hinted,
     ...decodeTextSettings(message),
   }
   checkKeys(field)
@@ -93,6 +96,7 @@ export function decodeFieldChange(
   name: string,
   properties: readonly KeyValue[],
   remove: readonly string[],
+  lengthMax: number,
 ): Omit<
   Extract<CollectionsChange, { readonly kind: 'alterField' }>,
   'kind' | 'database' | 'collection' | 'field'
@@ -107,14 +111,15 @@ export function decodeFieldChange(
   const description = valueOf(properties, DESCRIPTION_PROPERTY)
   const { hints: set = {} } = decodeHints(properties.filter(({ key }) => key !== DESCRIPTION_PROPERTY))
   return {
-    maxLength: limit('max_length', MAX_LENGTH_MAX),
+    maxLength: limit('max_length', lengthMax),
     maxCapacity: limit('max_capacity', MAX_CAPACITY_MAX),
     ...(description !== null && { description }),
     ...(Object.keys(set).length + remove.length > 0 && { hints: { set, remove } }),
   }
 }
 
-export function encodeField(field: Field): FieldSchemaMessage {
+export function encodeField(stored: Field): FieldSchemaMessage {
+  const field = toMilvusField(stored)
   const { dimension, maxLength, maxCapacity, defaultValue } = field
   const parameters = { dim: dimension, max_length: maxLength, max_capacity: maxCapacity }
   return {

@@ -1,8 +1,7 @@
 /** Validates the values of JSON fields and of the dynamic field. */
 import { Buffer } from 'node:buffer'
-import { DYNAMIC_FIELD_NAME, type Field } from '../vector/schema.ts'
+import { DYNAMIC_FIELD_NAME, type Field, VALUE_BYTES_MAX } from '../vector/schema.ts'
 
-const JSON_BYTES_MAX = 65_536
 const EMPTY_OBJECT_BYTES = 2
 
 /** `fields` are the schema's field names, which a dynamic value may not use as keys. */
@@ -12,8 +11,8 @@ export function checkJson(
   fail: (what: string) => never,
   fields: readonly Field[] = [],
 ): void {
-  if (bytes.length > JSON_BYTES_MAX)
-    fail(`a JSON value has ${bytes.length} bytes; the limit is ${JSON_BYTES_MAX}`)
+  if (bytes.length > VALUE_BYTES_MAX)
+    fail(`a JSON value has ${bytes.length} bytes; the limit is ${VALUE_BYTES_MAX}`)
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
   if (bytes.length === EMPTY_OBJECT_BYTES && text === '{}') return
   const value = parse(text)

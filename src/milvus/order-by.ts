@@ -4,7 +4,7 @@ import { findField } from '../vector/filter/compile-operands.ts'
 import { FilterError } from '../vector/filter/filter-error.ts'
 import { importedName } from '../vector/filter/imported-columns.ts'
 import { parseSyntax } from '../vector/filter/parse-syntax.ts'
-import { DataType, isVector, type Schema } from '../vector/schema.ts'
+import { DataType, isComparable, type Schema } from '../vector/schema.ts'
 import type { OrderKey } from '../vector/view/row-order.ts'
 import { typeName } from './data-types.ts'
 import type { Parameters } from './parameters.ts'
@@ -46,7 +46,7 @@ function decodeKey(schema: Schema, item: string, invalid: Refusal): OrderKey {
   const { field, path } = resolveFieldPath(schema, name, invalid)
   const isJson = field.type === DataType.json
   if (isJson && path.length === 0) throw invalid(`needs a key of the JSON field '${name}': ${name}["key"]`)
-  if (isVector(field.type) || field.type === DataType.array || field.type === DataType.geometry)
+  if (!isComparable(field.type) || field.type === DataType.array)
     throw invalid(`cannot order by '${field.name}', which is ${typeName(field.type)}`)
   if (!isJson && path.length > 0) throw invalid(`has a key of '${field.name}', which is not JSON`)
   const isDescending = direction.startsWith('desc')

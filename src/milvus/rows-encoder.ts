@@ -11,6 +11,7 @@ import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../vector/column.ts'
 import { pickMembers } from '../vector/json-object.ts'
 import { DataType, type Field, isVector } from '../vector/schema.ts'
+import { toBase64, toMilvusField } from './bytes-fields.ts'
 import { SCALAR_KEYS, type ScalarType, VECTOR_KEYS, type VectorType } from './data-types.ts'
 import type { FieldDataMessage, ScalarFieldMessage, VectorFieldMessage } from './messages.ts'
 import type { OutputFields } from './output-fields.ts'
@@ -42,7 +43,7 @@ export function encodeColumn(field: Field, column: Column, zone?: string): Field
   const values = isVector(field.type)
     ? { vectors: { ...encodeVectors(field, column), valid_data } }
     : { scalars: { ...encodeScalars(field, column, zone), valid_data } }
-  const { type, name, id, isDynamic } = field
+  const { type, name, id, isDynamic } = toMilvusField(field)
   return { type, field_name: name, field_id: id, is_dynamic: isDynamic, valid_data, ...values }
 }
 
@@ -108,12 +109,12 @@ function encodeScalars(
       return {
         [key]: { data: type === DataType.timestamptz ? timestamps(column, zone) : packLongs(column.values) },
       }
-    case 'texts':
+    case 'texts': {
+      const data = splitBytes(column).map((text, row) => (hasValue(column.validity, row) ? text : EMPTY))
       return {
-        [key]: {
-          data: splitBytes(column).map((text, row) => (hasValue(column.validity, row) ? text : EMPTY)),
-        },
+        [key]: { data: type === DataType.bytes ? data.map((one) => Buffer.from(toBase64(one))) : data },
       }
+    }
     case 'lists':
       assert(elementType !== null)
       return { array_data: encodeLists(elementType, column) }

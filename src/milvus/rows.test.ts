@@ -1,10 +1,12 @@
 /** Round trips of rows through serialized Milvus messages, and the rejection of invalid rows. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { loadSync } from '@grpc/proto-loader'
 import fc, { type Arbitrary } from 'fast-check'
 import { type Column, hasValue, kindOf, makeNumbers, type Rows } from '../vector/column.ts'
 import { DataType, type Field, type Schema, vectorBytes } from '../vector/schema.ts'
+import { MILVUS_TYPES } from './data-types.ts'
 import type { FieldDataMessage, ScalarFieldMessage } from './messages.ts'
 import { resolveOutputFields } from './output-fields.ts'
 import { packInts, packLongs, packNumbers } from './packed.ts'
@@ -39,7 +41,7 @@ const ELEMENT_TYPES = [
 ]
 
 const FIELDS: readonly Field[] = [
-  ...Object.values(DataType).filter((type) => type !== DataType.array),
+  ...MILVUS_TYPES.filter((type) => type !== DataType.array),
   ...ELEMENT_TYPES.map((elementType) => elementType * 1_000),
 ].flatMap((type, index) => {
   const isArray = type >= 1_000

@@ -6,6 +6,7 @@
 import { Buffer, isUtf8 } from 'node:buffer'
 import { type Column, makeNumbers } from '../vector/column.ts'
 import { DataType, type Field } from '../vector/schema.ts'
+import { fromBase64 } from './bytes-fields.ts'
 import { SCALAR_KEYS, type ScalarType } from './data-types.ts'
 import { INT_RANGES } from './field-codec.ts'
 import { checkJson } from './json-values.ts'
@@ -33,6 +34,7 @@ export function decodeScalars(source: ValueSource, message: ScalarFieldMessage):
   if ('element_type' in value) return decodeLists(source, value.data)
   if (value.data instanceof Uint8Array) return decodePacked(source, value.data)
   const texts = (value as ByteTexts).data
+  if (type === DataType.bytes) return decodeBase64(source, texts)
   return type === DataType.timestamptz ? decodeTimestamps(source, texts) : decodeTexts(source, texts)
 }
 
@@ -115,6 +117,18 @@ export function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): 
     if (wrong >= 0) refuse(source, wrong, count, 'a string is not UTF-8')
   }
   return { kind: 'texts', length: count, validity: null, ...joined }
+}
+
+function decodeBase64(source: ValueSource, texts: readonly Uint8Array[]): Column {
+  const { length } = texts
+  const { maxLength } = source.field
+  const values = texts.map((text, index) => {
+    const bytes = fromBase64(text) ?? refuse(source, index, length, 'a value is not padded base64')
+    if (bytes.length > maxLength)
+      refuse(source, index, length, `a value has ${bytes.length} bytes; the limit is ${maxLength}`)
+    return bytes
+  })
+  return { kind: 'texts', length, validity: null, ...joinBytes(values) }
 }
 
 /** Detects a UTF-8 character split across two strings. Both are invalid, although their concatenation is valid. */

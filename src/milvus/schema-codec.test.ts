@@ -93,8 +93,11 @@ const REFUSED: readonly (readonly [readonly FieldSchemaMessage[], RegExp])[] = [
   [[KEY, field('v', DataType.floatVector, dim('8.5'))], /dim 8.5/],
   [[KEY, field('v', DataType.binaryVector, dim('12'))], /multiple of 8/],
   [[KEY, field('v', DataType.sparseFloatVector, dim('12'))], /has no dim/],
-  [[KEY, VECTOR, field('t', DataType.varChar)], /needs max_length \(1 to 65535\)/],
-  [[KEY, VECTOR, field('t', DataType.varChar, { parameters: { max_length: '65536' } })], /max_length 65536/],
+  [[KEY, VECTOR, field('t', DataType.varChar)], /needs max_length \(1 to 16777216\)/],
+  [
+    [KEY, VECTOR, field('t', DataType.varChar, { parameters: { max_length: '16777217' } })],
+    /max_length 16777217/,
+  ],
   [[KEY, VECTOR, field('2nd', DataType.bool)], /'2nd' is not a valid field name/],
   [[KEY, VECTOR, field('', DataType.bool)], /needs a name/],
   [[KEY, VECTOR, field('like', DataType.bool)], /reserved filter keyword/],

@@ -13,14 +13,16 @@ import {
   FIELD_NAME,
   type Field,
   isVector,
+  SHORT_STRING_BYTES_MAX,
+  VALUE_BYTES_MAX,
 } from '../vector/schema.ts'
 import { type Analyzer, analyzerOf } from '../vector/text/analyzer.ts'
 import { AnalyzerError } from '../vector/text/analyzer-options.ts'
+import { BASE64_LENGTH_MAX, isBase64Field } from './bytes-fields.ts'
 import { type FailureKind, MilvusError } from './status.ts'
 
 export const NAME_CHARS_MAX = 255
 const VECTOR_FIELDS_MAX = 10
-export const MAX_LENGTH_MAX = 65_535
 export const MAX_CAPACITY_MAX = 4_096
 
 /** The keywords of filter expressions. */
@@ -55,6 +57,12 @@ export function checkFieldName(name: string): void {
   checkName('field', name, 'fieldNameInvalid', FIELD_NAME)
   if (KEYWORDS.has(name))
     throw new MilvusError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
+}
+
+/** The highest `max_length` of a field. Keys and arrays stay in memory, so their strings are short. */
+export function maxLengthLimit(field: Pick<Field, 'type' | 'isPrimaryKey' | 'hints'>): number {
+  if (field.isPrimaryKey || field.type === DataType.array) return SHORT_STRING_BYTES_MAX
+  return isBase64Field(field) ? BASE64_LENGTH_MAX : VALUE_BYTES_MAX
 }
 
 export function makeDynamicField(id: number): Field {

@@ -264,6 +264,7 @@ function decodeGroupBy(schema: Schema, parameters: Parameters): VectorSearch['gr
     DataType.array,
     DataType.json,
     DataType.geometry,
+    DataType.bytes,
   ]
   if (field === null || isVector(field.type) || types.includes(field.type))
     throw fail(

@@ -7,6 +7,7 @@
  *   Float, Double                 numbers    Float32Array, Float64Array
  *   Int64, Timestamptz            longs      BigInt64Array
  *   VarChar, Text, Geometry       texts      UTF-8
+ *   Bytes                         texts      any bytes
  *   JSON, $meta                   texts      UTF-8 of a JSON value
  *   Array                         lists      of any of the above but JSON
  *   dense vectors                 vectors    their bytes, little-endian; a binary vector's first bit is the highest of its first byte

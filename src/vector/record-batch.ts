@@ -104,7 +104,8 @@ function split(rows: Rows): readonly Rows[] {
   const splits: Rows[] = []
   for (let from = 0; from < rows.count; from += rowsPerBatch)
     splits.push(sliceRows(rows, from, Math.min(rowsPerBatch, rows.count - from)))
-  return splits
+  // Long values may lie close together among many short rows.
+  return splits.flatMap((part) => (part.count > 1 && rowsBytes(part) > 4 * BATCH_BYTES ? split(part) : part))
 }
 
 /** Copies the sequence number and the record into a new buffer that can be transferred to another thread. */

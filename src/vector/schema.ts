@@ -20,6 +20,8 @@ export const DataType = {
   text: 25,
   /** Unix time in microseconds. Only the text form has a time zone. */
   timestamptz: 26,
+  /** Holdfast's own type. Its number never appears in a Milvus message. */
+  bytes: 99,
   binaryVector: 100,
   floatVector: 101,
   float16Vector: 102,
@@ -74,6 +76,10 @@ export type Schema = {
 export const FIRST_FIELD_ID = 100
 /** The maximum dimension of a dense vector. The limit for a binary vector is eight times higher. */
 export const DIMENSION_MAX = 32_768
+/** The maximum size of a string, a JSON value or a byte string. */
+export const VALUE_BYTES_MAX: number = 16 * 1024 * 1024
+/** The maximum size of a primary key and of an array's item, and of every string below cluster version 6. */
+export const SHORT_STRING_BYTES_MAX = 65_535
 export const DYNAMIC_FIELD_NAME = '$meta'
 
 /** Revision 2 has Jieba, languages besides English, and normalized words. */
@@ -88,6 +94,15 @@ export function hasAnalyzerRevision(fields: readonly Field[]): boolean {
 /** Whether any field has an analyzer. This also covers BM25 functions, whose input field always has one. */
 export function hasAnalyzer(fields: readonly Field[]): boolean {
   return fields.some(({ analyzerParams }) => analyzerParams !== undefined)
+}
+
+export function hasLargeValues(fields: readonly Field[]): boolean {
+  return fields.some(({ maxLength }) => maxLength > SHORT_STRING_BYTES_MAX)
+}
+
+/** Whether the values of this type can be compared, and therefore sorted and indexed. */
+export function isComparable(type: DataType): boolean {
+  return !isVector(type) && type !== DataType.geometry && type !== DataType.bytes
 }
 
 /** A name of a field, a function or a dynamic key that a filter can write without quotes. */

@@ -221,7 +221,7 @@ test('invalid names and sizes are refused', async () => {
       () => client.createPartition({ collection_name, partition_name: 'a b' }),
     ],
     'an invalid length': [INVALID, /'title' has max_length abc/, limit({ max_length: 'abc' })],
-    'a length above the maximum': [INVALID, /from 1 to 65535/, limit({ max_length: 70_000 })],
+    'a length above the maximum': [INVALID, /from 1 to 16777216/, limit({ max_length: 16_777_217 })],
     'a capacity on a text field': [
       INVALID,
       /max_capacity applies only to arrays/,

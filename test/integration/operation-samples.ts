@@ -30,6 +30,7 @@ export function sampleCalls(
     ],
     list: [],
     create: [collection, { dimension: 2 }],
+    release: [collection],
     load: [collection],
     write: [collection, 'Upsert', [row]],
     update: [collection, [1], { note: 'n' }],

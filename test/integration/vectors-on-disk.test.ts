@@ -18,10 +18,11 @@ test('a collection on disk returns the same hits as one in memory, even after it
     await inMemory.insert(rows)
     const expected = await inMemory.search([1, 2, 3], { limit: 20 })
     assert.deepEqual(files(), [])
-    await assert.rejects(
-      db.collections.create('memory', { dimension: 3, onDisk: true }),
-      /exists with onDisk false/,
-    )
+    for (const onDisk of [true, false]) {
+      await db.collections.create('memory', { dimension: 3, onDisk })
+      assert.deepEqual(await inMemory.search([1, 2, 3], { limit: 20 }), expected)
+      assert.equal(files().length, Number(onDisk))
+    }
 
     const onDisk = await db.collections.create('disk', { dimension: 3, onDisk: true })
     await onDisk.insert(rows.slice(0, 500))

@@ -1,4 +1,5 @@
 /** The requests of the dashboard's data browser: each converts its parameters, calls one operation, and formats the result. */
+
 import type { Principal } from '../../auth/access.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes, showLines, showText } from '../../base/show-bytes.ts'
@@ -7,6 +8,7 @@ import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
 import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
 import type { Id } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
+import { readFittingPage } from '../fitting-page.ts'
 import type { CallOperation } from '../operations/table.ts'
 import { shorten, showCell, showEntry, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
@@ -24,6 +26,7 @@ const PAGE_ITEMS = 50
 const SEARCH_HITS = 25
 const CELL_LENGTH_MAX = 200
 const ELEMENT_LENGTH_MAX = 10_000
+const FIELD_LENGTH_MAX = 1_000_000
 /** The maximum number of columns shown. Each row can have different dynamic fields, so their total is otherwise unbounded. */
 const COLUMNS_MAX = 64
 
@@ -59,24 +62,23 @@ export const PAGE_REQUESTS: {
     const name = required(query, 'collection')
     const [filter, text, like, field] = ['filter', 'text', 'like', 'field'].map((key) => query.get(key))
     if (text !== undefined || like !== undefined) {
-      const found = await call('browse.search', name, {
-        filter,
-        text,
-        like,
-        field,
-        limit: SEARCH_HITS,
-        highlight: true,
-      })
+      const found = await readFittingPage(SEARCH_HITS, (limit) =>
+        call('browse.search', name, { filter, text, like, field, limit, highlight: true }),
+      )
       return { ...summarizeRows(found), field: found.field, cursor: null }
     }
-    const page = await call('browse.rows', name, { filter, after: query.get('cursor'), limit: PAGE_ITEMS })
+    const page = await readFittingPage(PAGE_ITEMS, (limit) =>
+      call('browse.rows', name, { filter, after: query.get('cursor'), limit }),
+    )
     return { ...summarizeRows(page), field: null, cursor: page.next }
   },
   async row({ call, query }) {
     const selection = { id: required(query, 'id'), fields: ['*'], limit: 1 }
     const { columns, rows } = await call('browse.rows', required(query, 'collection'), selection)
     const show = (value: unknown): string =>
-      typeof value === 'string' ? showLines(utf8ToBytes(value)) : showJson(value)
+      typeof value === 'string'
+        ? showLines(utf8ToBytes(shorten(value, FIELD_LENGTH_MAX)))
+        : shorten(showJson(value), FIELD_LENGTH_MAX)
     return rows.flatMap((row) => columns.map((name) => [showText(name), show(row[name])] as const))
   },
 }

@@ -1,8 +1,10 @@
-/** Converts the floating-point values of a row to the numbers that a person wrote: 0.1, not 0.10000000149011612. */
+/** Converts bytes to base64, and floating-point values to the numbers that a person wrote: 0.1, not 0.10000000149011612. */
+import { toBase64 } from '../../milvus/bytes-fields.ts'
 import { DataType, type Field } from '../../vector/schema.ts'
 
 export function readableValue({ type, elementType }: Field, value: unknown): unknown {
   if (value === null) return null
+  if (type === DataType.bytes) return toBase64(value as Uint8Array)
   if (type === DataType.float) return shortestFloat(value as number)
   if (type === DataType.floatVector || elementType === DataType.float)
     return (value as number[]).map(shortestFloat)

@@ -5,7 +5,6 @@
  */
 
 import { typeName } from '../../milvus/data-types.ts'
-import { isEnabled } from '../../milvus/properties.ts'
 import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
 import { databaseOf, describedCollection, nameOf } from '../../server/vector/service/call.ts'
 import {
@@ -35,7 +34,9 @@ import {
   type Definition,
   parseDefinition,
   schemaOf,
+  withStringLimit,
 } from './collection-schema.ts'
+import { addOptionalVector, applySettings } from './collection-settings.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
@@ -49,6 +50,7 @@ export type CollectionOperations = {
   create(name: string, options: CreateOptions): Promise<void>
   list(): Promise<string[]>
   load(name: string): Promise<void>
+  release(name: string): Promise<void>
   drop(name: string): Promise<void>
   createIndex(name: string, field: string | readonly string[]): Promise<void>
   listIndexes(name: string): Promise<string[]>
@@ -62,13 +64,20 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
     })
   return {
     load,
+    release: (name) =>
+      caller.run('ReleaseCollection', name, async (call, target) => {
+        await call.catalog.change({ kind: 'release', ...nameOf(call, target), partitions: null })
+      }),
     async create(name, options) {
       const definition = parseDefinition(options)
-      const found = await ensureCollection(caller, name, definition)
-      requireDefinition(name, found, definition)
+      const existing = await ensureCollection(caller, name, definition)
+      requireDefinition(name, existing, definition)
+      const found = await addOptionalVector(caller, name, existing, definition)
+      requireVector(name, found, definition)
       if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
       if (definition.columns !== null) await ensureColumns(caller, name, found.schema, definition.columns)
       if (definition.indexes.length > 0) await ensureIndexes(caller, name, definition.indexes)
+      await applySettings(caller, name, found, definition)
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
     },
@@ -103,8 +112,8 @@ async function ensureCollection(
     ...(onDisk === true && { [MMAP_PROPERTY]: 'true' }),
     ...(hashTag !== undefined && { [HASH_TAG_PROPERTY]: hashTag }),
   }
-  const schema = (): Schema => {
-    const wanted = schemaOf(name, definition)
+  const schema = (clusterVersion: number): Schema => {
+    const wanted = schemaOf(name, definition, clusterVersion)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of indexes) parseIndex(wanted, index)
     return wanted
@@ -112,7 +121,7 @@ async function ensureCollection(
   try {
     if (!exists)
       await caller.run('CreateCollection', name, (call, target) =>
-        defineCollection(call, target, { properties, schema }),
+        defineCollection(call, target, { properties, schema: () => schema(call.clusterVersion()) }),
       )
   } catch (error) {
     // A concurrent call created it first.
@@ -124,16 +133,26 @@ async function ensureCollection(
 function requireDefinition(
   name: string,
   { schema, properties }: Collection,
-  { hashTag, dimension, analyzerParams, id, onDisk }: Definition,
+  { hashTag, analyzerParams, id }: Definition,
 ): void {
   if (hashTag !== undefined) requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
   const key = primaryKeyOf(schema)
-  requireSame(name, 'dimension', fieldNamed(schema, 'vector')?.dimension, dimension)
   if (analyzerParams !== undefined)
     requireSame(name, 'analyzer', fieldNamed(schema, 'text')?.analyzerParams, analyzerParams)
   requireSame(name, 'id', key.isAutoId ? 'auto' : key.type === DataType.int64 ? 'integer' : 'string', id)
-  if (onDisk !== undefined)
-    requireSame(name, 'onDisk', String(isEnabled(properties, MMAP_PROPERTY)), String(onDisk))
+}
+
+function requireVector(
+  name: string,
+  { schema }: Collection,
+  { dimension, optionalVector }: Definition,
+): void {
+  const vector = fieldNamed(schema, 'vector')
+  // The previous release of an application still starts after a later one has added the vector.
+  if (dimension === undefined && vector?.isNullable === true) return
+  requireSame(name, 'dimension', vector?.dimension, dimension)
+  if (optionalVector !== undefined)
+    requireSame(name, 'optionalVector', String(vector?.isNullable ?? false), String(optionalVector))
 }
 
 /**
@@ -157,7 +176,7 @@ async function ensureColumns(
   for (const column of missing) {
     try {
       await caller.run('AddCollectionField', name, (call, target) =>
-        addField(call, target, columnField(column)),
+        addField(call, target, withStringLimit(columnField(column), call.clusterVersion())),
       )
     } catch (error) {
       // A concurrent call may have added it first.

@@ -1,16 +1,24 @@
 /** Validates the options of `create()`, and derives the collection's fields from them. */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import {
   checkFieldName,
   checkFields,
   MAX_CAPACITY_MAX,
-  MAX_LENGTH_MAX,
   makeDynamicField,
   requireAnalyzer,
 } from '../../milvus/schema-rules.ts'
 import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../vector/catalog/graph-parameters.ts'
 import { isHashTag } from '../../vector/catalog/hash-tag.ts'
-import { DataType, DIMENSION_MAX, FIRST_FIELD_ID, type Field, type Schema } from '../../vector/schema.ts'
+import {
+  DataType,
+  DIMENSION_MAX,
+  FIRST_FIELD_ID,
+  type Field,
+  type Schema,
+  SHORT_STRING_BYTES_MAX,
+  VALUE_BYTES_MAX,
+} from '../../vector/schema.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
 import type { CollectionOptions } from '../value-types.ts'
@@ -24,6 +32,8 @@ const OPTIONS = [
   'indexes',
   'vectorIndex',
   'onDisk',
+  'optionalVector',
+  'longStrings',
   'hashTag',
 ]
 const METRICS = ['COSINE', 'IP', 'L2']
@@ -40,8 +50,12 @@ export type Definition = CollectionOptions &
 
 export function parseDefinition(options: CreateOptions): Definition {
   checkOptions('create()', options, OPTIONS)
-  const { dimension, metric = 'COSINE', id = 'integer', indexes = [], analyzer, onDisk, hashTag } = options
-  if (onDisk !== undefined && typeof onDisk !== 'boolean') throw invalidArgument('onDisk must be a boolean')
+  const { dimension, metric = 'COSINE', id = 'integer', indexes = [], analyzer, hashTag } = options
+  for (const flag of ['onDisk', 'optionalVector', 'longStrings'] as const)
+    if (options[flag] !== undefined && typeof options[flag] !== 'boolean')
+      throw invalidArgument(`${flag} must be a boolean`)
+  if (options.optionalVector === true && dimension === undefined)
+    throw invalidArgument('optionalVector requires a dimension')
   // `dimension: undefined`, or an option for vectors, suggests that the caller's dimension is missing by mistake.
   const wantsVectors = ['dimension', 'metric', 'onDisk'].some((option) => option in options)
   const needsDimension = dimension !== undefined || (wantsVectors && analyzer === undefined)
@@ -76,7 +90,7 @@ function checkVectorIndex({ vectorIndex, dimension }: CreateOptions): void {
 }
 
 /** The schema of a new collection. */
-export function schemaOf(name: string, definition: Definition): Schema {
+export function schemaOf(name: string, definition: Definition, clusterVersion: number): Schema {
   const { dimension, analyzerParams, columns, hashTag } = definition
   if (dimension !== undefined && (dimension < 1 || dimension > DIMENSION_MAX))
     throw invalidArgument(`dimension must be from 1 to ${DIMENSION_MAX}, not ${dimension}`)
@@ -88,13 +102,30 @@ export function schemaOf(name: string, definition: Definition): Schema {
   const fields = [...builtInFields(definition), ...(columns ?? []).map(columnField)]
   checkFields(name, fields)
   if (columns === null) fields.push(makeDynamicField(0))
-  return { fields: fields.map((field, at) => ({ ...field, id: FIRST_FIELD_ID + at })) }
+  return {
+    fields: fields.map((field, at) => ({
+      ...withStringLimit(field, clusterVersion),
+      id: FIRST_FIELD_ID + at,
+    })),
+  }
 }
 
-function builtInFields({ id, dimension, analyzerParams }: Definition): Field[] {
+/** A string field that `longStrings` applies to. */
+export function hasShortStrings({ type, isPrimaryKey, maxLength }: Field): boolean {
+  return type === DataType.varChar && !isPrimaryKey && maxLength < VALUE_BYTES_MAX
+}
+
+/** Gives a new string field the highest limit that all nodes support. */
+export function withStringLimit(field: Field, clusterVersion: number): Field {
+  const isRaised = hasShortStrings(field) && clusterVersion >= FEATURE_VERSIONS.largeValues
+  return isRaised ? { ...field, maxLength: VALUE_BYTES_MAX } : field
+}
+
+function builtInFields({ id, dimension, optionalVector = false, analyzerParams }: Definition): Field[] {
   const keyType = id === 'string' ? DataType.varChar : DataType.int64
   const fields = [{ ...makeField('id', keyType), isPrimaryKey: true, isAutoId: id === 'auto' }]
-  if (dimension !== undefined) fields.push({ ...makeField('vector', DataType.floatVector), dimension })
+  if (dimension !== undefined)
+    fields.push({ ...makeField('vector', DataType.floatVector), dimension, isNullable: optionalVector })
   if (analyzerParams === undefined) return fields
   const bm25 = { name: 'bm25', description: '', input: FIRST_FIELD_ID + fields.length }
   return [
@@ -109,9 +140,10 @@ export function columnField({ name, type, elementType, isOptional }: SchemaField
   return { ...makeField(name, type, elementType), isNullable: isOptional }
 }
 
-/** A field without an ID, whose strings and arrays have the highest limits. */
+/** A field without an ID. `withStringLimit` raises the limit of a string. */
 function makeField(name: string, type: DataType, elementType: DataType | null = null): Field {
-  const maxLength = (elementType ?? type) === DataType.varChar ? MAX_LENGTH_MAX : 0
+  const stringLength = (elementType ?? type) === DataType.varChar ? SHORT_STRING_BYTES_MAX : 0
+  const maxLength = type === DataType.bytes ? VALUE_BYTES_MAX : stringLength
   const maxCapacity = elementType === null ? 0 : MAX_CAPACITY_MAX
   return { ...makeDynamicField(0), isDynamic: false, name, type, elementType, maxLength, maxCapacity }
 }

@@ -4,7 +4,7 @@
  * this module rejects them.
  */
 import { Buffer } from 'node:buffer'
-import { isDate, isTypedArray } from 'node:util/types'
+import { isDate, isTypedArray, isUint8Array } from 'node:util/types'
 import { typeName } from '../../milvus/data-types.ts'
 import { BadValue } from '../../milvus/json/bad-value.ts'
 import { type Scalar, toScalar } from '../../milvus/json/scalar-values.ts'
@@ -22,6 +22,7 @@ import {
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'
+import { hasShortStrings } from './collection-schema.ts'
 
 /**
  * Omits the columns that have no value, unless a partial write sets them to null. `required` names the fields that the caller's
@@ -127,12 +128,23 @@ function encodeScalar(field: Field, value: unknown, what: string): Scalar {
   const { type, elementType } = field
   // Pass JSON through unchecked: the node validates it, and parsing it twice would be slow.
   if (type === DataType.json) return Buffer.from(toJsonText(value, what))
+  if (type === DataType.bytes) return encodeBytes(field, value, what)
   const plain = type === DataType.timestamptz ? withoutDate(value, what) : value
   checkType(type, plain, what)
   if (elementType !== null)
     for (const [at, item] of (plain as unknown[]).entries())
       checkType(elementType, item, `item ${at} in ${what}`)
-  return named(what, () => toScalar(field, plain))
+  const advice = hasShortStrings(field)
+    ? '; collections.create() with longStrings: true raises it to 16 MiB'
+    : ''
+  return named(what, () => toScalar(field, plain), advice)
+}
+
+function encodeBytes({ maxLength }: Field, value: unknown, what: string): Uint8Array {
+  if (!isUint8Array(value)) throw invalidArgument(`${what} must be a Uint8Array`)
+  if (value.length > maxLength)
+    throw invalidArgument(`${what} has ${value.length} bytes; the limit is ${maxLength}`)
+  return value
 }
 
 function checkType(type: DataType, value: unknown, what: string): void {
@@ -160,11 +172,11 @@ function checkType(type: DataType, value: unknown, what: string): void {
   }
 }
 
-function named<Value>(what: string, convert: () => Value): Value {
+function named<Value>(what: string, convert: () => Value, advice = ''): Value {
   try {
     return convert()
   } catch (error) {
-    throw error instanceof BadValue ? invalidArgument(`${what}: ${error.message}`) : error
+    throw error instanceof BadValue ? invalidArgument(`${what}: ${error.message}${advice}`) : error
   }
 }
 

@@ -23,7 +23,7 @@ import {
   propertyOfIndex,
 } from '../../vector/catalog/compound-indexes.ts'
 import { isSamePath, pathWithin } from '../../vector/catalog/json-index-path.ts'
-import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../vector/schema.ts'
+import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
 
 /** Commas inside quotes belong to a JSON key. */
@@ -95,7 +95,7 @@ function parseSingleIndex(schema: Schema, text: unknown): NewIndex {
   }
   const keys = path.map(String)
   const isJson = field.type === DataType.json
-  if (isVector(field.type) || field.type === DataType.geometry) refuse(`its type is ${typeName(field.type)}`)
+  if (!isComparable(field.type)) refuse(`its type is ${typeName(field.type)}`)
   if (isJson && keys.length === 0) refuse(`name a key of this JSON field, such as ${field.name}["key"]`)
   if (!isJson && keys.length > 0) refuse(`'${field.name}' is not a JSON field`)
   // The catalog's paths have no escapes.
@@ -118,7 +118,7 @@ export function findIndex({ indexes }: Collection, { field, parameters }: NewInd
 export function indexedPaths(collection: Collection): string[] {
   const single = collection.indexes.flatMap(({ field: id, parameters }) => {
     const field = fieldWithId(collection, id)
-    if (field === null || isVector(field.type) || field.type === DataType.geometry) return []
+    if (field === null || !isComparable(field.type)) return []
     if (field.type !== DataType.json) return field.name
     const keys = pathWithin(field.name, parameters)
     return keys.length === 0 ? [] : formatPath(collection.schema, field, keys)

@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
+import { readFittingPage } from '../../api/fitting-page.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../milvus/messages.ts'
 import { unpackLongs } from '../../milvus/packed.ts'
 import { RESULTS_MAX } from '../../milvus/read-plans.ts'
@@ -13,7 +14,6 @@ import { decodeRows } from '../../milvus/rows-decoder.ts'
 import type { Rows } from '../../vector/column.ts'
 import { rowsBytes } from '../../vector/rows-codec.ts'
 import { primaryKeyOf, type Schema } from '../../vector/schema.ts'
-import { isResultSizeError } from '../../vector/view/result-size.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
 const FIRST_PAGE_ROWS = 100
@@ -38,15 +38,10 @@ export class RemoteCollection {
     let limit = FIRST_PAGE_ROWS
     let after: Key | null = null
     for (;;) {
-      let rows: Rows | null
-      try {
-        rows = await this.#page(schema, after, limit)
-      } catch (error) {
-        // These rows are much larger than those of the previous page, or the node is short of memory.
-        if (limit === 1 || !isResultSizeError(error)) throw error
-        limit = Math.ceil(limit / 4)
-        continue
-      }
+      const rows: Rows | null = await readFittingPage(limit, (fitting) => {
+        limit = fitting
+        return this.#page(schema, after, limit)
+      })
       if (rows === null) return
       const page: Page = {
         rows,

@@ -71,6 +71,8 @@ function readerOf(
       const { offsets, values } = column
       if (type === DataType.sparseFloatVector)
         return (row) => decodeSparse(values.subarray(offsets[row], offsets[row + 1]))
+      if (type === DataType.bytes)
+        return (row) => new Uint8Array(values.subarray(offsets[row], offsets[row + 1]))
       const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
       const text = (row: number): string => bytes.toString(undefined, offsets[row], offsets[row + 1])
       return type === DataType.json ? (row) => parseStoredJson(text(row)) : text

@@ -1,13 +1,13 @@
 /** Converts fields and functions between their form in REST bodies and responses and Milvus' messages. */
 import { z } from 'zod'
 import { DataType } from '../../vector/schema.ts'
-import { typeName } from '../data-types.ts'
+import { MILVUS_TYPES, typeName } from '../data-types.ts'
 import type { FieldSchemaMessage, FunctionSchemaMessage, ValueFieldMessage } from '../messages.ts'
 import { FUNCTION_TYPES } from '../text-schema.ts'
 import { invalid } from './rest-error.ts'
 import { FLAG, INT64, NAME, NAMES, OPTIONAL_TEXT, object, toPairs, unsupported, VALUES } from './route.ts'
 
-const TYPES = new Map(Object.values(DataType).map((type) => [typeName(type).toLowerCase(), type]))
+const TYPES = new Map(MILVUS_TYPES.map((type) => [typeName(type).toLowerCase(), type]))
 
 export const DATA_TYPE: z.ZodType<DataType> = z
   .string()

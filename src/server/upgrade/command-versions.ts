@@ -14,7 +14,14 @@ import { kvCommands } from '../../kv/command-table.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
 import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
-import { type Field, hasAnalyzer, hasAnalyzerRevision, isUnicodeName } from '../../vector/schema.ts'
+import {
+  type Field,
+  hasAnalyzer,
+  hasAnalyzerRevision,
+  hasLargeValues,
+  isUnicodeName,
+  SHORT_STRING_BYTES_MAX,
+} from '../../vector/schema.ts'
 import type { ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
 
@@ -74,7 +81,10 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
     keepsAlias === undefined && receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges,
   alterCollection: ({ consistencyLevel }) => (consistencyLevel === undefined ? 1 : 3),
   addField: ({ field }) => fieldsVersion([field]),
-  alterField: ({ description, hints }) => (description === undefined && hints === undefined ? 1 : 3),
+  alterField: ({ description, hints, maxLength }) => {
+    if ((maxLength ?? 0) > SHORT_STRING_BYTES_MAX) return FEATURE_VERSIONS.largeValues
+    return description === undefined && hints === undefined ? 1 : 3
+  },
   createPartition: 1,
   dropPartition: 1,
   createAlias: 1,
@@ -140,6 +150,7 @@ export function controlCommandVersion(command: ControlCommand): number {
 function fieldsVersion(fields: readonly Field[]): number {
   if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
     return FEATURE_VERSIONS.correctedAnalyzers
+  if (hasLargeValues(fields)) return FEATURE_VERSIONS.largeValues
   if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? ''))))
     return FEATURE_VERSIONS.unicodeNames
   if (hasAnalyzerRevision(fields)) return FEATURE_VERSIONS.languages

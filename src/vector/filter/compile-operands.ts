@@ -4,7 +4,7 @@
  * `FilterError` suggests similar names.
  */
 import { Buffer } from 'node:buffer'
-import { DataType, dynamicFieldOf, type Field, fieldNamed, isVector, type Schema } from '../schema.ts'
+import { DataType, dynamicFieldOf, type Field, fieldNamed, isComparable, type Schema } from '../schema.ts'
 import { INTEGER_OPERATORS } from './arithmetic.ts'
 import { FilterError, nearNames } from './filter-error.ts'
 import { assertFitsInt64 } from './fold-constants.ts'
@@ -164,7 +164,7 @@ function compileArray(field: Field, path: readonly (string | number)[], { at }: 
 
 /** Returns null for a type that filters cannot compare. */
 function typedOperand(type: DataType, source: Source): Operand | null {
-  if (isVector(type) || type === DataType.geometry) return null
+  if (!isComparable(type)) return null
   if (type === DataType.varChar || type === DataType.text)
     return { kind: 'text', source, type: typeName(type) }
   if (type === DataType.bool) return { kind: 'boolean', source, type: 'Bool' }

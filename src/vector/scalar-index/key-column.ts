@@ -1,7 +1,7 @@
 /** A field or JSON path as a column of a scalar index. */
 import { Buffer } from 'node:buffer'
 import type { JsonPath } from '../filter/read-json.ts'
-import { DataType, type Field, isVector } from '../schema.ts'
+import { DataType, type Field, isComparable } from '../schema.ts'
 import { type KeyType, keyTypeOf } from './key-encoding.ts'
 
 export type KeyColumn = {
@@ -22,5 +22,5 @@ export function keyColumn(field: Field, path: JsonPath): KeyColumn {
 }
 
 export function isIndexable({ type }: Field, path: readonly unknown[]): boolean {
-  return type === DataType.json ? path.length > 0 : !isVector(type) && type !== DataType.geometry
+  return type === DataType.json ? path.length > 0 : isComparable(type)
 }

@@ -6,8 +6,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue } from '../column.ts'
-import { BLOCK_ROWS } from '../filter/blocks.ts'
-import { gatherRows } from '../gather-rows.ts'
+import { consecutiveRows, gatherRows } from '../gather-rows.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
 import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
@@ -72,16 +71,19 @@ function* maxHits(
 ): Task<number> {
   const members = new Map<string, number>()
   for (const [number, segment] of read.segments.entries()) {
-    const column = segment.columnOf(field.id)
     const { listed, allowed, count: rowCount } = yield* search.segment(number)
-    for (let at = 0; at < (listed?.length ?? rowCount); at++) {
-      if ((at + 1) % BLOCK_ROWS === 0) yield
-      const row = listed?.[at] ?? at
-      if (!hasValue(allowed, row)) continue
-      const name = groupName(column, row)
-      const count = members.get(name) ?? 0
-      if (count === 0 && members.size === groupsMax) return Number.POSITIVE_INFINITY
-      if (count < size) members.set(name, count + 1)
+    for (const batch of segment.batchesOf([field.id], listed ?? consecutiveRows(0, rowCount))) {
+      const column = segment.gather(
+        field,
+        batch.filter((row) => hasValue(allowed, row)),
+      )
+      for (let row = 0; row < column.length; row++) {
+        const name = groupName(column, row)
+        const count = members.get(name) ?? 0
+        if (count === 0 && members.size === groupsMax) return Number.POSITIVE_INFINITY
+        if (count < size) members.set(name, count + 1)
+      }
+      yield
     }
   }
   return [...members.values()].reduce((sum, count) => sum + count, 0)

@@ -29,7 +29,6 @@ export class LongValueFilter {
       (id) => (columns.get(id)?.longBytes ?? 0) > 0 && readsValues(filter.condition, id),
     )
     if (ids.length === 0) return null
-    // A string index may make a column resident between two steps. `short` and `gather` both remain valid.
     return new LongValueFilter(filter, short, new Map([...columns].filter(([id]) => ids.includes(id))))
   }
 

@@ -5,29 +5,36 @@
 import type { Column } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
-import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
+import { gatherColumn } from '../gather-rows.ts'
 import { DataType, type Field } from '../schema.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { LongValues } from './long-values.ts'
 
 /** A shorter value would save too little memory to justify a read. */
-export const LONG_VALUE_BYTES_MIN = 512
+const LONG_VALUE_BYTES_MIN = 512
 const BATCH_ROWS_MAX = 2_048
 const BATCH_BYTES = 1024 * 1024
+const LONG_TYPES: readonly DataType[] = [DataType.varChar, DataType.text, DataType.json, DataType.bytes]
 
 export function mayHaveLongValues({ type, isPrimaryKey }: Field): boolean {
-  return !isPrimaryKey && (type === DataType.varChar || type === DataType.text || type === DataType.json)
+  return !isPrimaryKey && LONG_TYPES.includes(type)
+}
+
+/** The size of the values that would go to a file. */
+export function longBytesIn(column: TextColumn): number {
+  let bytes = 0
+  for (let row = 0; row < column.length; row++)
+    if (lengthAt(column, row) >= LONG_VALUE_BYTES_MIN) bytes += lengthAt(column, row)
+  return bytes
 }
 
 export class SegmentColumn {
-  readonly #field: Field
-  #short: ColumnBuffer
+  readonly #short: ColumnBuffer
   /** Null if all values stay in memory. */
-  #storage: VectorStorage | null
+  readonly #storage: VectorStorage | null
   #long: LongValues | null = null
 
   constructor(field: Field, storage: VectorStorage | null) {
-    this.#field = field
     this.#short = new ColumnBuffer(field)
     this.#storage = mayHaveLongValues(field) ? storage : null
   }
@@ -61,18 +68,6 @@ export class SegmentColumn {
 
   /** The column with empty placeholders for its long values. */
   get shortValues(): Column {
-    return this.#short.column
-  }
-
-  /** Returns all values, and keeps them and later ones in memory. */
-  makeResident(): Column {
-    if (this.#long !== null) {
-      const all = new ColumnBuffer(this.#field)
-      for (const rows of batchesOf([this], consecutiveRows(0, this.length))) all.append(this.gather(rows))
-      this.free()
-      this.#short = all
-    }
-    this.#storage = null
     return this.#short.column
   }
 

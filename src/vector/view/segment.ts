@@ -134,7 +134,6 @@ export class Segment {
     return bytes
   }
 
-  /** The size of a field's long values, which `columnOf` would move into memory. */
   longBytesOf(field: number): number {
     return this.#scalars.get(field)?.longBytes ?? 0
   }
@@ -144,8 +143,19 @@ export class Segment {
     return this.#sum('unwrittenBytes')
   }
 
+  get deadBytes(): number {
+    return this.#deadBytes
+  }
+
+  /** The size of the columns in memory and in files, without the long values of dead rows. */
+  get liveBytes(): number {
+    return (
+      this.tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, this.#sum('sizeBytes')) - this.#deadBytes
+    )
+  }
+
   get isMostlyDeadBytes(): boolean {
-    return this.#deadBytes >= DEAD_BYTES_MIN && 2 * this.#deadBytes >= this.#sum('sizeBytes')
+    return this.#deadBytes >= DEAD_BYTES_MIN && this.#deadBytes >= this.liveBytes
   }
 
   /** The size of what `gather` returns for these fields and rows. Reads no file. */
@@ -423,9 +433,10 @@ export class Segment {
     return { count: this.#count, columns, indexes: this.#indexes }
   }
 
-  /** Keeps the field's long values in memory from now on. To avoid that, use `batchesOf` and `gather`. */
+  /** A column without long values, such as the primary key. Read others with `batchesOf` and `gather`. */
   columnOf(field: number): Column {
-    return this.#scalars.get(field)?.makeResident() ?? this.#presenceOf(field)
+    assert(this.longBytesOf(field) === 0, 'the column has long values')
+    return this.#scalars.get(field)?.shortValues ?? this.#presenceOf(field)
   }
 
   /** A filter can only test a dense vector for null, so this column has no values. */
@@ -519,7 +530,7 @@ export class Segment {
   #tableOf(field: Field): Vectors {
     let vectors = this.#vectors.get(field.id)
     if (vectors === undefined) {
-      const column = this.#valuesBefore(field).makeResident()
+      const column = this.#valuesBefore(field).shortValues
       assert(column.kind === 'vectors')
       const storage = this.#storage?.fields.includes(field.id) === true ? this.#storage : null
       vectors = {

@@ -50,6 +50,7 @@ export class ShardView {
   /** The sequence of the last applied batch. */
   #sequence = 0
   #wasteCount = 0
+  #wasteBytes = 0
   readonly compactor: SegmentCompactor
   readonly texts: TextIndexer
   /** Runs tasks one at a time, in order. Any call on the view may come between two steps. */
@@ -123,6 +124,11 @@ export class ShardView {
   /** Dead rows and tombstones seen so far. Compaction can remove them, unless it already has. */
   get wasteCount(): number {
     return this.#wasteCount
+  }
+
+  /** The size of the long values in the rows of `wasteCount`. */
+  get wasteBytes(): number {
+    return this.#wasteBytes
   }
 
   /** See `Segment.oldestSeconds`. */
@@ -391,7 +397,9 @@ export class ShardView {
   #kill(place: number): void {
     const segment = this.#segments[segmentOf(place)]
     assert(segment !== undefined)
+    const { deadBytes } = segment
     segment.kill(rowOf(place))
+    this.#wasteBytes += segment.deadBytes - deadBytes
     this.#wasteCount += 1
     this.compactor.check(segmentOf(place))
   }

@@ -4,7 +4,7 @@ import { finished } from 'node:stream/promises'
 import { CsvError, type Options, parse } from 'csv-parse'
 import { parse as parseAll } from 'csv-parse/sync'
 import { invalidInput } from '../source.ts'
-import { countLineFeeds, ROW_CHARS_MAX, type TextChunk } from './text-chunks.ts'
+import { countLineFeeds, LINE_CHARS_MAX, type TextChunk } from './text-chunks.ts'
 
 /** `ltrim`, `rtrim`: spaces after, or before, a delimiter belong to it. */
 export type Dialect = {
@@ -30,7 +30,7 @@ const PARSING: Options = {
   record_delimiter: ['\r\r\n', '\r\n', '\n', '\r'],
   relax_column_count: true,
   relax_quotes: true,
-  max_record_size: ROW_CHARS_MAX,
+  max_record_size: LINE_CHARS_MAX,
 }
 
 /** Omits malformed records, because the dialect is a guess and the text may end anywhere. */
@@ -75,7 +75,7 @@ export async function* parseRecords(
   if (!(error instanceof CsvError)) throw error
   const isOpenQuote = error.code === 'CSV_QUOTE_NOT_CLOSED' || error.code === 'CSV_MAX_RECORD_SIZE'
   throw invalidInput(
-    `${path}, line ${line}: ${isOpenQuote ? 'a quote is not closed within 16 MiB' : error.message}`,
+    `${path}, line ${line}: ${isOpenQuote ? 'a quote is not closed within 128 MiB' : error.message}`,
     isOpenQuote ? QUOTES_HINT : undefined,
   )
 }

@@ -53,7 +53,7 @@ export async function openCsv(path: string, options: TextOptions): Promise<FileR
   let sample = ''
   for await (const { text } of readText(path, options)) {
     sample += text
-    if (sample.length > SAMPLE_CHARS && countLineFeeds(sample) > 20) break
+    if (sample.length > SAMPLE_CHARS && countLineFeeds(sample) > (options.isExport === true ? 0 : 20)) break
     if (sample.length > ROW_CHARS_MAX) break
   }
   const layout = options.isExport === true ? exportLayout(sample) : findLayout(path, sample, options)

@@ -2,7 +2,7 @@
 import { invalidInput } from '../source.ts'
 import { parseMembers } from './json-parser.ts'
 import type { ColumnUses, Decoding, FileRow, RowBlock } from './reader.ts'
-import { ROW_CHARS_MAX, readText } from './text-chunks.ts'
+import { LINE_CHARS_MAX, readText } from './text-chunks.ts'
 
 export async function* readJsonLines(
   path: string,
@@ -11,6 +11,7 @@ export async function* readJsonLines(
   useOf: ColumnUses | undefined,
 ): AsyncGenerator<RowBlock> {
   let rest = ''
+  let mayEndLine = false
   let line = 0
   let count = 0
   const parseRow = createRowParser(useOf)
@@ -26,16 +27,22 @@ export async function* readJsonLines(
   }
   for await (const { text, progress } of readText(path, decoding)) {
     const joined = rest + text
-    const texts = joined.includes('\r') ? joined.split(/\r*\n|\r(?!\r*$)/) : joined.split('\n')
+    // Searching a long line again for each of its chunks would take quadratic time.
+    const texts = mayEndLine || /[\r\n]/.test(text) ? splitLines(joined) : [joined]
+    if (text !== '') mayEndLine = text.endsWith('\r')
     rest = texts.pop() as string
     yield { rows: parseLines(texts), progress }
-    if (rest.length > ROW_CHARS_MAX)
+    if (rest.length > LINE_CHARS_MAX)
       throw invalidInput(
-        `${path}, line ${line + 1}: the line is longer than 16 MiB`,
+        `${path}, line ${line + 1}: the line is longer than 128 MiB`,
         'Write one object per line.',
       )
   }
   yield { rows: parseLines([rest]), progress: 1 }
+}
+
+function splitLines(text: string): string[] {
+  return text.includes('\r') ? text.split(/\r*\n|\r(?!\r*$)/) : text.split('\n')
 }
 
 /** The parser keeps the last value of a duplicate key, as `JSON.parse` does, and reports the key in the row's `repeated`. */

@@ -14,6 +14,8 @@ const DECOMPRESSORS = [
   ['\x28\xb5\x2f\xfd', createZstdDecompress],
 ] as const
 export const ROW_CHARS_MAX = 16 * 1024 * 1024
+/** The limit for a row of CSV or JSON Lines, which holds the largest values with their escapes. */
+export const LINE_CHARS_MAX = 128 * 1024 * 1024
 
 export type TextChunk = { readonly text: string; readonly progress: number }
 

@@ -9,6 +9,7 @@ import type { Clock } from '../../../env/clock.ts'
 import { type Memory, memoryAdvice, reserveBytesFor } from '../../../env/memory.ts'
 import { decodeStoredBatch, plainBatches } from '../../../vector/record-batch.ts'
 import { isDenseVector, vectorBytes } from '../../../vector/schema.ts'
+import { longBytesIn, mayHaveLongValues } from '../../../vector/view/segment-column.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
 /** The minimum pause after a failed load, as a multiple of its duration. */
@@ -81,13 +82,18 @@ export function rowBytesMin({ schema, diskFields = [] }: ShardDefinition): numbe
 }
 
 /** Estimates the memory that a view needs for these results of `extractBatch`. */
-export function residentBytes(records: readonly Uint8Array[], { diskFields }: ShardDefinition): number {
+export function residentBytes(
+  records: readonly Uint8Array[],
+  { schema, diskFields = [] }: ShardDefinition,
+): number {
   let bytes = records.reduce((sum, { length }) => sum + length, 0)
-  if (diskFields === undefined) return bytes
+  const fields = [...diskFields, ...schema.fields.filter(mayHaveLongValues).map(({ id }) => id)]
+  if (fields.length === 0) return bytes
   for (const batch of records.flatMap((record) => plainBatches(decodeStoredBatch(record).batch)))
-    for (const id of diskFields) {
+    for (const id of fields) {
       const column = batch.kind === 'rows' ? batch.rows.columns.get(id) : undefined
       if (column?.kind === 'vectors') bytes += column.length * DISK_VECTOR_BYTES - column.values.length
+      if (column?.kind === 'texts') bytes -= longBytesIn(column)
     }
   return bytes
 }

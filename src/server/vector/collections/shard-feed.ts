@@ -329,7 +329,12 @@ export class ShardFeed {
     // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
     let taken: Promise<unknown> = Promise.resolve()
     for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN; isMore; ) {
-      const { records, isLast } = await state.page({ from: this.#prefix + batchKey(next), to, limit })
+      const { records, isLast } = await state.page({
+        from: this.#prefix + batchKey(next),
+        to,
+        limit,
+        bytesMax: 4 * PAGE_BYTES,
+      })
       await taken
       if (run !== this.#run) return
       const batches = records.map(({ key, value }) => ({ sequence: this.#sequenceOf(key) as number, value }))

@@ -46,8 +46,6 @@ export class ShardFeeds {
   readonly #local = new Map<ByteString, LocalShard>()
   readonly #feeds = new Map<ByteString, ShardFeed>()
   readonly #definitions = new WeakMap<Collection, ShardDefinition>()
-  /** The loaded shards that have vector files. */
-  readonly #onDisk = new Set<ByteString>()
   readonly #listeners: ((shard: ByteString) => void)[] = []
   /** The cluster catalog, the local replicas and their roles when all shards were last reconciled. */
   #placement: readonly unknown[] = []
@@ -143,7 +141,7 @@ export class ShardFeeds {
 
   /** Reloads the shards with a corrupt vector file, which rewrites the files from the shard's records. */
   async #reloadCorrupt(): Promise<void> {
-    if (this.#onDisk.size === 0) return
+    if (this.#feeds.size === 0) return
     for (const { shard } of await this.#sources.views.status('corrupt')) this.#feeds.get(shard)?.begin()
   }
 
@@ -175,10 +173,8 @@ export class ShardFeeds {
       this.#feeds.get(shard)?.stop()
       this.#feeds.delete(shard)
     }
-    this.#onDisk.delete(shard)
     if (!isWanted) return
     const definition = this.#definitionOf(collection)
-    if (definition.diskFields !== undefined) this.#onDisk.add(shard)
     const feed = this.#feeds.get(shard)
     if (feed !== undefined) feed.change(definition)
     else

@@ -7,7 +7,7 @@ import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milv
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
 import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
-import { checkName, makeDynamicField } from '../../../milvus/schema-rules.ts'
+import { checkName, makeDynamicField, maxLengthLimit } from '../../../milvus/schema-rules.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import {
   aliasesOf,
@@ -19,6 +19,7 @@ import {
   type Properties,
 } from '../../../vector/catalog/collections.ts'
 import { hybridTime } from '../../../vector/hybrid-time.ts'
+import { fieldNamed, VALUE_BYTES_MAX } from '../../../vector/schema.ts'
 import {
   type Call,
   callerRights,
@@ -166,7 +167,9 @@ export const alterCollectionField: Method<OfCollection & Altered & { readonly fi
   request,
 ) => {
   const { field_name: field, properties, delete_keys: remove } = request
-  const { hints, ...others } = decodeFieldChange(field, properties, remove)
+  const known = fieldNamed((await describedCollection(call, request)).schema, field)
+  const lengthMax = known === null ? VALUE_BYTES_MAX : maxLengthLimit(known)
+  const { hints, ...others } = decodeFieldChange(field, properties, remove, lengthMax)
   // Hints have no effect, so they are dropped while earlier releases may be running, as in `storableField`.
   const stored = hints !== undefined && call.clusterVersion() >= FEATURE_VERSIONS.fieldHints ? { hints } : {}
   return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...others, ...stored })

@@ -2,6 +2,7 @@
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { randomHex } from '../../../env/random.ts'
+import { fromMilvusField } from '../../../milvus/bytes-fields.ts'
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import { checkExpiryField } from '../../../milvus/properties.ts'
 import { checkName } from '../../../milvus/schema-rules.ts'
@@ -20,6 +21,7 @@ import {
   type AnalyzerRevision,
   DataType,
   type Field,
+  hasLargeValues,
   isVector,
   type Schema,
 } from '../../../vector/schema.ts'
@@ -146,7 +148,10 @@ function checkHashTag(properties: Properties, shardCount: number): void {
 }
 
 /** Below cluster version 3, a field is stored without the attributes that earlier releases do not know. */
-function storableField(call: Call, field: Field): Field {
+function storableField(call: Call, given: Field): Field {
+  const field = fromMilvusField(given)
+  if (hasLargeValues([field]))
+    requireVersion(call, FEATURE_VERSIONS.largeValues, `storing bytes or long strings in '${field.name}'`)
   if (field.type === DataType.geometry && field.defaultValue !== null)
     requireVersion3(call, 'a Geometry default')
   if (call.clusterVersion() >= FEATURE_VERSIONS.fullText) return withAnalyzerRevision(call, field)

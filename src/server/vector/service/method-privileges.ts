@@ -119,8 +119,8 @@ function mayAlter(
   {
     db_name,
     collection_name,
-    properties,
-  }: OfCollection & { readonly properties: readonly { readonly key: string }[] },
+    properties = [],
+  }: OfCollection & { readonly properties?: readonly { readonly key: string }[] },
 ): boolean {
   const { rights } = subject
   const { database, collection } = resolve(subject, db_name, collection_name)

@@ -29,6 +29,8 @@ const POLL_MS = 1_000
 const LOOSE_RECORDS_MIN = 256
 /** A full compaction needs at least this many dead rows and tombstones, and at least as many as live rows. */
 const WASTE_MIN = 1_000
+/** Fewer dead rows suffice if their long values have this size, and at least that of the live rows. */
+const WASTE_BYTES_MIN = 32 * 1024 * 1024
 
 export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pause'> & {
   readonly logger: Logger
@@ -39,8 +41,8 @@ export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pa
 export class CompactionScheduler {
   readonly #sources: CompactionSchedulerSources
   readonly #world: CompactionWorld
-  /** Each shard's `wasteCount` at its last full compaction. */
-  readonly #swept = new WeakMap<ShardFeed, number>()
+  /** Each shard's status at its last full compaction. */
+  readonly #swept = new WeakMap<ShardFeed, ShardStatus>()
   readonly #released: ReleasedShards
   readonly #schedule = new ShardSchedule()
   #wasDiskFull = false
@@ -126,22 +128,25 @@ export class CompactionScheduler {
     )
   }
 
-  async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
+  async #compactIfDue(feed: ShardFeed, status: ShardStatus): Promise<void> {
     const { merges, loose, pinnedBelow } = feed
-    const before = this.#swept.get(feed) ?? 0
+    const before = this.#swept.get(feed)
     // Subtract the dead rows that the last compaction removed, unless a reload has already reset the count.
-    const waste = wasteCount < before ? wasteCount : wasteCount - before
+    const since = (now: number, swept = 0): number => (now < swept ? now : now - swept)
+    const waste = since(status.wasteCount, before?.wasteCount)
+    const isBulky =
+      since(status.wasteBytes, before?.wasteBytes) >= Math.max(WASTE_BYTES_MIN, status.liveBytes)
     const isRequested = merges.wanted > merges.swept
     if (waste === 0 && !isRequested && this.#released.isHeld(feed.shard))
       return this.#released.finish(feed.shard)
     const isUrgent = this.#wasDiskFull || this.#released.isHeld(feed.shard)
-    const isFullDue = isRequested || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, rowCount))
+    const isFullDue = isRequested || isBulky || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, status.rowCount))
     // Visit the shard again, because the compaction may be interrupted.
     if (isFullDue) this.#schedule.add(feed.shard)
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
       loose.take()
-      if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, wasteCount)
+      if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, status)
     } else if (loose.count >= LOOSE_RECORDS_MIN)
       await new ShardCompaction(this.#world, feed, false).run(Math.max(loose.take(), pinnedBelow))
   }

@@ -1,7 +1,7 @@
 /**
- * Creates the files in which views keep original vectors, and records their failures.
+ * Creates the files in which views keep original vectors and long values, and records their failures.
  *
- * Failure model: after a failed write, new vectors stay in memory until `resume`. A corrupt file marks the view as corrupt,
+ * Failure model: after a failed write, new vectors and values stay in memory until `resume`. A corrupt file marks the view as corrupt,
  * and shard-feeds.ts reloads it.
  */
 import type { ByteString } from '../../../../base/bytes.ts'
@@ -13,12 +13,19 @@ export class VectorFiles {
   readonly #create: (name: string) => VectorFile
   readonly #logger: Logger
   readonly #residentBytesMax: number
+  readonly #longValueBytesMin: number | undefined
   #serial = 0
   #isWritable = true
   /** Writes have been failing since the last warning. */
   #hasWarned = false
 
-  constructor(create: (name: string) => VectorFile, logger: Logger, residentBytesMax = 0) {
+  constructor(
+    create: (name: string) => VectorFile,
+    logger: Logger,
+    residentBytesMax = 0,
+    longValueBytesMin?: number,
+  ) {
+    this.#longValueBytesMin = longValueBytesMin
     this.#residentBytesMax = residentBytesMax
     this.#create = create
     this.#logger = logger
@@ -31,6 +38,7 @@ export class VectorFiles {
     return {
       fields,
       residentBytesMax: this.#residentBytesMax,
+      longValueBytesMin: this.#longValueBytesMin,
       get isWritable() {
         return isWritable()
       },
@@ -41,7 +49,7 @@ export class VectorFiles {
       onWriteFailure: (error) => {
         if (!this.#hasWarned)
           this.#logger.warning(
-            'writing a vector file failed; vectors stay in memory until a retry succeeds',
+            'writing a vector file failed; vectors and long values stay in memory until a retry succeeds',
             { error },
           )
         this.#hasWarned = true

@@ -94,6 +94,10 @@ export type ShardStatus = {
   readonly isCorrupt: boolean
   /** `ShardView.wasteCount`. */
   readonly wasteCount: number
+  /** `ShardView.wasteBytes`. */
+  readonly wasteBytes: number
+  /** The sum of `Segment.liveBytes`. */
+  readonly liveBytes: number
   /** `ShardView.oldestSeconds`. */
   readonly oldestSeconds: number
   /** Per field, the number of rows that are being indexed or soon will be. */
@@ -134,7 +138,7 @@ export class ViewHost {
   open(shard: ByteString, definition: ShardDefinition): void {
     const { schema, graphs, diskFields, scalarIndexes = [] } = definition
     this.close(shard)
-    const storage = diskFields === undefined ? null : this.#files?.storageOf(shard, diskFields)
+    const storage = this.#files?.storageOf(shard, diskFields ?? [])
     const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor, (task) =>
       this.maintenance.add(this.#maintain(shard, task)),
     )
@@ -375,6 +379,8 @@ export class ViewHost {
       memoryBytes: view.memoryBytes,
       isCorrupt: view.isCorrupt,
       wasteCount: view.wasteCount,
+      wasteBytes: view.wasteBytes,
+      liveBytes: view.segments.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
       oldestSeconds: view.oldestSeconds,
       pending: this.#indexes?.pendingRows(shard) ?? [],
       segments: view.segments.map(({ count, aliveCount, memoryBytes }) => ({

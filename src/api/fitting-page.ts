@@ -1,0 +1,15 @@
+/** Reads pages of rows whose sizes are not known in advance. */
+import { isResultSizeError } from '../vector/view/result-size.ts'
+
+/** Calls `read` with `limit`, and again with smaller limits while the result is too large. */
+export async function readFittingPage<Page>(
+  limit: number,
+  read: (limit: number) => Promise<Page>,
+): Promise<Page> {
+  try {
+    return await read(limit)
+  } catch (error) {
+    if (!isResultSizeError(error) || limit <= 1) throw error
+    return readFittingPage(Math.ceil(limit / 4), read)
+  }
+}
