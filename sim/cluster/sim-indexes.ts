@@ -30,6 +30,8 @@ const BATCH_MS_MAX = 500
 const STEP_PAUSE_MS_MAX = 20
 const BUILD_THRESHOLDS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () => 600 }
 
+/** Low, so that the short texts of the workloads go to files too. */
+const LONG_VALUE_BYTES_MIN = 16
 const WRITE_FAILURE_SHARE = 0.2
 const READ_FAULT_SHARE = 0.05
 /**
@@ -54,7 +56,12 @@ export class SimIndexes {
   /** Creates the views of a new process. They are polled until its clock stops. */
   views(clock: Clock, random: SimRandom, logger: Logger): CollectionViews {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
-    const files = new VectorFiles(faultyVectorFiles(random.fork('vector files')), logger)
+    const files = new VectorFiles(
+      faultyVectorFiles(random.fork('vector files')),
+      logger,
+      0,
+      LONG_VALUE_BYTES_MIN,
+    )
     const host = new ViewHost(indexes, null, files)
     const pauses = random.fork('maintenance')
     host.maintenance.runWith(function step(steps): void {

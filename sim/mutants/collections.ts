@@ -15,6 +15,22 @@ const BUGS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'long-value-is-not-verified',
+    source: 'a read returns a value from a corrupt file',
+    edits: [
+      edit(
+        'src/vector/view/long-values.ts',
+        'checksum !== this.#checksums[rows[one] as number]',
+        'checksum < 0',
+      ),
+    ],
+  },
+  {
+    name: 'long-value-is-lost-on-a-full-disk',
+    source: 'a value that could not be written to its file must stay in memory',
+    edits: [edit('src/vector/view/long-values.ts', 'new Uint8Array(bytes)', 'new Uint8Array(bytes.length)')],
+  },
+  {
     name: 'deletion-reaches-later-rows',
     source: 'docs/internals/formats/collections.md: a tombstone removes the earlier rows with its key',
     edits: [

@@ -36,6 +36,14 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/cluster/lagging-delete.test.ts',
     title: 'a delete by filter through a lagging replica',
   },
+  'long-value-is-lost-on-a-full-disk': {
+    file: 'sim/regressions/cluster/long-values.test.ts',
+    title: 'long values stay correct',
+  },
+  'long-value-is-not-verified': {
+    file: 'sim/regressions/cluster/long-values.test.ts',
+    title: 'long values stay correct',
+  },
   'expired-by-the-reader-clock': {
     file: 'src/kv/machine.test.ts',
     title: 'a query waits for logical time to advance',

@@ -11,6 +11,7 @@ import type { SimRandom } from '../world/random.ts'
 import { AutoIdClient, type AutoIdWorkload } from './auto-id-client.ts'
 import { CollectionClient, type CollectionWorkload } from './collection-client.ts'
 import { CollectionManager } from './collection-manager.ts'
+import { LongValueClient } from './long-value-client.ts'
 import { RenamingClient } from './renaming-client.ts'
 import { RowRaceClient } from './row-race-client.ts'
 import { RowUpdateClient } from './row-update-client.ts'
@@ -35,6 +36,7 @@ export class CollectionUsers {
   readonly #races: RowRaceClient
   readonly #updates: RowUpdateClient
   readonly #texts: TextClient
+  readonly #longValues: LongValueClient
   readonly snapshots: SnapshotClient
   readonly done: Promise<unknown>
 
@@ -64,7 +66,12 @@ export class CollectionUsers {
     this.snapshots = new SnapshotClient({ ...place('snapshots'), nodes, onShard }, random.fork('snapshots'))
     this.#updates = new RowUpdateClient({ ...place('updates'), nodes, onShard }, random.fork('updates'))
     this.#texts = new TextClient({ ...place('texts'), nodes, onShard }, random.fork('texts'))
+    this.#longValues = new LongValueClient(
+      { ...place('long-values'), nodes, onShard },
+      random.fork('long-values'),
+    )
     const all = [
+      this.#longValues,
       this.snapshots,
       this.#races,
       this.#updates,
@@ -90,6 +97,7 @@ export class CollectionUsers {
     this.#races.stop()
     this.#updates.stop()
     this.#texts.stop()
+    this.#longValues.stop()
     for (const client of this.#clients) client.stop()
   }
 

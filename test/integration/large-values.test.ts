@@ -4,12 +4,12 @@ import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { globSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
 import { DataType } from '@zilliz/milvus2-sdk-node'
 import { connect, type Database, open } from '../../src/index.ts'
 import { readEndpointsJson, runHoldfast, temporaryDirectory } from './holdfast-process.ts'
-import { connectMilvus, refusal, startMilvusNode, succeeded } from './milvus-client.ts'
+import { connectMilvus, type MilvusNode, refusal, startMilvusNode, succeeded } from './milvus-client.ts'
 
 const BYTES = Number(process.env['VALUE_MIB'] ?? 0.5) * 1024 * 1024
 const OPTIONS = {
@@ -32,15 +32,16 @@ const ROWS = [
 ]
 
 async function check(db: Database, name: string): Promise<void> {
-  const rows = await Array.fromAsync((await db.collections.create(name, OPTIONS)).scan())
+  const rows = []
+  for await (const row of (await db.collections.create(name, OPTIONS)).scan()) rows.push(row)
   // A diff of these rows would take minutes.
   assert(isDeepStrictEqual(rows, ROWS), `the rows of ${name} differ`)
 }
 
 test('large values and bytes', async (t) => {
   const scratch = await temporaryDirectory(t)
-  const backups = join(scratch, 'backups')
-  const node = await startMilvusNode(t, ['--groups', '2', '--backup-url', backups])
+  const backups = await temporaryDirectory(t)
+  const node = await startMilvusNode(t, ['--groups', '2', '--backup-to', backups])
   const { redis, http } = await readEndpointsJson(node.directory)
   await using db = await connect(`holdfast://${redis.host}:${redis.port}`, { deadlineMs: 120_000 })
   const holdfast = async (...words: readonly string[]): Promise<void> => {
@@ -102,6 +103,10 @@ test('large values and bytes', async (t) => {
     assert((await page('row?collection=files&id=1')).includes(noise.toString('base64', 0, 3_000)))
   })
 
+  await checkMilvusClients(t, node, db)
+})
+
+async function checkMilvusClients(t: TestContext, node: MilvusNode, db: Database): Promise<void> {
   const client = await connectMilvus(t, node)
   await t.test('reach Milvus clients, with bytes in base64', async () => {
     const collection_name = 'files'
@@ -109,7 +114,7 @@ test('large values and bytes', async (t) => {
       client.query({ collection_name, filter: 'id == 2', output_fields: ['file'] }),
     )
     assert.equal(data[0]?.['file'], '+wD/')
-    const refused = await refusal(
+    const refused = await refusal(() =>
       client.insert({ collection_name, data: [{ id: 5, vector: [1, 1], body: '', file: 'a b' }] }),
     )
     assert.match(JSON.stringify(refused), /not padded base64/)
@@ -129,4 +134,4 @@ test('large values and bytes', async (t) => {
     await old.insert([row])
     assert.deepEqual(await old.get([1]), [row])
   })
-})
+}

@@ -7,7 +7,7 @@ import { formatTimestamp } from '../../milvus/timestamps.ts'
 import { type Call, requireVersion } from '../../server/vector/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../server/vector/service/read-rows.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
-import { DataType, isVector, type ScalarValue } from '../../vector/schema.ts'
+import { DataType, isComparable, type ScalarValue } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { GroupCount, Matching } from '../where-types.ts'
 import { resolveName } from './lower-where.ts'
@@ -33,11 +33,7 @@ export async function countBy(
   const { schema, properties } = collection
   if (typeof name !== 'string') throw invalidArgument('countBy() takes the name of a field')
   const { field, path } = resolveName(schema, name, 'countBy()')
-  if (
-    isVector(field.type) ||
-    field.type === DataType.geometry ||
-    (path.length > 0 && field.type !== DataType.json)
-  )
+  if (!isComparable(field.type) || (path.length > 0 && field.type !== DataType.json))
     throw invalidArgument(`countBy() cannot group by '${name}'; name a scalar field, an array or a JSON path`)
   const limit = countOption('limit', options.limit, 1) ?? undefined
   requireVersion(call, FEATURE_VERSIONS.typedFilters, 'countBy()')

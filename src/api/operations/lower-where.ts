@@ -16,7 +16,7 @@ import {
   dynamicFieldOf,
   type Field,
   fieldNamed,
-  isVector,
+  isComparable,
   type ScalarValue,
   type Schema,
 } from '../../vector/schema.ts'
@@ -196,7 +196,7 @@ class Lowering {
 
 function kindOfField(field: Field): Kind {
   const type = field.elementType ?? field.type
-  if (isVector(type) || type === DataType.geometry) return 'opaque'
+  if (!isComparable(type)) return 'opaque'
   if (type === DataType.varChar || type === DataType.text) return 'string'
   if (type === DataType.timestamptz) return 'Date'
   if (type === DataType.bool) return 'boolean'

@@ -362,10 +362,13 @@ export class ViewHost {
     }
   }
 
-  /** Call periodically. Moves the vectors that stayed in memory after a failed write to their files. */
+  /** Call periodically. Moves the vectors and long values that stayed in memory after a failed write to their files. */
   retryWrites(): void {
     if (this.#files?.resume() !== true) return
-    for (const { view } of this.#shards.values()) for (const segment of view.segments) segment.spill()
+    for (const hosted of this.#shards.values()) {
+      for (const segment of hosted.view.segments) segment.spill()
+      hosted.footprint = null
+    }
   }
 
   status(selection: ShardSelection = 'all'): readonly ShardStatus[] {

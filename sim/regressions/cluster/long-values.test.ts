@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { MilvusClient } from '../../cluster/milvus-client.ts'
+import { startScenario } from '../../cluster/scenario.ts'
+import { LongValueClient } from '../../workloads/long-value-client.ts'
+import { createSimClock } from '../../world/clock.ts'
+import { createSimRandom } from '../../world/random.ts'
+import { runConnected } from '../library/connect-scenario.ts'
+
+test('long values stay correct while their files tear, fail and flip bits', async () => {
+  const lines: string[] = []
+  const { cluster } = await startScenario({
+    seed: 1,
+    nodes: 3,
+    hasIndexes: true,
+    onLine: (line) => lines.push(line),
+  })
+  const random = createSimRandom(1)
+  const clock = createSimClock(cluster.scheduler)
+  const milvus = new MilvusClient(clock, random.fork('latency'), 10_000)
+  const client = new LongValueClient({ clock, milvus, nodes: cluster.nodes, onShard: () => {} }, random)
+  await Promise.race([cluster.run(30_000), client.done])
+  client.stop()
+  assert(client.checkedRows > 100, `only ${client.checkedRows} rows were read`)
+  for (const fault of ['file failed', 'checksum mismatch in the value', 'reading the value'])
+    assert(
+      lines.some((line) => line.includes(fault)),
+      `no node logged '${fault}'`,
+    )
+})
+
+test('below cluster version 6, strings keep their old limit and large values are refused', () =>
+  runConnected({ seed: 1, nodes: 1, node: { holdClusterVersion: 5 } }, async ({ connect }) => {
+    const { collections } = await connect()
+    const schema = { body: 'string?', meta: 'json?' } as const
+    const rows = await collections.create('rows', { schema })
+    const body = 'x'.repeat(65_535)
+    await rows.insert([{ id: 1, body, meta: body.slice(1) }])
+    await assert.rejects(rows.insert([{ id: 1, body: `${body}x` }]), /max_length 65535/)
+    await assert.rejects(collections.create('rows', { schema, longStrings: true }), /cluster version 6/)
+    await assert.rejects(collections.create('files', { schema: { file: 'bytes' } }), /cluster version 6/)
+  }))
