@@ -25,6 +25,7 @@ import {
 } from './catalog-records.ts'
 import type { CollectionsChange } from './change.ts'
 import { type Collections, NO_COLLECTIONS } from './collections.ts'
+import { assertCatalogChange } from './invariants.ts'
 
 /** A collection's ID, or a name of a collection or alias. A command must list every one that it looks up or assigns. */
 export type CatalogReference = number | { readonly database: string; readonly collection: string }
@@ -77,6 +78,7 @@ export function writeWorkingSet(
   { collections: before, head }: WorkingSet,
   after: Collections,
 ): { readonly writes: readonly Write[]; readonly update: CatalogUpdate | null } {
+  assertCatalogChange(before, after)
   const { omitted } = before
   if (omitted === undefined)
     return { writes: [write(COLLECTIONS_KEY, encodeSingleRecord(after))], update: null }

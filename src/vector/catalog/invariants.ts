@@ -1,0 +1,58 @@
+/**
+ * The invariants that every change of the catalog preserves. They are asserted before the change is written, on the working set.
+ *
+ * Replay must never trip them, so they cover only what the state machine of every release decides itself. The contents of a new
+ * collection are not covered: they come from a gateway, or from the snapshot of another cluster.
+ */
+import assert from 'node:assert/strict'
+import type { Collection, Collections } from './collections.ts'
+
+export function assertCatalogChange(before: Collections, after: Collections): void {
+  assert.equal(after.version, before.version + 1, 'a catalog change must advance the version by one')
+  assert(after.nextId >= before.nextId, 'the catalog would reuse an object ID')
+  assert(after.nextRowId >= before.nextRowId, 'the catalog would reuse a generated primary key')
+  const ids = new Set<number>()
+  for (const { id } of [...after.collections, ...after.dropped]) {
+    assert(id < after.nextId && !ids.has(id), `collection ID ${id} is unallocated, or in use twice`)
+    ids.add(id)
+  }
+  const live = new Map(after.collections.map((collection) => [collection.id, collection]))
+  for (const { id } of before.dropped) assert(!live.has(id), `dropped collection ${id} has returned`)
+  for (const earlier of before.collections) {
+    assert(ids.has(earlier.id), `collection ${earlier.id} was removed without a tombstone`)
+    const later = live.get(earlier.id) ?? earlier
+    if (later !== earlier) assertRowsStayReadable(earlier, later)
+  }
+  assertNames(after, live)
+}
+
+function assertRowsStayReadable(earlier: Collection, later: Collection): void {
+  const { id, shardCount, nextFieldId, schema } = earlier
+  assert.equal(later.shardCount, shardCount, `collection ${id} changed its number of shards`)
+  assert(later.nextFieldId >= nextFieldId, `collection ${id} would reuse a field ID`)
+  for (const [at, field] of schema.fields.entries())
+    for (const property of ['id', 'name', 'type', 'elementType', 'dimension', 'isPrimaryKey'] as const)
+      assert.equal(
+        later.schema.fields[at]?.[property],
+        field[property],
+        `field ${field.id} of collection ${id} changed its ${property}`,
+      )
+}
+
+/** An alias can have the name of its own collection, but never that of another. */
+function assertNames(
+  { databases, collections, aliases }: Collections,
+  live: ReadonlyMap<number, Collection>,
+): void {
+  const owners = new Map(databases.map(({ name }) => [name, new Map<string, number>()]))
+  const claim = (database: string, name: string, id: number): void => {
+    const names = owners.get(database) ?? assert.fail(`the database of collection ${id} does not exist`)
+    assert.equal(names.get(name) ?? id, id, `the name ${name} refers to two collections`)
+    names.set(name, id)
+  }
+  for (const { database, name, id } of collections) claim(database, name, id)
+  for (const { database, name, collection } of aliases) {
+    assert.equal(live.get(collection)?.database, database, `alias ${name} has no collection in its database`)
+    claim(database, name, collection)
+  }
+}
