@@ -43,6 +43,7 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   moves: { seedsMax: 500, cpuSeconds: 60 },
   snapshots: { seedsMax: 200, cpuSeconds: 90 },
   commits: { seedsMax: 100, cpuSeconds: 90 },
+  rows: { seedsMax: 200, cpuSeconds: 200 },
   library: { seedsMax: 200, cpuSeconds: 400 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }

@@ -22,6 +22,7 @@ export const SIMULATION_NAMES = [
   'moves',
   'snapshots',
   'commits',
+  'rows',
   'library',
   'cluster',
 ] as const
@@ -68,6 +69,9 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return runSnapshotSeed(seed)
     case 'commits':
       await runCommits(seed)
+      return
+    case 'rows':
+      await runLibrary(seed, name)
       return
     case 'library':
       await runLibrary(seed)

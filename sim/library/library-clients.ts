@@ -9,6 +9,7 @@ import { Languages } from './languages.ts'
 import { NameChanges } from './name-changes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
+import { RowCallers } from './row-callers.ts'
 
 /** The time within which a healed cluster must end all calls and jobs. */
 export const LIBRARY_VERIFY_MS = 90_000
@@ -16,24 +17,33 @@ export const LIBRARY_VERIFY_MS = 90_000
 /** The number of checked results, by workload. */
 export type LibraryCounts = Readonly<Record<string, number>>
 
+/** The workloads that also run alone, where a seed costs less. */
+const FOCUSED = {
+  rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
+}
+export type Focus = keyof typeof FOCUSED
+
 export class LibraryClients {
   readonly #stopping = new AbortController()
   readonly #drains: GracefulStops
   readonly #stops: Promise<void>[] = []
   readonly #workloads: Readonly<Record<string, LibraryWorkload>>
 
-  constructor(options: Omit<LibraryWorld, 'stopping'>) {
+  constructor(options: Omit<LibraryWorld, 'stopping'>, focus?: Focus) {
     const world = { ...options, stopping: this.#stopping.signal }
     this.#drains = new GracefulStops(world)
-    this.#workloads = {
-      pipelines: new Pipelines(world),
-      revisions: new Revisions(world),
-      pops: new BlockingPops(world),
-      jobs: new JobWorkers(world),
-      ...(world.hasLanguages === true && { languages: new Languages(world) }),
-      ...(world.changesNames && { names: new NameChanges(world) }),
-      drains: this.#drains,
-    }
+    this.#workloads =
+      focus !== undefined
+        ? { ...FOCUSED[focus](world), drains: this.#drains }
+        : {
+            pipelines: new Pipelines(world),
+            revisions: new Revisions(world),
+            pops: new BlockingPops(world),
+            jobs: new JobWorkers(world),
+            ...(world.hasLanguages === true && { languages: new Languages(world) }),
+            ...(world.changesNames && { names: new NameChanges(world) }),
+            drains: this.#drains,
+          }
   }
 
   /** See `GracefulStops`. */

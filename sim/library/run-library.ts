@@ -10,7 +10,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
-import { LIBRARY_VERIFY_MS, LibraryClients, type LibraryCounts } from './library-clients.ts'
+import { type Focus, LIBRARY_VERIFY_MS, LibraryClients, type LibraryCounts } from './library-clients.ts'
 
 const QUIET_MS_MAX = 700
 const SHORT_FAULT_MS_MAX = 1_500
@@ -28,7 +28,10 @@ type Run = Scenario & {
 }
 type Fault = (run: Run, forMs: number) => Promise<void>
 
-export async function runLibrary(seed: number): Promise<{ counts: LibraryCounts; traceHash: string }> {
+export async function runLibrary(
+  seed: number,
+  focus?: Focus,
+): Promise<{ counts: LibraryCounts; traceHash: string }> {
   const random = createSimRandom(seed).fork('library')
   const groupOptions = random.chance(0.3) ? { store: UNCACHED_STORE } : {}
   const scenario = await startScenario({
@@ -41,16 +44,19 @@ export async function runLibrary(seed: number): Promise<{ counts: LibraryCounts;
   const { cluster, settle } = scenario
   return failOnUnhandledRejection(cluster.scheduler, async () => {
     const keys: string[] = []
-    const clients = new LibraryClients({
-      cluster,
-      pace: 1,
-      leaseMs: 600,
-      onKey: (key) => keys.push(key),
-      hasOrderedSessions: true,
-      hasLanguages: true,
-      changesNames: true,
-      hasLargeReplies: random.chance(0.4),
-    })
+    const clients = new LibraryClients(
+      {
+        cluster,
+        pace: 1,
+        leaseMs: 600,
+        onKey: (key) => keys.push(key),
+        hasOrderedSessions: true,
+        hasLanguages: true,
+        changesNames: true,
+        hasLargeReplies: random.chance(0.4),
+      },
+      focus,
+    )
     const run = { ...scenario, random, clients, keys }
     const outage: Fault = () => random.pick(OUTAGES)(run, random.pick(OUTAGES_MS))
     for (const fault of [...random.shuffle([outage, ...FAULTS]), random.pick(FAULTS)]) {
