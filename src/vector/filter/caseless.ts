@@ -25,16 +25,24 @@ export function compileCaseless(text: Source, wanted: readonly string[], mode: s
   }
   const start = mode === 'eq' || mode === 'startsWith' ? '^' : ''
   const end = mode === 'eq' || mode === 'endsWith' ? '$' : ''
-  const patterns = wanted.map((one) => new RegExp(start + escaped(one) + end, 'iu'))
+  const isKeyed = mode === 'eq' && wanted.length > 1
+  const patterns = new Map<string | null, RegExp>()
+  for (const [key, texts] of Map.groupBy(wanted, (one) => (isKeyed ? keyOf(one) : null)))
+    patterns.set(key, new RegExp(`${start}(?:${[...new Set(texts)].map(escaped).join('|')})${end}`, 'iu'))
   return { kind: 'caseless', text, patterns, prefixes: start === '' ? null : wanted }
 }
 
-export function testCaseless(texts: TextBlock, patterns: readonly RegExp[]): Truths {
+export function testCaseless(texts: TextBlock, patterns: Caseless['patterns']): Truths {
   const bytes = Buffer.from(texts.bytes.buffer, texts.bytes.byteOffset, texts.bytes.length)
   return testTexts(texts, (_, start, end) => {
     const text = bytes.toString('utf8', start, end)
-    return patterns.some((pattern) => pattern.test(text))
+    return (patterns.get(null) ?? patterns.get(keyOf(text)))?.test(text) === true
   })
+}
+
+/** Strings that differ only in case have the same key, so a row is tested against one item of a list instead of all. */
+function keyOf(text: string): string {
+  return text.toLowerCase().toUpperCase()
 }
 
 /** A condition that every match passes and that an index can serve: the text starts with some spelling of a prefix. */

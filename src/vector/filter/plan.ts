@@ -50,7 +50,8 @@ export type Condition =
   | {
       readonly kind: 'caseless'
       readonly text: Source
-      readonly patterns: readonly RegExp[]
+      /** By the key of the strings that each can match. The key null stands for all strings. */
+      readonly patterns: ReadonlyMap<string | null, RegExp>
       readonly prefixes: readonly string[] | null
     }
   /** Compares a JSON number without rounding. Only `==` can have several values, of which any matches. */
