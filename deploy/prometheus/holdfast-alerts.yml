@@ -83,6 +83,16 @@ groups:
           summary: The last backup attempt on this node failed
           description: Existing backups are unchanged. A scheduled backup is retried after five minutes.
           action: Run `holdfast backup status` for the cause and remedy.
+      - alert: HoldfastBackupHistoryAmbiguous
+        expr: holdfast_backup_rival_histories > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup location holds diverging histories of this cluster
+          description: A copy, a rollback or a restore has other writes than this cluster. A restore needs
+            `--cluster`, and so may a promotion.
+          action: Run `holdfast backup history`. Give a test copy its own `backup-to`, and remove the unwanted
+            history with `holdfast backup delete --force`.
       - alert: HoldfastArchiveLagging
         expr: holdfast_archive_lag_seconds > 60 or (holdfast_archive_lag_seconds > 30 and ignoring
           (alertname, alertstate, severity)

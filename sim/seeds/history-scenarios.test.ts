@@ -69,6 +69,38 @@ for (const isCopy of [true, false])
     },
   )
 
+for (const isRunning of [false, true])
+  test(
+    isRunning
+      ? 'an idle original shows that it is running, so its copy alerts and expires nothing'
+      : 'a copy expires the history of its stopped original after the retention period',
+    async () => {
+      const store = new SharedStore()
+      const original = await store.start({ keepMs: 90_000 })
+      const id = await store.backUp(original)
+      await store.run(original, 11_000)
+      const disks = original.scenario.cluster.nodes.map((node) => node.copyDisk())
+      const copy = await store.start({ disks, keepMs: 1 })
+      const value = await store.write(copy)
+      const copyId = await store.backUp(copy)
+      assert.notDeepEqual(await store.backups(id), [])
+      await store.run(isRunning ? original : copy, 91_000)
+      await store.backUp(copy)
+      assert.deepEqual(statusOf(copy).rivalHistories, isRunning ? [id] : undefined)
+      assert.equal((await store.backups(id)).length > 0, isRunning)
+      assert.equal(
+        store.bucket.names().some((name) => name.includes(id)),
+        isRunning,
+      )
+      assert.equal(await store.restoredValue(await store.plan(copyId)), value)
+      if (!isRunning) return
+      assert.deepEqual(statusOf(original).rivalHistories, [copyId])
+      for (const { name } of await store.backups(copyId)) store.bucket.lose(`backups/${name}`)
+      await store.run(original, 71_000)
+      assert.equal(statusOf(original).rivalHistories, undefined)
+    },
+  )
+
 test('a restart with a shorter retention period expires the earlier backups and archive', async () => {
   const store = new SharedStore()
   const before = await store.start({ site: 'host' })

@@ -93,7 +93,7 @@ export function provisionalNodeId(directoryId: string): NodeId {
 }
 
 /** True only before the first start, when no peer knows the node yet. */
-function hasProvisionalId({ nodeId, directoryId, incarnation }: Identity): boolean {
+export function hasProvisionalId({ nodeId, directoryId, incarnation }: Identity): boolean {
   return incarnation === 1 && nodeId === provisionalNodeId(directoryId)
 }
 
@@ -130,9 +130,9 @@ export async function assignReplica(
 }
 
 /** Returns null if the file does not exist, and throws if it is not exactly a valid record. */
-export async function readIdentity(disk: Disk): Promise<Identity | null> {
-  if (!(await disk.exists(IDENTITY_FILE))) return null
-  const file = await disk.open(IDENTITY_FILE, 'read')
+export async function readIdentity(disk: Disk, name: string = IDENTITY_FILE): Promise<Identity | null> {
+  if (!(await disk.exists(name))) return null
+  const file = await disk.open(name, 'read')
   try {
     const size = await file.size()
     if (size > IDENTITY_BYTES_MAX)

@@ -53,7 +53,21 @@ async function prepare(t: TestContext) {
   const from = ['--from', path('store'), '--key-file', path('key')]
   const restore = (code: number, name: string, ...flags: readonly string[]): Promise<string> =>
     holdfast(code, 'backup', 'restore', ...from, '--data-dir', path(name), ...flags)
-  return { path, using, from, restore }
+  const follow = async (name: string) => {
+    const standby = startHoldfast(t, ['backup', 'restore', '--follow', ...from, '--data-dir', path(name)])
+    await standby.waitForOutput(/current to/, 'err')
+    return standby
+  }
+  const promote = (code: number, name: string, ...flags: readonly string[]): Promise<string> =>
+    holdfast(code, 'backup', 'promote', '--data-dir', path(name), ...flags)
+  /** Opens the directory without the backup location. */
+  const counterOf = async (name: string): Promise<unknown> => {
+    const db = await open({ dataDir: path(name) })
+    const value = await db.keys.command('GET', 'n')
+    await db.close()
+    return Number(value)
+  }
+  return { path, using, from, restore, follow, promote, counterOf }
 }
 
 test(
@@ -76,6 +90,7 @@ test(
         new RegExp(`backups left history ${id}`),
       )
     })
+    await using('moved', (db) => db.keys.set('other', 'after the fork'))
     assert.match(
       await restore(1, 'chosen'),
       new RegExp(`--cluster ${id} .* or --cluster \\w{32} .*branched from ${id}`),
@@ -100,7 +115,7 @@ test(
   'restores into a running cluster, promotion and verification report what they reach',
   OPTIONS,
   async (t) => {
-    const { path, using, from, restore } = await prepare(t)
+    const { path, using, from, restore, follow } = await prepare(t)
     await using('data', async (db) => {
       const { keys } = db
       const fields = Array.from({ length: 600 }, (_, at) => `f${at}`)
@@ -133,15 +148,7 @@ test(
       )
       assert.match(late, /is in the future.*replays FLUSHALL.*as collection \S*again/s)
 
-      const standby = startHoldfast(t, [
-        'backup',
-        'restore',
-        '--follow',
-        ...from,
-        '--data-dir',
-        path('standby'),
-      ])
-      await standby.waitForOutput(/current to/, 'err')
+      const standby = await follow('standby')
       standby.kill('SIGKILL')
       await standby.exited
       await keys.set('k', 'after the standby stopped')
@@ -199,3 +206,63 @@ test(
     assert.equal(await using('standby', (db) => db.keys.get('k')), 'upgraded')
   },
 )
+
+test(
+  'standbys and restores follow a copy that replaced its original, and a restore at each boot',
+  OPTIONS,
+  async (t) => {
+    const { path, using, restore, follow, promote, counterOf } = await prepare(t)
+    await using('data', (db) => db.keys.command('INCR', 'n'))
+    const beforeCopy = new Date().toISOString()
+    await follow('running')
+    await cp(path('running'), path('stopped'), { recursive: true })
+    await cp(path('data'), path('copy'), { recursive: true })
+    await rm(path('data'), { recursive: true })
+    await using('copy', (db) => db.keys.command('INCRBY', 'n', 25))
+    for (const name of ['running', 'stopped']) {
+      await promote(0, name)
+      assert.equal(await counterOf(name), 26)
+    }
+    for (const expected of [27, 28, 29]) {
+      await restore(0, 'data')
+      assert.equal(await using('data', (db) => db.keys.command('INCR', 'n')), expected)
+      await rm(path('data'), { recursive: true })
+    }
+    await restore(0, 'early', '--at', beforeCopy)
+    assert.equal(await counterOf('early'), 1)
+  },
+)
+
+test('a stale copy alerts, and promotion and verification take --cluster', OPTIONS, async (t) => {
+  const { path, using, from, restore, follow, promote, counterOf } = await prepare(t)
+  await using('data', (db) => db.keys.command('INCR', 'n'))
+  const [id = ''] = globSync('*', { cwd: path('store/log') })
+  await follow('standby')
+  await cp(path('standby'), path('stopped'), { recursive: true })
+  await cp(path('data'), path('copy'), { recursive: true })
+  await using('data', (db) => db.keys.command('INCR', 'n'))
+  await writeFile(path('other'), '18'.repeat(32))
+  await using(
+    'copy',
+    async (db) => {
+      await db.keys.command('INCRBY', 'n', 10)
+      const metrics = await fetch(`http://127.0.0.1:${db.endpoints.http?.port}/metrics`)
+      assert.match(await metrics.text(), /^holdfast_backup_rival_histories\S* 1$/m)
+    },
+    { 'backup-key-file': path('other') },
+  )
+  const copyId = globSync('*', { cwd: path('store/log') }).find((one) => one !== id) ?? ''
+  assert.match(await restore(1, 'restored'), /several clusters/)
+  for (const name of ['standby', 'stopped'])
+    assert.match(await promote(1, name), /has branched; choose --cluster/)
+  assert.match(await promote(1, 'standby', '--cluster', copyId), /cannot follow .* key/)
+  await promote(0, 'standby', '--cluster', id)
+  await promote(0, 'stopped', '--cluster', copyId, '--key-file', path('other'))
+  assert.deepEqual([await counterOf('standby'), await counterOf('stopped')], [2, 11])
+
+  const verify = (code: number, ...flags: string[]) => holdfast(code, 'backup', 'verify', ...from, ...flags)
+  assert.match(await verify(0), /state hash matches.*requires the encryption key/s)
+  assert.doesNotMatch(await verify(0, '--cluster', id), /requires the encryption key/)
+  assert.match(await verify(1, '--cluster', copyId), /6011/)
+  assert.match(await verify(1, '--cluster', 'none'), /no backup of cluster none/)
+})

@@ -208,6 +208,8 @@ test('scheduled backups run; a corrupt object is reported, and the previous back
   assert.equal(await copy.call('DBSIZE'), 100)
   copy.close()
   await createWhenFree(t, ['--data-dir', restored, '--to', url])
+  // The original writes after the fork, so neither history supersedes the other.
+  await createWhenFree(t, ['--data-dir', data, '--to', url])
   const again = ['backup', 'restore', '--from', url, '--data-dir', join(directory, 'again')]
   await refuses(t, again, /several clusters have backups in/)
   // Backups fail once their destination is missing.

@@ -83,6 +83,13 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
   },
   { alert: 'HoldfastPasswordMissing', metric: 'holdfast_password_missing', labels: {}, good: 0, bad: 1 },
   { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
+  {
+    alert: 'HoldfastBackupHistoryAmbiguous',
+    metric: 'holdfast_backup_rival_histories',
+    labels: {},
+    good: 0,
+    bad: 1,
+  },
   { alert: 'HoldfastArchiveLagging', metric: 'holdfast_archive_lag_seconds', labels: {}, good: 5, bad: 90 },
   { alert: 'HoldfastArchiveGap', metric: 'holdfast_archive_recent_gap', labels: {}, good: 0, bad: 1 },
   {

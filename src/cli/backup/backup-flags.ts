@@ -14,7 +14,9 @@ export type DeleteFlags = StoreFlags & { readonly force?: true }
 
 export type HistoryFlags = StoreFlags & { readonly cluster?: string; readonly limit: number }
 
-export type PromoteFlags = { readonly config?: string; readonly dataDir?: string }
+export type VerifyFlags = StoreFlags & { readonly cluster?: string }
+
+export type PromoteFlags = StoreFlags & { readonly cluster?: string; readonly dataDir?: string }
 
 export type RestoreFlags = StoreFlags &
   NodeFlags & {

@@ -38,7 +38,7 @@ export async function findRestore(
   usesArchive: boolean,
 ): Promise<RestorePlan> {
   const stored = await listBackups(source.store)
-  const clusterId = chooseCluster(source, stored, atMs, cluster)
+  const clusterId = await chooseCluster(source, stored, atMs, cluster)
   const backups = manifestsOf(stored, clusterId)
   const plan = usesArchive ? await planRestore(new Archive(source, clusterId), backups, atMs) : null
   const manifest = backups.findLast(({ madeMs }) => madeMs <= atMs) as Manifest
@@ -65,6 +65,11 @@ export async function warnOfPlan(
   context: CommandContext,
 ): Promise<void> {
   const { manifest, replay, reachedMs } = plan
+  const parent = manifest.history?.parent
+  if (parent)
+    context.writeError(
+      `restoring cluster ${manifest.clusterId}, which succeeded ${parent.id} because ${parent.reason}\n`,
+    )
   context.writeError(successorWarnings(await listBackups(source.store), manifest.clusterId))
   if (replay === null) return
   const archive = new Archive(source, manifest.clusterId)

@@ -35,3 +35,12 @@ export function successorWarnings(backups: readonly StoredBackup[], clusterId: s
     .map((line) => `warning: cluster ${clusterId} was ${line}; --cluster selects that history\n`)
     .join('')
 }
+
+export function describeChoices(backups: readonly StoredBackup[], ids: readonly string[]): string {
+  const clusters = byCluster(backups)
+  const choices = ids.map((id) => {
+    const origin = describeLineage({ ...lineageOf(backups, id), successors: [] })
+    return `--cluster ${id} (${[`newest backup ${clusters.get(id)?.at(-1)?.name}`, ...origin].join('; ')})`
+  })
+  return choices.join(' or ')
+}

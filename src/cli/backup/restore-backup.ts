@@ -7,7 +7,6 @@ import { showAddress } from '../../runtime/options/value-kinds.ts'
 import type { RestorePlan } from '../../server/archive/replay-plan.ts'
 import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
@@ -21,7 +20,7 @@ import { counted } from '../status/render-status.ts'
 import { isSet, loadSettings, startAdvice } from '../target/settings.ts'
 import type { RestoreFlags } from './backup-flags.ts'
 import { chooseRestore, describeReached, findRestore, warnOfPlan, withProgress } from './choose-restore.ts'
-import { chooseCluster, openBackup, withBackups } from './open-backups.ts'
+import { openBackup, withBackups } from './open-backups.ts'
 import { parseTime, showExactTime } from './restore-time.ts'
 
 export async function restoreBackup(flags: RestoreFlags, context: CommandContext): Promise<number> {
@@ -173,16 +172,14 @@ async function followUntilPromoted(
   flags: RestoreFlags,
   context: CommandContext,
 ): Promise<string> {
-  const { followArchive } = await import('./follow-archive.ts')
+  const { chooseFollowed, followArchive } = await import('./follow-archive.ts')
   const { dataDir, nodeId, where, advice } = await findDestination(flags, context)
-  const clusterId = chooseCluster(
-    source,
-    await listBackups(source.store),
-    Number.POSITIVE_INFINITY,
-    flags.cluster,
-  )
+  const chosen = await chooseFollowed(source, flags.cluster)
   const keyFile = flags.keyFile === undefined ? null : resolve(flags.keyFile)
-  const reachedMs = await followArchive({ source, url, keyFile, clusterId, dataDir, nodeId }, context)
+  const { clusterId, reachedMs } = await followArchive(
+    { ...chosen, source, url, keyFile, dataDir, nodeId },
+    context,
+  )
   return `promoted: restored cluster ${clusterId} ${where}\nreached ${showExactTime(reachedMs)}\n${advice}`
 }
 

@@ -27,7 +27,7 @@ import { reportError } from '../report-error.ts'
 import { showTime } from '../snapshot/render-snapshots.ts'
 import { counted, showBytes } from '../status/render-status.ts'
 import { verifyArchive } from './archive-commands.ts'
-import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
+import type { DeleteFlags, StoreFlags, VerifyFlags } from './backup-flags.ts'
 import { newestBackups, openBackup, withBackups } from './open-backups.ts'
 
 export async function showBackups(flags: StoreFlags, context: CommandContext): Promise<number> {
@@ -106,26 +106,39 @@ function renderCollections(collections: readonly SavedCollection[]): string {
  */
 export async function verifyBackups(
   names: readonly string[],
-  flags: StoreFlags,
+  flags: VerifyFlags,
   context: CommandContext,
 ): Promise<number> {
   return attempt('verification failed', context, () =>
     withBackups(flags, context, async (source) => {
-      const chosen = names.length === 0 ? await newestBackups(source) : names.map(checkName)
+      if (names.length > 0 && flags.cluster !== undefined)
+        throw storageError('invalidConfiguration', {
+          message: 'backup names and --cluster are mutually exclusive',
+        })
+      const newest = names.length === 0 ? await newestBackups(source, flags.cluster) : []
+      const chosen = names.length === 0 ? newest.map(({ name }) => name) : names.map(checkName)
+      // A key that fits one history is not wrong: the others have their own, and only their checksums are verified.
+      const fits = ({ keyCheck }: Manifest): boolean => keyCheck === source.codec.key?.check
+      const foreign = newest.some(fits) ? newest.filter((one) => !fits(one)) : []
+      const sourceOf = (field: 'name' | 'clusterId', value: string): RunSource =>
+        foreign.some((one) => one[field] === value)
+          ? { ...source, codec: { ...source.codec, key: null } }
+          : source
       // A backup that is corrupt or belongs to another cluster does not stop the verification of the others.
       let isGood = true
       for (const name of chosen) {
         try {
-          context.write(`${name}: ${await verifyOne(source, name)}\n`)
+          context.write(`${name}: ${await verifyOne(sourceOf('name', name), name)}\n`)
         } catch (thrown) {
           isGood = false
           reportError(context, `backup ${name} failed verification`, thrown)
         }
       }
       for (const clusterId of names.length === 0 ? await listArchivedClusters(source.store) : []) {
+        if (clusterId !== (flags.cluster ?? clusterId)) continue
         try {
           context.write(
-            `archive of cluster ${clusterId}: ${await verifyArchive(source, clusterId, context)}\n`,
+            `archive of cluster ${clusterId}: ${await verifyArchive(sourceOf('clusterId', clusterId), clusterId, context)}\n`,
           )
         } catch (thrown) {
           isGood = false

@@ -65,8 +65,14 @@ export function addBackupCommand(
       'Makes a warm standby replay the rest of the archive and finish its restore. holdfast start can then use the directory.',
     )
     .option('--data-dir <PATH>', "the standby's data directory (default: the data-dir option)")
+    .option('--cluster <ID>', "history to promote, if the primary's has branched")
+    .option(
+      '--from <URL>',
+      'backup location of a stopped standby (default: the one it recorded, or the backup-to option)',
+    )
+    .option('--key-file <PATH>', 'encryption key file of a stopped standby')
     .action(async (flags: PromoteFlags) => {
-      const { promoteStandby } = await import('../backup/follow-archive.ts')
+      const { promoteStandby } = await import('../backup/promote-standby.ts')
       finish(await promoteStandby(flags, context))
     })
 }
@@ -111,7 +117,7 @@ function addStoreCommands(backup: Command, context: CommandContext, finish: (cod
       const { verifyBackups } = await import('../backup/store-commands.ts')
       return verifyBackups(names, flags, context)
     },
-  )
+  ).option('--cluster <ID>', 'verify only this cluster')
   const remove = fromStore(backup, 'delete <names...>', 'delete backups', finish, async (flags, names) => {
     const { deleteBackups } = await import('../backup/store-commands.ts')
     return deleteBackups(names, flags as DeleteFlags, context)

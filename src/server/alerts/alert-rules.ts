@@ -134,6 +134,20 @@ const RULE_TABLE: readonly AlertRule[] = [
     action: 'Run `holdfast backup status` for the cause and remedy.',
   },
   {
+    name: 'HoldfastBackupHistoryAmbiguous',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_backup_rival_histories' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'The backup location holds diverging histories of this cluster',
+    meaning:
+      'A copy, a rollback or a restore has other writes than this cluster. A restore needs `--cluster`, and so may a promotion.',
+    action:
+      'Run `holdfast backup history`. Give a test copy its own `backup-to`, and remove the unwanted history with `holdfast backup delete --force`.',
+  },
+  {
     name: 'HoldfastArchiveLagging',
     severity: 'critical',
     value: { kind: 'metric', metric: 'holdfast_archive_lag_seconds' },

@@ -4,7 +4,7 @@
  * Failure model: a failed `catchUp` can be repeated. If it left an object partly applied, the next one starts from a backup.
  */
 
-import { StorageError } from '../../base/errors/errors.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { type StoredHeader, sequenceOf } from '../../storage/archive/archive-object.ts'
 import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
@@ -16,7 +16,7 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
 import { listPeriods } from './archive-history.ts'
-import { firstNeeded, isBaseOf, planReplay } from './replay-plan.ts'
+import { firstNeeded, isBaseOf, planReplay, planRestore } from './replay-plan.ts'
 
 /**
  * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about
@@ -29,7 +29,7 @@ const NOW = Number.POSITIVE_INFINITY
 
 export class Standby {
   readonly #source: RunSource
-  readonly #archive: Archive
+  #archive: Archive
   readonly #state: RestoredState
   /** The restore point that the state has reached, or has since moved past. */
   #point: StoredHeader | null = null
@@ -43,6 +43,27 @@ export class Standby {
     this.#source = source
     this.#archive = new Archive(source, clusterId)
     this.#state = state
+  }
+
+  get clusterId(): string {
+    return this.#archive.clusterId
+  }
+
+  /** Moves to another history. Keeps the current state if that history's backup is unusable. */
+  async follow(clusterId: string): Promise<void> {
+    if (clusterId === this.clusterId) return
+    const archive = new Archive(this.#source, clusterId)
+    const plan = await planRestore(
+      archive,
+      manifestsOf(await listBackups(this.#source.store), clusterId),
+      NOW,
+    )
+    if (plan === null) throw storageError('backupNotFound', { message: 'it has no backup' })
+    await this.#load(plan.manifest)
+    this.#archive = archive
+    this.#damage = null
+    if (plan.replay === null) this.#backup = plan.manifest
+    else await this.#replay(plan.replay.first, await archive.header(plan.replay.point))
   }
 
   /** The time that a promotion would restore. Null while the state is not at a restore point. */

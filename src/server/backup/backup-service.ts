@@ -18,7 +18,7 @@ import type { ObjectStore } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'
 import { listBackupNames, listBackups } from '../../storage/backup/backup-objects.ts'
 import { type BackupOutcome, createBackup } from '../../storage/backup/create-backup.ts'
-import { longestKeepMs, manifestsOf } from '../../storage/backup/retention.ts'
+import { longestKeepMs, manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 import { expireArchive, expireStagedRestores } from '../archive/expire-archive.ts'
@@ -28,6 +28,7 @@ import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from '
 import { type FrozenGroups, freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
 import type { HistoryOwner } from './history-owner.ts'
+import { expirePredecessors, headsOf, readFamily } from './succession.ts'
 
 /** How long a backup works between pauses. Pages come from another thread, so the event loop also runs between pages. */
 const WORK_MS = 3
@@ -73,6 +74,7 @@ export class BackupService {
   #watchDueMs = 0
   /** The stored backups at the last check of the schedule. */
   #knownNames: ReadonlySet<string> = new Set()
+  #rivals: readonly string[] = []
   #store: ObjectStore | null = null
   #ended: Promise<void> = Promise.resolve()
   #isStopped = false
@@ -96,6 +98,7 @@ export class BackupService {
       failure: this.#failure,
       schedule,
       ...(history?.parent && { history }),
+      ...(this.#rivals.length > 0 && this.#parts.isLeader() && { rivalHistories: this.#rivals }),
       ...(archive && { archive }),
     }
   }
@@ -239,10 +242,20 @@ export class BackupService {
   /** Also runs without `archive-interval`, so that an archive expires after the option is removed. */
   async #expireArchive(source: RunSource, clusterId: string, sites: readonly string[]): Promise<void> {
     const { clock, options } = this.#parts
-    const backups = manifestsOf(await listBackups(source.store), clusterId)
+    const stored = await listBackups(source.store)
+    const backups = manifestsOf(stored, clusterId)
     const nowMs = clock.wallMs()
     await expireArchive(source, backups, nowMs - longestKeepMs(backups, nowMs, options.keepMs, sites))
     await expireStagedRestores(source.store, nowMs)
+    await this.#checkSuccession(source, stored, clusterId)
+    await expirePredecessors(source, stored, clusterId, nowMs, options.keepMs)
+  }
+
+  /** Updates the rivals. Returns false if a restore would take this cluster for stopped, and choose a successor. */
+  async #checkSuccession(source: RunSource, stored: readonly StoredBackup[], id: string): Promise<boolean> {
+    const heads = headsOf(await readFamily(source, stored, id)).map((one) => one.id)
+    this.#rivals = heads.filter((one) => one !== id)
+    return heads.includes(id)
   }
 
   #catalog(): Catalog {
@@ -305,6 +318,9 @@ export class BackupService {
     try {
       const names = await listBackupNames(store)
       if (names.some((name) => !this.#knownNames.has(name) && name !== this.#last?.name)) this.#dueMs = 0
+      // The operator may have deleted a rival.
+      else if (this.#rivals.length > 0 && [...this.#knownNames].some((name) => !names.includes(name)))
+        this.#dueMs = 0
     } finally {
       await store.close()
     }
@@ -322,10 +338,13 @@ export class BackupService {
       const codec = { compression: world.compression, key: options.key }
       this.#knownNames = new Set(await listBackupNames(store))
       const { id } = await this.history.claim({ store, codec }, false)
-      const own = manifestsOf(await listBackups(store), id)
+      const stored = await listBackups(store)
+      const own = manifestsOf(stored, id)
       const nowMs = clock.wallMs()
       const newest = own.filter(({ madeMs }) => madeMs < nowMs + options.intervalMs).at(-1)
       if (newest === undefined) return 0
+      // A backup shows that an idle cluster is still running.
+      if (!(await this.#checkSuccession({ store, codec }, stored, id))) return 0
       return Math.min(newest.madeMs + options.intervalMs - nowMs, options.intervalMs)
     } finally {
       await store.close()

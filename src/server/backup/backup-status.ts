@@ -13,6 +13,8 @@ export type BackupStatus = {
   readonly schedule: BackupSchedule | null
   /** Present once this node has found that the cluster's history has a parent. */
   readonly history?: History
+  /** On the control leader, the related histories that keep a restore from choosing this cluster's. Absent if there are none. */
+  readonly rivalHistories?: readonly string[]
   /** Absent without `archive-interval`. */
   readonly archive?: ArchiveStatus
 }

@@ -5,6 +5,7 @@
  * Failure model: a branch is committed in the control group before anything is written under it. If the control group
  * rejects writes, as it does on a full disk, a cluster that has not diverged still takes backups.
  */
+import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { storageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
@@ -29,14 +30,12 @@ import {
   directoriesToRecord,
 } from './directory-reports.ts'
 import { appliedOf } from './saved-state.ts'
+import { BRANCH_REASONS } from './succession.ts'
 
 /** Names the history for `restore-on-corruption`, which cannot read the control group. */
 const HISTORY_FILE = 'history.json'
 const TOKENS_MAX = 32
 const ATTEMPTS_MAX = 8
-const COPIED = 'the data directory is a copy'
-const TAKEN_OVER = 'another cluster with the same data wrote to that history while this one was running'
-const DIVERGED = 'the data directory was copied or rolled back, and the store has writes that it lacks'
 
 type Stamped = History & { readonly stamp: HistoryStamp | null }
 /** `sites` are those of the reachable members, beginning with this node's. */
@@ -104,6 +103,7 @@ export class HistoryOwner {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const claim = await this.#tryClaim(source, needsToken)
       if (claim === null) continue
+      assert(claim.stamp !== null || !claim.isBranch, 'a branch must be committed before it is written')
       this.#claimed.set(source.store.location, claim.id)
       await this.#remember(claim)
       return claim
@@ -126,9 +126,13 @@ export class HistoryOwner {
     const own = manifestsOf(backups, current.id)
     const isCopied =
       current.stamp === null ? isSupported && areNewerThanBackup(own, reports) : areCopies(recorded, reports)
-    let reason = isCopied ? COPIED : null
-    if (reason === null && (await this.#hasDiverged(new Archive(source, current.id), own, record)))
-      reason = this.#claimed.get(source.store.location) === current.id ? TAKEN_OVER : DIVERGED
+    let reason: string | null = isCopied ? BRANCH_REASONS.copied : null
+    // Compare a copy too: only one that has every stored write may supersede its parent.
+    if (await this.#hasDiverged(new Archive(source, current.id), own, record))
+      reason =
+        this.#claimed.get(source.store.location) === current.id
+          ? BRANCH_REASONS.takenOver
+          : BRANCH_REASONS.diverged
     if (!isSupported) {
       if (reason === null) return current
       throw storageError('clusterVersionTooLow', {
@@ -147,6 +151,8 @@ export class HistoryOwner {
       parent: reason === null ? current.parent : { id: current.id, timeMs: clock.wallMs(), reason },
       directories,
     }
+    assertValid(next)
+    assert((next.id === current.id) === (reason === null), 'the history changes exactly when it branches')
     try {
       if ((await submit({ kind: 'changeHistory', record: next }))?.tokens[0] !== token) return null
     } catch (error) {
@@ -161,11 +167,12 @@ export class HistoryOwner {
 
   #describe(record: HistoryRecord | null): Stamped {
     const clusterId = this.#parts.clusterId()
+    if (record !== null) assertValid(record)
     if (record?.clusterId !== clusterId) {
       const parent = record && {
         id: record.id,
         timeMs: this.#parts.clock.wallMs(),
-        reason: 'the cluster was restored',
+        reason: BRANCH_REASONS.restored,
       }
       return { id: clusterId, isBranch: false, parent, stamp: null }
     }
@@ -217,6 +224,16 @@ export class HistoryOwner {
 export async function readHistoryId(disk: Disk, clusterId: string): Promise<string> {
   const id = ((await readAdvice(disk, HISTORY_FILE)) as Record<string, unknown> | null)?.[clusterId]
   return typeof id === 'string' ? id : clusterId
+}
+
+function assertValid({ serial, tokens, clusterId, id, parent, directories = [] }: HistoryRecord): void {
+  assert(serial >= 1 && tokens.length === Math.min(serial, TOKENS_MAX), 'each recent change has one token')
+  assert(id === clusterId || parent !== null, 'a branch has a parent')
+  assert(parent?.id !== id, 'a history is not its own parent')
+  assert(
+    new Set(directories.map(({ replica }) => replica)).size === directories.length,
+    'a member has one directory',
+  )
 }
 
 /** A stamp that is older than all retained tokens was checked by earlier claims. */

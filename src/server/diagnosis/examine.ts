@@ -67,7 +67,7 @@ function branchedHistory({ answer }: Examined): readonly Finding[] {
       severity: 'warning',
       about: `node ${answer.status.nodeId}`,
       what: `backups left history ${parent.id}, because ${parent.reason}`,
-      action: `Restore this cluster, and restart its standbys, with --cluster ${id}. Give a test copy its own backup-to.`,
+      action: `If a restore or a promotion asks for a history, this cluster's is --cluster ${id}. Give a test copy its own backup-to.`,
     },
   ]
 }

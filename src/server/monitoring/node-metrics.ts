@@ -41,6 +41,12 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
       '1 if the last backup attempt on this node failed',
       bit(failure !== null),
     ),
+    single(
+      'gauge',
+      'holdfast_backup_rival_histories',
+      'Related backup histories that compete with that of this cluster',
+      backup.rivalHistories?.length ?? 0,
+    ),
     ...(last === null
       ? []
       : [

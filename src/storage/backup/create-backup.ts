@@ -197,7 +197,7 @@ class Attempt {
       const last = describeLast(store.location, manifest, this.#keyFiles)
       if (this.#keyFailure === null) await writeLastBackup(disk, last)
       await removeOtherKeyFiles(disk, this.#keyFailure === null ? last : await readLastBackup(disk))
-      // Never expire another cluster's backups, even if that cluster no longer exists.
+      // Expire only this history's backups, even if another cluster no longer exists.
       const own = this.#backups.filter((one) => (one.manifest?.clusterId ?? clusterId) === clusterId)
       const backups = [...own, { name: this.#name, madeMs: this.#madeMs, manifest }]
       const expired = keepMs === null ? [] : chooseExpired(backups, clock.wallMs(), keepMs, keepsBase, sites)

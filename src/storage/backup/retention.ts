@@ -14,7 +14,7 @@ const RUNS_MAX = 24
 const CHANGES_SHARE_MAX = 0.5
 const FULL_AGE_MAX_MS = 7 * 86_400_000
 /** The retention period of a backup that records none: the default of `backup-keep`. */
-const UNRECORDED_KEEP_MS = 7 * 86_400_000
+export const UNRECORDED_KEEP_MS: number = 7 * 86_400_000
 
 /** `manifest` is null if the backup exists but its manifest is unreadable. */
 export type StoredBackup = {
