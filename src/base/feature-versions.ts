@@ -84,6 +84,6 @@ export const FEATURE_VERSIONS = {
   typedFilters: 6,
   /** Queue limits, groups, batches, crash isolation, and job IDs that are unique across queues. */
   queueControls: 6,
-  /** Bytes fields, and strings and JSON values above 64 KiB. */
+  /** Bytes fields, and string fields with a limit above 64 KiB. */
   largeValues: 6,
 } as const

@@ -54,7 +54,7 @@ export function isResultSizeError(error: unknown): boolean {
   )
 }
 
-/** The average size of a row with these fields. */
+/** The average size of a row with these fields, without long values. */
 export function bytesPerRow(segments: readonly Segment[], fields: readonly Field[]): number {
   const vectors = fields.filter(({ type }) => isDenseVector(type))
   const scalars = fields.filter(({ type }) => !isDenseVector(type)).map(({ id }) => id)
@@ -75,6 +75,7 @@ export function gatherResult(
     (sum, { segment, rows }) => sum + (segments[segment] as Segment).bytesOf(fields, rows),
     0,
   )
+  checkResultSize(places.length, storedBytes / Math.max(1, places.length))
   const bytes = storedBytes + places.length * fields.length * VALUE_BYTES
   if (bytes > bytesMax) throw new NeedsMemory(bytes)
   return gatherPlaces(segments, fields, places)

@@ -129,16 +129,20 @@ export class SegmentCompactor {
     const original = this.#segment(number)
     const schema = this.#view.schema()
     const savedBytes = original.compactionBytes(false) - original.compactionBytes(true)
+    const canContinue = (): boolean => {
+      if (copy.unwrittenBytes > UNWRITTEN_BYTES_MAX) this.#awaitingDisk.add(number)
+      return !this.#awaitingDisk.has(number) && this.#view.schema() === schema && this.#canCopy(number)
+    }
     // Freeing each block of vectors once it is copied leaves nothing that could serve a read between two steps.
     if (
       savedBytes >= SAVED_BYTES_MIN &&
       (this.#due.get(number) === 'memoryShort' || !this.#fits(original, false))
-    )
-      return finish(copySegment(original, copy, schema, true))
-    return yield* runWhile(copySegment(original, copy, schema, false), () => {
-      if (copy.unwrittenBytes > UNWRITTEN_BYTES_MAX) this.#awaitingDisk.add(number)
-      return !this.#awaitingDisk.has(number) && this.#view.schema() === schema && this.#canCopy(number)
-    })
+    ) {
+      // Copy the files first, because they can fail.
+      finish(runWhile(copy.copyLongColumns(original, schema, original.livingRows), canContinue))
+      return canContinue() ? finish(copySegment(original, copy, schema, true)) : null
+    }
+    return yield* runWhile(copySegment(original, copy, schema, false), canContinue)
   }
 
   #segment(number: number): Segment {

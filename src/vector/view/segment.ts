@@ -205,9 +205,9 @@ export class Segment {
     return (copiedBytes * this.#aliveCount) / Math.max(1, this.#count)
   }
 
-  /** No snapshot reads the vectors, and no corrupt file can interrupt a compaction. */
+  /** No snapshot reads the vectors, and no corrupt vector file can interrupt a compaction. */
   get #canFreeEarly(): boolean {
-    return this.#snapshots.length === 0 && !this.#storage?.fields.length && this.#sum('longBytes') === 0
+    return this.#snapshots.length === 0 && !this.#storage?.fields.length
   }
 
   /** `seconds` is the write time of the record. It applies unless the rows have a column of write times. */
@@ -223,7 +223,7 @@ export class Segment {
           this.#appendVectors(field, column, rows.count)
       } else {
         const buffer = this.#scalarsOf(field)
-        if (column === undefined) appendMissing(buffer, field, rows.count)
+        if (column === undefined) appendMissing(buffer, field, Math.max(0, end - buffer.length))
         else buffer.append(column)
       }
     }
@@ -305,10 +305,21 @@ export class Segment {
     return living.filter((row) => (this.#seconds[row] as number) < seconds)
   }
 
+  /** Fills only the columns that have long values, so that `appendFrom` reads no file for these rows. */
+  *copyLongColumns(other: Segment, { fields }: Schema, rows: Uint32Array): Task<void> {
+    for (const field of fields.filter(({ id }) => other.longBytesOf(id) > 0))
+      for (const part of other.batchesOf([field.id], rows)) {
+        this.#scalarsOf(field).append(other.gather(field, part))
+        yield
+      }
+  }
+
   /** Appends rows of another segment, with their partitions and write times. */
   appendFrom(other: Segment, schema: Schema, rows: Uint32Array): void {
     const first = this.#count
-    const fields = schema.fields.filter(({ id }) => other.#scalars.has(id) || other.#vectors.has(id))
+    const fields = schema.fields.filter(
+      ({ id }) => this.#scalars.get(id)?.length === first || other.#vectors.has(id),
+    )
     const columns = new Map<number, Column>(fields.map((field) => [field.id, other.gather(field, rows)]))
     const seconds = new Int32Array(rows.map((row) => other.secondsOf(row)))
     columns.set(SECONDS_FIELD, { kind: 'numbers', length: rows.length, validity: null, values: seconds })

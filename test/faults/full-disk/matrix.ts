@@ -2,7 +2,7 @@
  * Runs the full-disk cycles for every combination of filesystem size, workload and cluster size (docs/operations/disk-space.md): three
  * cycles without a restart, then one with SIGTERM and one with SIGKILL while full. Needs root.
  *
- *   node test/faults/full-disk/matrix.ts [--mib 512,2048] [--data keys,vectors] [--nodes 1,3] [--filesystem tmpfs|ext4] [--logs DIR]
+ *   node test/faults/full-disk/matrix.ts [--mib 512,2048] [--data keys,vectors,documents] [--nodes 1,3] [--filesystem tmpfs|ext4] [--logs DIR]
  */
 
 import assert from 'node:assert/strict'
@@ -10,17 +10,23 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { FullDiskRun, type Restart } from './cycles.ts'
+import { createDocumentWorkload } from './document-workload.ts'
 import { createKeyWorkload } from './key-workload.ts'
 import { type Filesystem, SmallNode, startCluster } from './small-node.ts'
 import { createVectorWorkload } from './vector-workload.ts'
 import type { Deletion } from './workload.ts'
 
+const WORKLOADS = new Map([
+  ['keys', createKeyWorkload],
+  ['vectors', createVectorWorkload],
+  ['documents', createDocumentWorkload],
+])
 const RESTARTS: readonly Restart[] = [null, null, null, 'SIGTERM', 'SIGKILL']
 
 const { values } = parseArgs({
   options: {
     mib: { type: 'string', default: '512,2048' },
-    data: { type: 'string', default: 'keys,vectors' },
+    data: { type: 'string', default: 'keys,vectors,documents' },
     nodes: { type: 'string', default: '1,3' },
     filesystem: { type: 'string', default: 'tmpfs' },
     logs: { type: 'string' },
@@ -34,10 +40,9 @@ for (const mib of values.mib.split(','))
       await runCase(Number(mib), data, Number(count), values.filesystem)
 
 async function runCase(mib: number, data: string, count: number, filesystem: Filesystem): Promise<void> {
-  assert(data === 'keys' || data === 'vectors', '--data is keys or vectors')
+  const workload = WORKLOADS.get(data)?.() ?? assert.fail('--data is keys, vectors or documents')
   console.log(`${mib} MiB ${filesystem}, ${data}, ${count} node(s)`)
   const nodes = Array.from({ length: count }, () => new SmallNode(mib, filesystem))
-  const workload = data === 'keys' ? createKeyWorkload() : createVectorWorkload()
   try {
     await startCluster(nodes)
     await workload.connect(nodes[0] as SmallNode)

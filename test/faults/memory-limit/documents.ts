@@ -79,7 +79,7 @@ function report(step: string): void {
 
 async function start() {
   await node.start()
-  const db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`, { deadlineMs: 600_000 })
+  const db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`, { deadlineMs: 540_000 })
   return { db, rows: await db.collections.create('documents', OPTIONS) }
 }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
+import { attachApplication } from '../../../../../sim/regressions/library/connect-scenario.ts'
 import { createSimClock, WALL_START_MS } from '../../../../../sim/world/clock.ts'
 import { createSimLog } from '../../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../../sim/world/scheduler.ts'
@@ -59,6 +60,18 @@ test('single-row writes are merged into few records, and all nodes agree, also a
   for (const node of running()) assert.deepEqual(await client.read(node), expected)
   for (const node of running()) await scenario.settle('the node stops', node.stop())
   for (const node of cluster.nodes) assert.equal(await countBatches(node), 1)
+})
+
+test('the dead versions of one large row are compacted, although they are few', async () => {
+  const { cluster, settle } = await startScenario({ seed: 1, nodes: 1, hasIndexes: true })
+  const [node] = cluster.nodes as [SimNode]
+  const db = await settle('connect', attachApplication(cluster, () => false)(node.host))
+  const rows = await settle('create', db.collections.create('rows', { schema: { data: 'bytes' } }))
+  for (let version = 0; version < 9; version++)
+    await settle('upsert', rows.upsert([{ id: 1, data: new Uint8Array(4 << 20) }]))
+  await cluster.run(5_000)
+  await settle('the node stops', (node.running as RunningNode).stop())
+  assert.equal(await countBatches(node), 1)
 })
 
 test('expired rows vanish on every node, are compacted away, and stay gone after a restart', async () => {

@@ -9,6 +9,7 @@ import {
   HostedShard,
   rowsOf,
   SHARD,
+  vectorOf,
   where,
 } from '../../../../../test/support/vector/hosted-shard.ts'
 import {
@@ -43,15 +44,13 @@ const FILTERS = [
   'not phrase_match(text, "w2 w3")',
 ]
 
+const logger = createSimLog(createScheduler()).logger('node')
+
 function onDisk(indexes: readonly string[], fault: VectorFileFault, longValueBytesMin?: number) {
   const files: MemoryVectorFile[] = []
   const create = (): MemoryVectorFile =>
     files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile
-  const host = new ViewHost(
-    null,
-    null,
-    new VectorFiles(create, createSimLog(createScheduler()).logger('node'), 100, longValueBytesMin),
-  )
+  const host = new ViewHost(null, null, new VectorFiles(create, logger, 100, longValueBytesMin))
   return { shard: new HostedShard(definitionOf({ fields: FIELDS }, indexes), host), files }
 }
 
@@ -142,3 +141,33 @@ test('long values leave memory when the disk has space, and no read or index bri
     shard.ask(query(filter, []))
   assert.equal(reads, 1)
 })
+
+for (const isCorrupt of [false, true])
+  test(`a compaction without memory for a copy of the vectors ${isCorrupt ? 'stops at a corrupt file' : 'keeps the long values'}`, () => {
+    const vector = makeField(104, 'vector', DataType.floatVector, { dimension: 32_768 })
+    const fields = [...FIELDS.slice(0, 2), vector]
+    const create = (): MemoryVectorFile => new MemoryVectorFile(() => (isCorrupt ? 'flip' : null))
+    const host = new ViewHost(null, null, new VectorFiles(create, logger), (bytes) => bytes < 1_000_000)
+    const shard = new HostedShard(definitionOf({ fields }, []), host)
+    const rows = Array.from({ length: 100 }, (_, id) => ({
+      id: BigInt(id),
+      body: `${id}`.padEnd(id * 8),
+      vector: vectorOf(id).repeat(32_768),
+    }))
+    for (const part of [rows, rows.slice(0, 20)])
+      shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields, part) })
+    host.reclaimMemory(0)
+    assert.equal(host.status()[0]?.segments[0]?.rowCount, isCorrupt ? 120 : 100)
+    const ids = isCorrupt ? [1, 21] : [1, 21, 70, 99]
+    const reply = shard.ask(query(`id in [${ids.join()}]`, [101, 104]))
+    assert(reply.kind === 'rows')
+    assert.deepEqual(
+      tableOf(reply.rows),
+      tableOf(
+        rowsOf(
+          fields,
+          rows.filter((_, id) => ids.includes(id)),
+        ),
+      ),
+    )
+  })
