@@ -38,10 +38,12 @@ export type {
   Subscription,
   TlsOptions,
   TraceContext,
+  Transaction,
   Vector,
 } from './api/api.ts'
 export type { AtomicOperation, CommitResult, Revision } from './api/atomic-types.ts'
 export { HoldfastError } from './api/holdfast-error.ts'
+export { type Increment, increment } from './api/increment.ts'
 export { json, optionalJson } from './api/json-fields.ts'
 export type {
   BatchOptions,
@@ -76,8 +78,15 @@ export type {
   TypedOptions,
   WithTextDates,
 } from './api/schema-types.ts'
+export type {
+  TransactionCollection,
+  TransactionCommands,
+  TransactionKeys,
+  TransactionOptions,
+} from './api/transaction-types.ts'
 export type { Explanation } from './api/value-types.ts'
 export type { FieldCondition, GroupCount, Matching, Where } from './api/where-types.ts'
+export type { Changes, InsertOptions, Returning } from './api/write-types.ts'
 export type {
   GarbageReport,
   RestoreInfo,

@@ -54,7 +54,9 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'deletion-overlooks-new-rows',
     source: 'a delete by filter finds its rows with a read that may be stale',
-    edits: [edit('src/server/vector/service/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
+    edits: [
+      edit('src/server/vector/service/shard-draft.ts', 'request, sequence, signal', 'request, 1, signal'),
+    ],
   },
   {
     name: 'restart-forgets-a-piece',
@@ -168,8 +170,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/vector/service/write-once.ts',
-        'await call.catalog.read()',
-        'call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
+        '= await call.catalog.read()',
+        '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
     ],
   },
@@ -183,9 +185,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/vector/collections/collection-writer.ts',
-        '      counts.set(number, change.rows.count)\n',
-        "      counts.set(number, change.rows.count)\n      if (change.kind === 'delete') return shardWrite(collection, number, change, tag)\n",
+        'src/server/vector/service/shard-draft.ts',
+        'start !== null &&',
+        "start !== null && this.staged.changes()[0]?.kind !== 'delete' &&",
       ),
     ],
   },
@@ -194,9 +196,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/vector/collections/collection-writer.ts',
-        '      counts.set(number, change.rows.count)\n',
-        "      counts.set(number, change.rows.count)\n      if (change.kind === 'upsert') return shardWrite(collection, number, change, tag)\n",
+        'src/server/vector/service/shard-draft.ts',
+        'start !== null &&',
+        "start !== null && this.staged.changes()[0]?.kind !== 'upsert' &&",
       ),
     ],
   },

@@ -3,7 +3,10 @@
 import type { Reply } from '../../src/kv/reply.ts'
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest, RowRequest } from '../../src/server/vector/service/atomic-commit.ts'
+import type { CommitRequest } from '../../src/server/vector/service/atomic-commit.ts'
+import type { RowRequest } from '../../src/server/vector/service/commit-plan.ts'
+import { deleteRows } from '../../src/server/vector/service/delete-rows.ts'
+import { upsertRows } from '../../src/server/vector/service/write-rows.ts'
 import {
   DOCUMENTS,
   IDS_PER_DOCUMENT,
@@ -42,7 +45,7 @@ export function deleteChange(name: string, expression: string): RowRequest {
     method: 'Delete',
     db_name: '',
     collection_name: name,
-    filter: () => ({ expression, values: new Map() }),
+    planner: deleteRows({ expression, values: new Map() }),
   }
 }
 
@@ -52,7 +55,8 @@ export function upsertChange(name: string, rows: readonly Row[]): RowRequest {
     method: 'Upsert',
     db_name: '',
     collection_name: name,
-    rows: rows.length === 0 ? null : (schema, rules) => decodeRows(schema, message, rules),
+    planner:
+      rows.length === 0 ? undefined : upsertRows((schema, rules) => decodeRows(schema, message, rules)),
   }
 }
 

@@ -20,6 +20,7 @@ import type {
   TypedCollection,
   TypedOptions,
 } from './schema-types.ts'
+import type { TransactionCollection, TransactionCommands, TransactionOptions } from './transaction-types.ts'
 import type {
   Argument,
   CollectionOptions,
@@ -33,6 +34,7 @@ import type {
   SearchQuery,
 } from './value-types.ts'
 import type { GroupCount, Matching } from './where-types.ts'
+import type { Changes, InsertOptions, Returning } from './write-types.ts'
 
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type {
@@ -156,6 +158,21 @@ export interface Database extends AsyncDisposable {
    */
   atomic(): AtomicOperation
   /**
+   * Runs `callback` as a serializable transaction, and resolves with its value once its writes are durable. After a conflict the
+   * callback runs again, so it must have no effects outside `tx`. If it throws, nothing is written.
+   *
+   * @example
+   * await db.transaction(async (tx) => {
+   *   const [note] = await tx.collection(notes).get([1])
+   *   if (note !== undefined) await tx.collection(notes).update([1], { views: note.views * 2 })
+   * })
+   * @throws The callback's error; `uniqueViolation`; `transactionConflict` at the deadline; `crossGroup`; `leaseLost`.
+   */
+  transaction<Result>(
+    callback: (tx: Transaction) => Result | Promise<Result>,
+    options?: TransactionOptions,
+  ): Promise<Result>
+  /**
    * Checks that all data can be read, and that the node that answers has no storage fault, such as a full disk. An outage or
    * a closed database is reported in the result, after at most `timeoutMs` (default: 2,000).
    *
@@ -181,6 +198,13 @@ export interface Database extends AsyncDisposable {
    * process.once('SIGTERM', () => db.close())
    */
   close(): Promise<void>
+}
+
+/** One attempt of `db.transaction()`. Its reads see its own writes, which nobody else sees before the commit. */
+export interface Transaction extends TransactionCommands {
+  /** The collection of a handle or name, inside the transaction. */
+  collection<C extends { readonly name: string }>(handle: C): TransactionCollection<C>
+  collection<R extends object = Row>(name: string): TransactionCollection<Collection<R>>
 }
 
 /** `code` is that of a `HoldfastError`, such as `diskFull` or `deadlineExceeded`. */
@@ -317,6 +341,10 @@ export interface Collections {
 /** A read sees every write that resolved before it started. */
 export interface Collection<R extends object = Row> extends Indexes {
   readonly name: string
+  /** Resolves with the inserted rows, in the order of `rows`. */
+  insert(rows: readonly R[], options: InsertOptions & Returning): Promise<R[]>
+  /** Resolves with the keys of the rows that were not skipped. */
+  insert(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
   /**
    * Resolves with the primary keys. A row replaces any row with the same key.
    *
@@ -326,6 +354,8 @@ export interface Collection<R extends object = Row> extends Indexes {
    * budget.
    */
   insert(rows: readonly R[]): Promise<Id[]>
+  /** Resolves with the stored rows, in the order of `rows`. */
+  upsert(rows: readonly R[], options: Returning): Promise<R[]>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *
@@ -335,6 +365,8 @@ export interface Collection<R extends object = Row> extends Indexes {
    * budget.
    */
   upsert(rows: readonly R[]): Promise<Id[]>
+  /** Resolves with the rows as the update has left them, ordered by key. */
+  update(rows: Selection<Id, Row>, changes: Changes<R>, options: Returning): Promise<R[]>
   /**
    * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
    * field. It rewrites up to 128 MiB of rows per shard in one atomic step.
@@ -344,7 +376,7 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<Id, Row>, changes: Partial<R>): Promise<number>
+  update(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -417,6 +449,8 @@ export interface Collection<R extends object = Row> extends Indexes {
    * @throws The errors of `search`.
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
+  /** Resolves with the deleted rows, ordered by key. */
+  delete(rows: Selection<Id, Row>, options: Returning): Promise<R[]>
   /**
    * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the
    * collection is not in memory (released, loading or too large), and then resolves with null.

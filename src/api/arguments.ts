@@ -16,3 +16,6 @@ export function checkOptions(what: string, options: unknown, known: readonly str
   if (unknown !== undefined)
     throw invalidArgument(`${what} has no option '${unknown}'; its options are ${known.join(', ')}`)
 }
+
+/** The calls on collections in one transaction. */
+export const STATEMENTS_MAX = 16_384

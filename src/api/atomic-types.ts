@@ -3,16 +3,23 @@
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'
+import type { Changes, InsertOptions } from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
 export type Revision = number | null
 
 /**
  * `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue`, `enqueueBatch` and `complete`, in order.
+ * `inserted` has the keys of each `insertRows`, and `updated` the count of each `updateRows`, if the commit has either.
  * `failedChecks` lists the keys whose revisions differed.
  */
 export type CommitResult =
-  | { readonly ok: true; readonly replies: CommandReply[] }
+  | {
+      readonly ok: true
+      readonly replies: CommandReply[]
+      readonly inserted?: Id[][]
+      readonly updated?: number[]
+    }
   | { readonly ok: false; readonly failedChecks: Argument[] }
 
 /** Collects checks and changes, which `commit` applies together or not at all. */
@@ -48,6 +55,28 @@ export interface AtomicOperation {
   upsertRows<R extends object = Row>(
     collection: string | { readonly name: string; readonly upsert: (rows: readonly R[]) => unknown },
     rows: readonly NoInfer<R>[],
+  ): this
+  /**
+   * Inserts rows as `insert` does. The result's `inserted` has their keys, including generated ones.
+   *
+   * @example
+   * await db.atomic().insertRows('users', [{ email: 'ada@example.com' }], { onConflict: 'error' }).enqueue(mail, { to: 'ada' }).commit()
+   */
+  insertRows<R extends object = Row>(
+    collection: string | { readonly name: string; readonly insert: (rows: readonly R[]) => unknown },
+    rows: readonly NoInfer<R>[],
+    options?: InsertOptions,
+  ): this
+  /**
+   * Updates rows as `update` does, and sees the commit's earlier changes. The result's `updated` has their number.
+   *
+   * @example
+   * await db.atomic().updateRows(notes, [1], { views: increment(1) }).set('{app}:last', 1).commit()
+   */
+  updateRows<C extends string | { readonly name: string }>(
+    collection: C,
+    rows: Selection<Id, RowOfHandle<C>>,
+    changes: C extends { update(rows: never, changes: infer Given): unknown } ? Given : Changes<Row>,
   ): this
   /**
    * A filter matches the rows as they were before the commit, so it never deletes a row that the commit writes.

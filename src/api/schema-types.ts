@@ -13,6 +13,7 @@ import type {
   Vector,
 } from './value-types.ts'
 import type { GroupCount, Matching, TargetOf, Targets, Where } from './where-types.ts'
+import type { Changes, InsertOptions, Returning } from './write-types.ts'
 
 /**
  * Integers beyond 2^53 stay exact and are returned as bigints; smaller ones are returned as numbers. A Date is stored and
@@ -146,6 +147,8 @@ export type ExplainOptions<Name extends string = string> = SearchOptions & {
 
 /** The scalar indexes of a collection. An index is named by its field or JSON path, written as in a filter. */
 export interface Indexes<Name extends string = string, R = Row> {
+  /** With `unique`, also forbids equal rows until `dropIndex`. Rejects with `uniqueViolation` if the collection has some. */
+  createIndex(field: Name | readonly Name[], options: { readonly unique?: boolean }): Promise<void>
   /**
    * Indexes a field, or a list of up to 8 fields as a compound index. Has no effect if the index exists.
    * The primary key needs no index.
@@ -198,6 +201,13 @@ type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
  */
 export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf<O>, RowOf<O>> {
   readonly name: string
+  /** Resolves with the inserted rows, in the order of `rows`. */
+  insert<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: readonly NewRowOf<O>[],
+    options: InsertOptions & Returning<Name>,
+  ): Promise<Rows<O, Name>>
+  /** Resolves with the keys of the rows that were not skipped. */
+  insert(rows: readonly NewRowOf<O>[], options: InsertOptions | undefined): Promise<IdOf<O>[]>
   /**
    * Writes rows, replacing any with the same key, and resolves with their keys.
    *
@@ -207,6 +217,11 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * budget.
    */
   insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
+  /** Resolves with the stored rows, in the order of `rows`. */
+  upsert<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: readonly KeyedRowOf<O>[],
+    options: Returning<Name>,
+  ): Promise<Rows<O, Name>>
   /**
    * Like `insert`, but each row has its key, even with `id: 'auto'`.
    *
@@ -216,6 +231,12 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * budget.
    */
   upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
+  /** Resolves with the rows as the update has left them, ordered by key. */
+  update<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: Selection<IdOf<O>, RowOf<O>>,
+    changes: Changes<Flatten<Content<O>>>,
+    options: Returning<Name>,
+  ): Promise<Rows<O, Name>>
   /**
    * Sets some fields of existing rows, as {@link Collection.update} does.
    *
@@ -224,7 +245,7 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Flatten<Partial<Content<O>>>): Promise<number>
+  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -317,6 +338,11 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
     queries: readonly SearchQuery[],
     options?: Omit<HybridSearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
   ): Promise<Hits<O, Name>>
+  /** Resolves with the deleted rows, ordered by key. */
+  delete<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: Selection<IdOf<O>, RowOf<O>>,
+    options: Returning<Name>,
+  ): Promise<Rows<O, Name>>
   /**
    * Deletes rows and counts them, as {@link Collection.delete} does.
    *

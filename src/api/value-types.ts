@@ -45,6 +45,8 @@ export type CollectionOptions = {
    * `['meta["source"]', ['tenant', 'created']]`.
    */
   readonly indexes?: readonly (string | readonly string[])[]
+  /** The fields of `schema`, and lists of them, in which no two rows may be equal: `['email', ['tenant', 'slug']]`. Each is indexed. */
+  readonly unique?: readonly (string | readonly string[])[]
   /**
    * The build parameters of the HNSW graph. Lower values build faster; searches then need more time for the same recall.
    * Default: the existing collection's setting.

@@ -86,4 +86,6 @@ export const FEATURE_VERSIONS = {
   queueControls: 6,
   /** Bytes fields, and string fields with a limit above 64 KiB. */
   largeValues: 6,
+  /** Constraints in the catalog, and the write guards `watches`, `holds`, `note` and `constraintRevision`. */
+  transactions: 6,
 } as const

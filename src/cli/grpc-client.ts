@@ -25,7 +25,7 @@ export type GrpcClientOptions = {
 
 export type GrpcClient = {
   /** Fields that the request omits have their protobuf default values. */
-  call(method: string, request: object): Promise<unknown>
+  call(method: string, request: object, headers?: GrpcClientOptions['metadata']): Promise<unknown>
   close(): void
 }
 
@@ -58,14 +58,14 @@ export function connectGrpc({
       ? {}
       : { 'grpc.initial_reconnect_backoff_ms': reconnectMs, 'grpc.max_reconnect_backoff_ms': reconnectMs }),
   })
-  const sent = new Metadata()
-  for (const [key, value] of Object.entries(metadata)) sent.set(key, value)
   return {
-    call: (method, request) =>
+    call: (method, request, headers) =>
       new Promise((resolve, reject) => {
         const known = methods[method]
         if (known === undefined) throw new Error(`${name} has no method ${method}`)
         const { path, requestSerialize, responseDeserialize } = known
+        const sent = new Metadata()
+        for (const [key, value] of Object.entries({ ...metadata, ...headers })) sent.set(key, value)
         const deadline = Date.now() + CALL_MS_MAX
         client.makeUnaryRequest(
           path,

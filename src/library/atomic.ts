@@ -9,19 +9,23 @@ import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { toJsonText } from '../api/json-text.ts'
-import type { Check, RowChange } from '../api/operations/atomic-operations.ts'
+import type { Check } from '../api/operations/atomic-operations.ts'
+import type { Operations } from '../api/operations/table.ts'
+import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
+import type { InsertOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { declaredFields } from './collections.ts'
 import { decodeReply, encodeArgument, encodeCommand, refuseTtl } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
 import { addCommand, batchCommands } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
-import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
+import { type RowChanges, rowChanges } from './row-changes.ts'
 import { trace } from './tracing.ts'
 import type { Transport } from './transport.ts'
 
 type Named = string | { readonly name: string }
+type Send = (checks: Check[], commands: ByteString[][]) => ReturnType<Operations['commit']>
 type Expiry = { readonly ttlMs?: number }
 
 export class AtomicBuilder implements AtomicOperation {
@@ -66,18 +70,24 @@ export class AtomicBuilder implements AtomicOperation {
     return this
   }
 
+  insertRows(collection: Named, rows: readonly object[], options: InsertOptions = {}): this {
+    checkOptions('insertRows()', options, ['onConflict'])
+    this.#changes.push(changesTo(collection).put('Insert', rows, options))
+    return this
+  }
+
   upsertRows(collection: Named, rows: readonly object[]): this {
-    const fields = declaredFields(collection)
-    this.#changes.push(['Upsert', nameOf(collection), plainRows(rows, fields, copyOf), requiredNames(fields)])
+    this.#changes.push(changesTo(collection).put('Upsert', rows))
+    return this
+  }
+
+  updateRows(collection: Named, rows: readonly Id[] | Filter, changes: unknown): this {
+    this.#changes.push(changesTo(collection).update(rows, changes as object))
     return this
   }
 
   deleteRows(collection: Named, rows: readonly Id[] | Filter): this {
-    this.#changes.push([
-      'Delete',
-      nameOf(collection),
-      copyOf(toPlainData(rows, 'IDs and filter values')) as typeof rows,
-    ])
+    this.#changes.push(changesTo(collection).delete(rows))
     return this
   }
 
@@ -101,24 +111,35 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   commit(): Promise<CommitResult> {
-    const result = trace('atomic.commit', undefined, () => this.#commit())
-    for (const lease of this.#leases) lease.track(result.then(({ ok }) => ok))
+    const send: Send = (checks, commands) =>
+      this.#transport.call('commit', checks, commands, [...this.#changes])
+    return this.#track(trace('atomic.commit', undefined, () => this.#commit(send)))
+  }
+
+  /** Commits the checks and commands as part of a transaction, or only validates the checks if it `isAborted`. */
+  async transact(isAborted: boolean, send: Send): Promise<boolean> {
+    const result = isAborted
+      ? this.#commit((checks) => send(checks, []))
+      : this.#track(this.#commit(send), true)
+    return (await result).ok
+  }
+
+  /** `isRetried`: after a failed check, another attempt decides whether the jobs are completed. */
+  #track(result: Promise<CommitResult>, isRetried = false): Promise<CommitResult> {
+    for (const lease of this.#leases) lease.track(result.then(({ ok }) => ok || (isRetried ? null : false)))
     return result
   }
 
-  async #commit(): Promise<CommitResult> {
+  async #commit(send: Send): Promise<CommitResult> {
     if (this.#refusal !== null) throw this.#refusal
-    const result = await this.#transport.call(
-      'commit',
-      [...this.#checks],
-      [...this.#commands],
-      [...this.#changes],
-    )
+    const result = await send([...this.#checks], [...this.#commands])
+    if (result.isStale) return { ok: false, failedChecks: [] }
     switch (result.kind) {
       case 'committed':
         return {
           ok: true,
           replies: result.replies.filter((_, at) => !this.#continuations.has(at)).map(decodeReply),
+          ...rowResults(result.results),
         }
       case 'checksFailed':
         return { ok: false, failedChecks: result.positions.map((at) => this.#checkedKeys[at] as Argument) }
@@ -135,13 +156,25 @@ export class AtomicBuilder implements AtomicOperation {
   }
 }
 
-function nameOf(handle: Named, kind: string = 'collection'): string {
+function changesTo(collection: Named): RowChanges {
+  return rowChanges(nameOf(collection), declaredFields(collection), copyOf)
+}
+
+function rowResults(results: readonly unknown[] | undefined): { inserted?: Id[][]; updated?: number[] } {
+  if (results === undefined) return {}
+  return {
+    inserted: results.filter(Array.isArray),
+    updated: results.filter((one) => typeof one === 'number'),
+  }
+}
+
+export function nameOf(handle: Named, kind: string = 'collection'): string {
   const name: unknown = typeof handle === 'string' ? handle : (handle as { name: unknown } | null)?.name
   if (typeof name !== 'string') throw invalidArgument(`a ${kind} is given as its name or its handle`)
   return name
 }
 
-function copyOf(value: unknown): unknown {
+export function copyOf(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   // Buffer overrides slice() with a version that does not copy.
   if (isTypedArray(value)) return Uint8Array.prototype.slice.call(value)

@@ -5,9 +5,11 @@ import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../api/field-types.ts'
 import { type FlatHits, toHits } from '../api/flat-hits.ts'
 import type { Page } from '../api/operations/row-pages.ts'
+import type { ChangeResult, RowChange } from '../api/operations/write-operations.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
-import { createRowDecoder, decodeGroups } from './row-decoder.ts'
-import { plainRows, requiredNames, toPlainData, trim } from './row-inputs.ts'
+import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
+import { createRowDecoder, decodeGroups, type RowDecoder } from './row-decoder.ts'
+import { toPlainData, trim } from './row-inputs.ts'
 import { trace, traced } from './tracing.ts'
 import type { Transport } from './transport.ts'
 
@@ -47,9 +49,19 @@ export function createCollections(thread: Transport): Collections {
   }
 }
 
-function createCollection(thread: Transport, name: string, fields: readonly SchemaField[]): Collection {
+/** A transaction sends the changes itself, and keeps a copy of their values. */
+type Writer = {
+  readonly send: (change: RowChange) => Promise<ChangeResult>
+  readonly copy?: (value: unknown) => unknown
+}
+
+export function createCollection(
+  thread: Pick<Transport, 'call'>,
+  name: string,
+  fields: readonly SchemaField[],
+  { send, copy }: Writer = { send: (change) => sendChange(thread, change) },
+): Collection {
   const decode = fields.length === 0 ? null : createRowDecoder(name, fields)
-  const required = requiredNames(fields)
   const rows = async (read: Promise<Row[]>, options: QueryOptions): Promise<Row[]> => {
     const found = await read
     if (decode !== null) for (const row of found) decode(row, options.fields)
@@ -62,12 +74,7 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
   }
   return {
     name,
-    insert: async (rows) => thread.call('write', name, 'Insert', plainRows(rows, fields), required),
-    upsert: async (rows) => thread.call('write', name, 'Upsert', plainRows(rows, fields), required),
-    async update(rows, changes) {
-      if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
-      return thread.call('update', name, plain(rows), plainRows([changes], fields)[0] as Row, required)
-    },
+    ...createWrites(rowChanges(name, fields, copy), send, decode),
     get: async (ids, options = {}) =>
       rows(abortable(thread, options).call('get', name, plain(ids), withoutSignal(options)), options),
     query: async (options) => rows(abortable(thread, options).call('query', name, sent(options)), options),
@@ -106,14 +113,36 @@ function createCollection(thread: Transport, name: string, fields: readonly Sche
         options,
       )
     },
-    // A node of release 0.4 returns no count.
-    delete: async (rows) => (await thread.call('delete', name, plain(rows))) ?? null,
-    createIndex: (field) => thread.call('createIndex', name, field),
+    async createIndex(field: string | readonly string[], options?: unknown) {
+      const unique = (isPlainObject(options) ? options['unique'] : null) ?? false
+      if (typeof unique !== 'boolean') throw invalidArgument('unique must be a boolean')
+      return thread.call(unique ? 'createUnique' : 'createIndex', name, field)
+    },
     dropIndex: (field) => thread.call('dropIndex', name, field),
     listIndexes: async (options) => abortable(thread, options).call('listIndexes', name),
     explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
     load: () => thread.call('load', name),
     release: () => thread.call('release', name),
+  }
+}
+
+/** The options select the type of the result. */
+function createWrites(
+  changes: RowChanges,
+  send: Writer['send'],
+  decode: RowDecoder | null,
+): Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'> {
+  const write = async (change: RowChange): Promise<never> => {
+    const [result, returning] = [await send(change), change[4]?.returning]
+    if (returning !== undefined)
+      for (const row of result as Row[]) decode?.(row, returning === true ? undefined : returning)
+    return result as never
+  }
+  return {
+    insert: async (rows: readonly Row[], options?: unknown) => write(changes.put('Insert', rows, options)),
+    upsert: async (rows: readonly Row[], options?: unknown) => write(changes.put('Upsert', rows, options)),
+    update: async (...args: Parameters<RowChanges['update']>) => write(changes.update(...args)),
+    delete: async (...args: Parameters<RowChanges['delete']>) => write(changes.delete(...args)),
   }
 }
 

@@ -12,6 +12,7 @@ import { createQueues } from './queues/queues.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import { traced } from './tracing.ts'
+import { createTransactions } from './transactions/transactions.ts'
 import type { Transport } from './transport.ts'
 
 export function createDatabase(node: Transport, endpoints: Endpoints): Database {
@@ -34,7 +35,8 @@ export function createDatabase(node: Transport, endpoints: Endpoints): Database 
     atomic: () => new AtomicBuilder(transport),
     collections: createCollections(transport),
     snapshots: traced('snapshots', createSnapshots(transport)),
-    ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe'>>('db', {
+    ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe' | 'transaction'>>('db', {
+      transaction: createTransactions(transport, keys),
       health: (options = {}) => readHealth(transport, options),
       backup: (options = {}) => transport.call('backup', options),
       publish: (channel, message) => keys.command('publish', channel, message) as Promise<number>,

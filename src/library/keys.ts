@@ -103,7 +103,7 @@ async function sendCommand(
   return orThrow(await abortable(thread, options).call('command', encodeCommand(args)))
 }
 
-function parseValue(text: string | null): unknown {
+export function parseValue(text: string | null): unknown {
   try {
     return text === null ? null : parseExactJson(text)
   } catch (cause) {

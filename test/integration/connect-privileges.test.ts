@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Redis } from 'ioredis'
 import { OPERATIONS } from '../../src/api/operations/table.ts'
-import { connect, type Database, type HoldfastError } from '../../src/index.ts'
+import { connect, type Database, type HoldfastError, type Transaction } from '../../src/index.ts'
 import { REDIS_COMMANDS } from '../../src/redis/redis-commands.ts'
 import { METHOD_PRIVILEGES } from '../../src/server/vector/service/method-privileges.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
@@ -78,6 +78,9 @@ test('restricted users', async (t) => {
     )
     await t.test('an atomic commit requires permission for each of its operations', (inner) =>
       checkCommits(inner, fixture),
+    )
+    await t.test('a transaction reads and writes only what its user may', (inner) =>
+      checkTransactions(inner, fixture),
     )
     await t.test('an ACL rule change ends blocking commands and subscriptions', (inner) =>
       checkChanges(inner, fixture),
@@ -217,6 +220,46 @@ async function checkCommits(t: TestContext, { root, user }: Fixture): Promise<vo
     [await rows.count(), await db.keys.has('app:doc'), await root.keys.has('app:doc')],
     [1, true, false],
   )
+}
+
+async function checkTransactions(t: TestContext, { root, user }: Fixture): Promise<void> {
+  const rows = await root.collections.create('inbox', { schema: { n: 'integer' } })
+  const grants = (['Insert', 'Delete', 'CreateIndex'] as const).map(
+    (name): GrantSpec => [name, 'default', 'inbox'],
+  )
+  const url = await user('sender', `${ALL_COMMANDS} ~app:*`, grants)
+  const db = await connect(url)
+  t.after(() => db.close())
+  const insertAnd = (more: (tx: Transaction) => unknown): Promise<unknown> =>
+    db.transaction((tx) =>
+      tx
+        .collection(rows)
+        .insert([{ id: 1, n: 1 }])
+        .then(() => more(tx)),
+    )
+  const denied: ((tx: Transaction) => unknown)[] = [
+    (tx) => tx.collection(rows).count(),
+    (tx) => tx.collection(rows).update([1], { n: 2 }),
+    (tx) => tx.collection(rows).delete([1]),
+    (tx) => tx.collection('shortcut').get([1]),
+    (tx) => tx.keys.get('secret'),
+    (tx) => tx.enqueue('secret', 1),
+  ]
+  for (const more of denied) assert(await isDenied(insertAnd(more)), String(more))
+  assert(await isDenied(db.collections.get('inbox').delete([1], { returning: true })))
+  assert(await isDenied(db.collections.get('inbox').createIndex('n', { unique: true })))
+  assert(await isDenied(db.atomic().updateRows(rows, [1], { n: 2 }).commit()))
+  // The commit checks its statements again.
+  await withRawCalls(url, async (call) => {
+    for (const statement of [
+      ['Query', 'inbox', 'count', [{}]],
+      ['Delete', 'inbox', [1]],
+    ])
+      assert(await isDenied(call('transact', [[], [], [[statement, { digest: '' }]], {}])))
+  })
+  assert.equal(await rows.count(), 0)
+  await insertAnd((tx) => tx.keys.increment('app:sent'))
+  assert.equal(await rows.count(), 1)
 }
 
 async function checkChanges(t: TestContext, { admin, user }: Fixture): Promise<void> {

@@ -6,7 +6,15 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { readManualProgram } from './library-manual.ts'
 
-for (const page of ['library.md', 'queries.md', 'indexes.md', 'atomic.md', 'queues.md', 'schema-changes.md'])
+for (const page of [
+  'library.md',
+  'queries.md',
+  'indexes.md',
+  'atomic.md',
+  'transactions.md',
+  'queues.md',
+  'schema-changes.md',
+])
   test(`the examples of docs/guide/${page} give the results that they show`, (t) => {
     const cwd = mkdtempSync(join(tmpdir(), 'holdfast-manual-'))
     t.after(() => rmSync(cwd, { recursive: true }))

@@ -253,7 +253,8 @@ test('a commit is not split if its alias switches between the lookups of two cha
     await db
       .atomic()
       .upsertRows('live', [{ id: 1 }])
-      .upsertRows('live', [{ id: 2 }])
+      // Changes that need the same privilege share a lookup.
+      .insertRows('live', [{ id: 2 }])
       .commit()
     assert.deepEqual([await old.count(), await next.count()], [0, 2])
   }))

@@ -9,25 +9,19 @@ import {
   type ParsedTransaction,
   type ReservedPosition,
 } from '../../redis/data-request.ts'
-import {
-  type CommitResult,
-  ROW_CHANGES_MAX,
-  type RowRequest,
-} from '../../server/vector/service/atomic-commit.ts'
-import type { Filter, Id, Row } from '../api.ts'
-import { invalidArgument, isPlainObject } from '../arguments.ts'
-import type { CollectionCaller } from './collection-caller.ts'
+import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
+import type { RowRequest } from '../../server/vector/service/commit-plan.ts'
+import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
-import { selectionOf } from './read-options.ts'
 import { readRevision } from './read-revision.ts'
-import { rowSource } from './row-encoding.ts'
 import { sizeOf } from './value-size.ts'
+import { type RowChange, requestOf, resultOf } from './write-operations.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
-export type RowChange =
-  | readonly [method: 'Upsert', collection: string, rows: readonly Row[], required?: readonly string[]]
-  | readonly [method: 'Delete', collection: string, rows: readonly Id[] | Filter]
+
+/** The maximum number of row changes per commit. Each may read its collection. */
+const ROW_CHANGES_MAX = 1_024
 
 export type AtomicOperations = {
   revision(key: ByteString): Promise<Reply>
@@ -48,35 +42,25 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       return readRevision(keys, key, requestId)
     },
     async commit(checks, given, changes, isOrdered) {
-      if (![checks, given, changes].every(Array.isArray))
-        throw invalidArgument('a commit takes arrays of checks, commands and row changes')
+      if (!Array.isArray(changes)) throw invalidArgument('a commit takes an array of row changes')
       if (changes.length > ROW_CHANGES_MAX)
         throw invalidArgument(
           `an atomic commit has at most ${ROW_CHANGES_MAX} row changes; pass many rows to one change`,
         )
-      const commands: ParsedCommand[] = []
-      for (const args of given) {
-        const entry = resolveCommand(args)
-        if (entry.kind === 'error') return { kind: 'commandFailed', position: commands.length, error: entry }
-        commands.push(parseCommand(entry, args))
-      }
-      const request: ParsedTransaction = { kind: 'transaction', watches: checks.map(watchOf), commands }
-      const refusal = keys.refusalOf(request)
-      if (refusal !== null) return refusal
-      const placed = inDatabase(request, keys.database) as ParsedTransaction
+      const parsed = parseKeyChanges(context, checks, given)
+      if ('kind' in parsed) return parsed
       const { collections } = context
-      const rows = changes.map((change) => requestOf(collections, change))
-      const hasFilter = changes.some(([, , selection]) => !Array.isArray(selection))
+      const rows = changes.map((change): RowRequest => {
+        const request = requestOf(collections, change, { kind: 'commit' })
+        if (change[0] === 'Upsert' || change[0] === 'Delete') return request
+        return { ...request, output: (collection, changed) => resultOf(change, collection, changed) }
+      })
+      const hasFilter = changes.some(
+        ([method, , selection]) => method === 'Insert' || !Array.isArray(selection),
+      )
       const bytes = sizeOf([given, changes])
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
-        const commit = {
-          checks: placed.watches,
-          commands: placed.commands,
-          rows,
-          hasFilter,
-          tag: requestId,
-          position,
-        }
+        const commit = { rows, hasFilter, tag: requestId, position, ...parsed }
         return collections.commit(commit, bytes)
       }
       // Nothing before this line may await, or a later command would take the position.
@@ -97,19 +81,23 @@ function watchOf(check: Check): WatchedKey {
   return { key, revision: revision ?? ABSENT_REVISION }
 }
 
-function requestOf(caller: CollectionCaller, change: RowChange): RowRequest {
-  const [method, name, rows, required] = Array.isArray(change) ? (change as RowChange) : []
-  if (method === 'Delete')
-    return {
-      method,
-      filter: (schema) => selectionOf('deleteRows()', schema, rows),
-      ...caller.targetOf(method, name),
-    }
-  if (method !== 'Upsert' || !Array.isArray(rows) || !rows.every(isPlainObject))
-    throw invalidArgument('upsertRows() takes a collection and an array of objects')
-  return {
-    method,
-    rows: rows.length === 0 ? null : rowSource(rows, required),
-    ...caller.targetOf(method, name),
+/** Parses and authorizes the checks and commands of a commit, or returns the result that refuses it. */
+export function parseKeyChanges(
+  { keys }: OperationContext,
+  checks: readonly Check[],
+  given: readonly (readonly ByteString[])[],
+): Pick<CommitRequest, 'checks' | 'commands'> | CommitResult {
+  if (![checks, given].every(Array.isArray))
+    throw invalidArgument('a commit takes arrays of checks and commands')
+  const commands: ParsedCommand[] = []
+  for (const args of given) {
+    const entry = resolveCommand(args)
+    if (entry.kind === 'error') return { kind: 'commandFailed', position: commands.length, error: entry }
+    commands.push(parseCommand(entry, args))
   }
+  const request: ParsedTransaction = { kind: 'transaction', watches: checks.map(watchOf), commands }
+  const refusal = keys.refusalOf(request)
+  if (refusal !== null) return refusal
+  const placed = inDatabase(request, keys.database) as ParsedTransaction
+  return { checks: placed.watches, commands: placed.commands }
 }

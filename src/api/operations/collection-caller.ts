@@ -2,11 +2,11 @@
 
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
+import { NOT_YET_LOADED } from '../../server/vector/collections/shard-reader.ts'
 import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
 import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
 import type { CallerContext, CollectionCalls } from '../../server/vector/service/collection-calls.ts'
 import { collectionToRead } from '../../server/vector/service/read-rows.ts'
-import { writeOnce } from '../../server/vector/service/write-once.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
@@ -54,7 +54,7 @@ export class CollectionCaller {
   ): Promise<Result> {
     const target = this.targetOf(method, name)
     const execute = (): Promise<Result> => this.#service.run(method, target, action, this.#context)
-    return this.#admit(sizeOf(input), READS_ROWS.has(method) ? () => retryWhileLoading(execute) : execute)
+    return this.#admit(sizeOf(input), () => retryWhileLoading(execute, READS_ROWS.has(method)))
   }
 
   /** As `run`, for a strong read of a collection's rows. */
@@ -70,16 +70,6 @@ export class CollectionCaller {
       async (call, target) => action(call, await collectionToRead(call, target)),
       input,
     )
-  }
-
-  /** As `run`, for a write to a collection's rows. */
-  write<Result>(
-    method: string,
-    name: string,
-    action: Action<Collection, Result>,
-    input: unknown,
-  ): Promise<Result> {
-    return this.run(method, name, (call, target) => writeOnce(call, target, action), input)
   }
 
   /** As `run`, for a method whose privilege check reads further `names` from its request. */
@@ -102,7 +92,7 @@ export class CollectionCaller {
     // A closed connection must not cancel the commit: the writes behind it would still execute, and overtake its retry.
     const context = position === undefined ? this.#context : { ...this.#context, signal: undefined }
     const execute = (): Promise<CommitResult> => this.#service.commit(request, context)
-    const run = hasFilter ? () => retryWhileLoading(execute) : execute
+    const run = (): Promise<CommitResult> => retryWhileLoading(execute, hasFilter)
     if (position === undefined) return this.#admit(bytes, run)
     // Bypass the window: later commits could fill it while they wait for this one. A filter must see the rows of earlier commits.
     return hasFilter ? position.earlierEnded.then(run) : run()
@@ -117,12 +107,14 @@ export class CollectionCaller {
 }
 
 /** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */
-async function retryWhileLoading<Reply>(execute: () => Promise<Reply>): Promise<Reply> {
+async function retryWhileLoading<Reply>(execute: () => Promise<Reply>, readsRows: boolean): Promise<Reply> {
   for (let attempt = 1; attempt < LOAD_ATTEMPTS_MAX; attempt++) {
     try {
       return await execute()
     } catch (error) {
       if (!(error instanceof StorageError && error.name === 'groupUnavailable')) throw error
+      // Any other call reads rows only to check a constraint.
+      if (!readsRows && !error.message.includes(NOT_YET_LOADED)) throw error
     }
   }
   return execute()

@@ -6,12 +6,14 @@
 
 import { typeName } from '../../milvus/data-types.ts'
 import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
+import { authorized } from '../../server/vector/service/authorize.ts'
 import { databaseOf, describedCollection, nameOf } from '../../server/vector/service/call.ts'
 import {
   addField,
   defineCollection,
   visibleCollections,
 } from '../../server/vector/service/define-collections.ts'
+import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
 import { defineIndex } from '../../server/vector/service/define-indexes.ts'
 import { type Collection, collectionNamed } from '../../vector/catalog/collections.ts'
 import { GRAPH_PARAMETERS, graphParameter } from '../../vector/catalog/graph-parameters.ts'
@@ -45,6 +47,7 @@ import {
   indexedPaths,
   parseIndex,
 } from './scalar-indexes.ts'
+import { createUnique, hasUnique, parseUnique } from './unique-constraints.ts'
 
 export type CollectionOperations = {
   create(name: string, options: CreateOptions): Promise<void>
@@ -53,6 +56,7 @@ export type CollectionOperations = {
   release(name: string): Promise<void>
   drop(name: string): Promise<void>
   createIndex(name: string, field: string | readonly string[]): Promise<void>
+  createUnique(name: string, field: string | readonly string[]): Promise<void>
   listIndexes(name: string): Promise<string[]>
   dropIndex(name: string, field: string | readonly string[]): Promise<void>
 }
@@ -80,6 +84,7 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
       await applySettings(caller, name, found, definition)
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
+      if (definition.unique.length > 0) await ensureUnique(caller, name, definition.unique)
     },
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>
@@ -90,6 +95,7 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
         await call.catalog.change({ kind: 'dropCollection', ...nameOf(call, target) })
       }),
     createIndex: (name, field) => createIndex(caller, name, field),
+    createUnique: (name, field) => addConstraint(caller, name, field),
     listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
     dropIndex: (name, field) =>
       caller.run('DropIndex', name, (call, target) => dropScalarIndex(call, target, field)),
@@ -116,13 +122,15 @@ async function ensureCollection(
     const wanted = schemaOf(name, definition, clusterVersion)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of indexes) parseIndex(wanted, index)
+    for (const fields of definition.unique) parseUnique(wanted, fields)
     return wanted
   }
   try {
     if (!exists)
-      await caller.run('CreateCollection', name, (call, target) =>
-        defineCollection(call, target, { properties, schema: () => schema(call.clusterVersion()) }),
-      )
+      await caller.run('CreateCollection', name, (call, target) => {
+        if (definition.unique.length > 0) requireTransactions(call, 'a unique constraint')
+        return defineCollection(call, target, { properties, schema: () => schema(call.clusterVersion()) })
+      })
   } catch (error) {
     // A concurrent call created it first.
     if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
@@ -238,6 +246,25 @@ async function ensureIndexes(
 
 function createIndex(caller: CollectionCaller, name: string, field: unknown): Promise<void> {
   return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
+}
+
+async function ensureUnique(
+  caller: CollectionCaller,
+  name: string,
+  lists: Definition['unique'],
+): Promise<void> {
+  const collection = await caller.describe(name)
+  for (const fields of lists.filter((one) => !hasUnique(collection, one)))
+    await addConstraint(caller, name, fields)
+}
+
+/** It also needs `Query`, because its error names a duplicate value. */
+function addConstraint(caller: CollectionCaller, name: string, fields: unknown): Promise<void> {
+  return caller.run(
+    'CreateIndex',
+    name,
+    authorized('Query', (call, target) => createUnique(call, target, fields)),
+  )
 }
 
 function requireSame(

@@ -30,6 +30,7 @@ const OPTIONS = [
   'analyzer',
   'schema',
   'indexes',
+  'unique',
   'vectorIndex',
   'onDisk',
   'optionalVector',
@@ -42,7 +43,7 @@ const ID_TYPES = ['integer', 'string', 'auto']
 export type CreateOptions = CollectionOptions & { readonly schema?: unknown }
 
 export type Definition = CollectionOptions &
-  Required<Pick<CollectionOptions, 'id' | 'metric' | 'indexes'>> & {
+  Required<Pick<CollectionOptions, 'id' | 'metric' | 'indexes' | 'unique'>> & {
     readonly analyzerParams: string | undefined
     /** Null without a `schema`: the collection then has a dynamic field. */
     readonly columns: readonly SchemaField[] | null
@@ -68,7 +69,10 @@ export function parseDefinition(options: CreateOptions): Definition {
   const columns = options.schema === undefined ? null : parseSchema(options.schema)
   if (!Array.isArray(indexes))
     throw invalidArgument("indexes must be an array of fields, for example ['tenant']")
-  const definition = { ...options, metric, id, indexes, analyzerParams, columns }
+  const { unique = [] } = options
+  if (!Array.isArray(unique))
+    throw invalidArgument("unique must be an array of fields, for example ['email']")
+  const definition = { ...options, metric, id, indexes, unique, analyzerParams, columns }
   const builtIn = builtInFields(definition)
   const taken = columns?.find((column) => builtIn.some(({ name }) => name === column.name))
   if (taken !== undefined)

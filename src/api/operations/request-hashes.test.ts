@@ -75,13 +75,13 @@ const TAGS = [
   '21a7c5b29e722c4bfd1eda2b7a031a93',
   '9a99a328d7e751cdff306f5117405502',
   '4b8f86d69fe9318792dc4c65e92133c0',
-  'b9dca3851b4802dbb2c680b0480d8fef',
-  '757e910c64c53b0eb844b353ddccce96',
   'a7f69e16169830b5eee02cf744210508',
   '2068de60d61252592a5323a1c8de20c5',
   '3d7b1f1a5fda0ba0649d5812a1dd1d33',
-  '5cb8451246ddbb582a2ee0fce9afb517',
   'abf8729903ef60e8f25a7a3bd48a9f7c',
+  '5cb8451246ddbb582a2ee0fce9afb517',
+  'b9dca3851b4802dbb2c680b0480d8fef',
+  '757e910c64c53b0eb844b353ddccce96',
   '222bba13f0a2aac790b4c68b984ff445',
 ]
 
@@ -109,9 +109,7 @@ test('writes have the request tags of release 0.4.0, and every column type reads
   const schema = { at: 'date', tags: 'string[]?' }
   await call('create', 'auto', { dimension: 2, id: 'auto', analyzer: 'english', schema })
 
-  const spies = (['insert', 'insertOnce', 'modify', 'deleteCounted', 'delete'] as const).map((method) =>
-    t.mock.method(CollectionWriter.prototype, method),
-  )
+  const { mock } = t.mock.method(CollectionWriter.prototype, 'apply')
   for (const write of WRITES) await call(...write)
   for (const method of ['Insert', 'Upsert']) await milvus(method, writeRequest('plain', '', [[1, 2]]))
   await milvus('Delete', deleteWhereRequest('plain', 'id in [1]'))
@@ -121,10 +119,6 @@ test('writes have the request tags of release 0.4.0, and every column type reads
     { id: 3, ...FULL },
     { id: 4, ...FULL },
   ])
-  const tags = spies.flatMap(({ mock }) =>
-    mock.calls.map(
-      (one) => (one.arguments.findLast((each) => typeof each !== 'function') as { id: string }).id,
-    ),
-  )
+  const tags = mock.calls.map((one) => one.arguments[0][0]?.guards.request?.id)
   assert.deepEqual(tags, TAGS)
 })

@@ -1,7 +1,7 @@
-/** Writes and queries rows for the library. Reads are strongly consistent. */
+/** Queries rows for the library. Reads are strongly consistent. */
 
 import { ConsistencyLevel } from '../../milvus/consistency.ts'
-import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
+import { objectsFromRows } from '../../milvus/json/stored-values.ts'
 import { parseOrderBy } from '../../milvus/order-by.ts'
 import { resolveQueryOutput } from '../../milvus/output-fields.ts'
 import { timeZoneOf } from '../../milvus/properties.ts'
@@ -9,8 +9,6 @@ import { type QueryRequest, withTimeZone } from '../../milvus/read-plans.ts'
 import type { Action, Call } from '../../server/vector/service/call.ts'
 import { PlanCache } from '../../server/vector/service/plan-cache.ts'
 import { queryRows, requireCursors } from '../../server/vector/service/query-rows.ts'
-import { updateRows } from '../../server/vector/service/update-rows.ts'
-import { deleteAndCount, insertRows, upsertRows } from '../../server/vector/service/write-rows.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import { primaryKeyOf } from '../../vector/schema.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
@@ -29,33 +27,18 @@ import {
   offsetOf,
   outputOf,
   QUERY_OPTIONS,
-  selectionOf,
 } from './read-options.ts'
-import { rowSource } from './row-encoding.ts'
 import { type Cursor, type Page, readPage } from './row-pages.ts'
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
 export type RowOperations = {
-  write(
-    name: string,
-    method: 'Insert' | 'Upsert',
-    rows: readonly Row[],
-    required?: readonly string[],
-  ): Promise<Id[]>
-  update(
-    name: string,
-    rows: readonly Id[] | Filter,
-    changes: Row,
-    required?: readonly string[],
-  ): Promise<number>
   get(name: string, ids: readonly Id[], options?: QueryOptions): Promise<Row[]>
   query(name: string, options: OrderedQuery): Promise<Row[]>
   page(name: string, options: OrderedQuery): Promise<RowPage<Row>>
   scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
   count(name: string, options: Filter): Promise<number>
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
-  delete(name: string, rows: readonly Id[] | Filter): Promise<number | null>
 }
 
 export const ORDERED_QUERY_OPTIONS: readonly string[] = [...QUERY_OPTIONS, 'orderBy']
@@ -64,7 +47,7 @@ const DEFAULT_PAGE_ROWS = 100
 
 const projections = new PlanCache<Pick<QueryRequest, 'output' | 'orderBy'>>()
 
-export function rowOperations(caller: CollectionCaller): RowOperations {
+export function rowOperations(caller: Pick<CollectionCaller, 'read'>): RowOperations {
   const query = (name: string, options: OrderedQuery): Promise<Row[]> =>
     caller.read('Query', name, (call, collection) => runQuery(call, collection, options), options)
   return {
@@ -107,58 +90,7 @@ export function rowOperations(caller: CollectionCaller): RowOperations {
         options,
       )
     },
-    write: (name, method, rows, required) => write(caller, name, method, rows, required),
-    update: (name, rows, changes, required) => update(caller, name, rows, changes, required),
-    async delete(name, rows) {
-      const remove: Action<Collection, number | null> = (call, collection) =>
-        deleteAndCount(call, collection, selectionOf('delete()', collection.schema, rows))
-      return caller.write('Delete', name, remove, rows)
-    },
   }
-}
-
-function write(
-  caller: CollectionCaller,
-  name: string,
-  method: string,
-  rows: readonly Row[],
-  required?: readonly string[],
-): Promise<Id[]> {
-  if (method !== 'Insert' && method !== 'Upsert') throw invalidArgument('a write is an Insert or an Upsert')
-  if (!Array.isArray(rows) || !rows.every(isPlainObject))
-    throw invalidArgument('rows must be an array of objects')
-  if (rows.length === 0) return caller.describe(name).then(() => [])
-  const action: Action<Collection, Id[]> = async (call, collection) => {
-    const { keys } = await (method === 'Insert' ? insertRows : upsertRows)(
-      call,
-      collection,
-      rowSource(rows, required),
-    )
-    return storedValues(primaryKeyOf(collection.schema), keys) as Id[]
-  }
-  return caller.write(method, name, action, rows)
-}
-
-function update(
-  caller: CollectionCaller,
-  name: string,
-  rows: readonly Id[] | Filter,
-  changes: Row,
-  required?: readonly string[],
-): Promise<number> {
-  if (!isPlainObject(changes)) throw invalidArgument('update() takes an object with the new values')
-  const action: Action<Collection, number> = (call, collection) => {
-    const key = primaryKeyOf(collection.schema).name
-    if (changes[key] !== undefined)
-      throw invalidArgument(`update() cannot change the primary key '${key}'; insert a new row instead`)
-    return updateRows(
-      call,
-      collection,
-      selectionOf('update()', collection.schema, rows),
-      rowSource([changes], required),
-    )
-  }
-  return caller.write('UpdateRows', name, action, [rows, changes])
 }
 
 async function runQuery(call: Call, collection: Collection, options: OrderedQuery): Promise<Row[]> {

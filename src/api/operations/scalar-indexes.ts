@@ -14,6 +14,7 @@ import {
   type OfCollection,
   requireVersion,
 } from '../../server/vector/service/call.ts'
+import { constrain } from '../../server/vector/service/define-constraints.ts'
 import { defineIndex, type NewIndex } from '../../server/vector/service/define-indexes.ts'
 import { type Collection, fieldWithId, type Index } from '../../vector/catalog/collections.ts'
 import {
@@ -22,6 +23,7 @@ import {
   compoundIndexesOf,
   propertyOfIndex,
 } from '../../vector/catalog/compound-indexes.ts'
+import { constraintsOf, uniqueOn } from '../../vector/catalog/constraints.ts'
 import { isSamePath, pathWithin } from '../../vector/catalog/json-index-path.ts'
 import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
@@ -48,6 +50,11 @@ export async function createScalarIndex(call: Call, target: OfCollection, fields
 export async function dropScalarIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
   const collection = await describedCollection(call, target)
   const [wanted, name] = [parseIndex(collection.schema, fields), nameOf(call, target)]
+  const unique = uniqueOn(
+    collection,
+    fieldsOfIndex(wanted).map(({ id }) => id),
+  )
+  if (unique !== undefined) await constrain(call, collection, { kind: 'drop', id: unique.id })
   if ('field' in wanted) {
     const index = findIndex(collection, wanted)?.name
     if (index !== undefined) await call.catalog.change({ kind: 'dropIndex', ...name, index })
@@ -59,6 +66,10 @@ export async function dropScalarIndex(call: Call, target: OfCollection, fields: 
       remove: [wanted.property],
       description: null,
     })
+}
+
+export function fieldsOfIndex(index: NewIndex | CompoundIndex): readonly Field[] {
+  return 'field' in index ? [index.field] : index.columns.map(({ field }) => field)
 }
 
 export function hasIndex(collection: Collection, fields: unknown): boolean {
@@ -114,7 +125,7 @@ export function findIndex({ indexes }: Collection, { field, parameters }: NewInd
   )
 }
 
-/** The indexed fields and paths and then the compound indexes, each in the order of their creation. */
+/** The indexed fields and paths, the compound indexes and the unique ones, each in the order of their creation. */
 export function indexedPaths(collection: Collection): string[] {
   const single = collection.indexes.flatMap(({ field: id, parameters }) => {
     const field = fieldWithId(collection, id)
@@ -126,7 +137,13 @@ export function indexedPaths(collection: Collection): string[] {
   const compound = compoundIndexesOf(collection).map(({ columns }) =>
     columns.map(({ field, path }) => formatPath(collection.schema, field, path)),
   )
-  return [...single, ...compound.map((names) => `(${names.join(', ')})`)]
+  const unique = constraintsOf(collection).unique.map(({ fields }) =>
+    fields.map((id) => fieldWithId(collection, id)?.name),
+  )
+  const listed = [...compound, ...unique].map((names) =>
+    names.length === 1 ? names.join() : `(${names.join(', ')})`,
+  )
+  return [...new Set([...single, ...listed])]
 }
 
 /** A key of the dynamic field is written without `$meta` if a filter can name it that way. */

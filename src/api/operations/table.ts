@@ -13,6 +13,8 @@ import { type NameOperations, nameOperations } from './name-operations.ts'
 import { type RowOperations, rowOperations } from './row-operations.ts'
 import { type SearchOperations, searchOperations } from './search-operations.ts'
 import { type SnapshotOperations, snapshotOperations } from './snapshot-operations.ts'
+import { type TransactionOperations, transactionOperations } from './transaction-operations.ts'
+import { type WriteOperations, writeOperations } from './write-operations.ts'
 
 export type Operations = KeyOperations &
   AtomicOperations &
@@ -20,6 +22,8 @@ export type Operations = KeyOperations &
   NameOperations &
   Pick<OperationContext, 'health'> &
   RowOperations &
+  WriteOperations &
+  TransactionOperations &
   SearchOperations &
   BrowseOperations &
   BackupOperations &
@@ -71,6 +75,12 @@ const rows = (retry: Retry, ...methods: string[]): Declaration<RowOperations> =>
   privilege: { methods },
   bind: (context: OperationContext) => rowOperations(context.collections),
 })
+const writes = (...methods: string[]): Declaration<WriteOperations> => ({
+  retry: 'once',
+  privilege: { methods },
+  bind: (context: OperationContext) => writeOperations(context.collections),
+})
+const ROW_WRITES = ['Insert', 'Upsert', 'UpdateRows', 'Delete']
 const searches = (...methods: string[]): Declaration<SearchOperations> => ({
   retry: 'read',
   privilege: { methods },
@@ -96,8 +106,14 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   revision: { retry: 'read', privilege: { commands: true }, bind: atomicOperations },
   commit: {
     retry: 'once',
-    privilege: { commands: true, methods: ['Upsert', 'Delete'] },
+    privilege: { commands: true, methods: ROW_WRITES },
     bind: atomicOperations,
+  },
+  preview: { retry: 'read', privilege: { methods: ['Query', ...ROW_WRITES] }, bind: transactionOperations },
+  transact: {
+    retry: 'once',
+    privilege: { commands: true, methods: ['Query', ...ROW_WRITES] },
+    bind: transactionOperations,
   },
 
   create: collections(
@@ -110,12 +126,14 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
     'AlterCollectionField',
     'CreateIndex',
     'LoadCollection',
+    'Query',
   ),
   list: collections('read', 'ShowCollections'),
   load: collections('idempotent', 'LoadCollection'),
   release: collections('idempotent', 'ReleaseCollection'),
   drop: collections('unsafe', 'DropCollection'),
   createIndex: collections('idempotent', 'CreateIndex'),
+  createUnique: collections('idempotent', 'CreateIndex', 'Query'),
   listIndexes: collections('read', 'DescribeIndex'),
   dropIndex: collections('idempotent', 'DropIndex'),
 
@@ -124,15 +142,16 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   dropAlias: names('once', 'DropAlias'),
   aliases: names('read', 'ListAliases'),
 
-  write: rows('once', 'DescribeCollection', 'Insert', 'Upsert'),
+  write: writes('DescribeCollection', 'Insert', 'Upsert'),
   get: rows('read', 'Query'),
   query: rows('read', 'Query'),
   page: rows('read', 'Query'),
   scan: rows('read', 'Query'),
-  update: rows('once', 'UpdateRows'),
+  update: writes('UpdateRows'),
   count: rows('read', 'Query'),
   countBy: rows('read', 'Query'),
-  delete: rows('once', 'Delete'),
+  delete: writes('Delete'),
+  change: writes('DescribeCollection', 'Query', ...ROW_WRITES),
 
   search: searches('Search'),
   hybridSearch: searches('HybridSearch'),

@@ -55,8 +55,13 @@ export class MilvusConnection {
     method: string,
     request: object,
     service: keyof typeof SERVICES = 'milvus',
+    headers: Readonly<Record<string, string>> = {},
   ): Promise<Reply> {
-    const reply = await this.#client(service).call(method, { db_name: this.#options.database, ...request })
+    const reply = await this.#client(service).call(
+      method,
+      { db_name: this.#options.database, ...request },
+      headers,
+    )
     const { status: nested } = reply as { readonly status?: Status | null }
     const status = nested === undefined ? (reply as Status) : nested
     if (status !== null && (status.code !== 0 || status.error_code !== 0)) throw new MilvusRefusal(status)

@@ -6,7 +6,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
-import { AUTO_ID_MIN_LIMIT } from '../../server/vector/service/auto-ids.ts'
+import { AUTO_ID_MIN_LIMIT, RESERVED_KEYS_HEADER } from '../../server/vector/service/auto-ids.ts'
 import { DataType, type Field } from '../../vector/schema.ts'
 import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
@@ -101,15 +101,17 @@ export async function deleteGeneratedRows(destination: Destination, checkpoint: 
 
 function upsert(
   { connection, collection }: Destination,
-  { count, partition }: Write['batch'],
+  { count, partition, keys }: Write['batch'],
   fields_data: Batch['columns'],
 ): Promise<unknown> {
   if (count === 0) return Promise.resolve(null)
   const request = { collection_name: collection, partition_name: partition, fields_data, num_rows: count }
-  return connection.retry('Upsert', request).then(
-    () => null,
-    (error: unknown) => error,
-  )
+  return connection
+    .retry('Upsert', request, 'milvus', keys === null ? { [RESERVED_KEYS_HEADER]: 'true' } : {})
+    .then(
+      () => null,
+      (error: unknown) => error,
+    )
 }
 
 async function reserveKeys(destination: Destination, from: Checkpoint, rows: number): Promise<Checkpoint> {

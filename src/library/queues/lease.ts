@@ -60,12 +60,12 @@ export class Lease {
   }
 
   /** Records an attempt to settle the job, which resolves with false if a check failed. */
-  track(attempt: Promise<boolean>): void {
+  track(attempt: Promise<boolean | null>): void {
     const recorded = attempt.then(
       (isDone) => {
         const message = 'a check of the commit that completes the job failed'
         if (isDone) this.isSettled = true
-        else this.failure = new HoldfastError({ code: 'checksFailed', message })
+        else if (isDone !== null) this.failure = new HoldfastError({ code: 'checksFailed', message })
       },
       (error: Error) => {
         this.failure = error

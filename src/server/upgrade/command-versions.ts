@@ -31,6 +31,8 @@ type Table<Command extends { readonly kind: string }> = {
 }
 type StepName = (typeof ShardStep)[keyof typeof ShardStep]
 
+const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision)":/
+
 const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   write: 1,
   merge: 1,
@@ -39,7 +41,7 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   head: 1,
   merges: 1,
   drop: 1,
-  guardedWrite: 2,
+  guardedWrite: ([, , guards = '']) => (TRANSACTION_GUARDS.test(guards) ? FEATURE_VERSIONS.transactions : 2),
   fence: FEATURE_VERSIONS.nameChanges,
   pin: 2,
   unpin: 2,
@@ -94,6 +96,7 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   createIndex: ({ isPerPath }) => (isPerPath === undefined ? 1 : FEATURE_VERSIONS.jsonPathIndexes),
   dropIndex: 1,
   alterIndex: 1,
+  constrain: FEATURE_VERSIONS.transactions,
   load: 1,
   release: 1,
   allocateRowIds: 1,
@@ -163,7 +166,11 @@ function redisVersion(args: readonly ByteString[]): number {
 }
 
 function envelopeVersion(command: ClientCommand | TransactionCommand): number {
-  if (command.kind === 'transaction' && command.atomic !== undefined) return FEATURE_VERSIONS.atomicCommits
+  if (command.kind === 'transaction' && command.atomic !== undefined)
+    return command.atomic.shards.reduce<number>(
+      (most, { args }) => Math.max(most, evaluate(SHARD_STEPS.guardedWrite, args)),
+      FEATURE_VERSIONS.atomicCommits,
+    )
   const count = command.kind === 'transaction' ? Math.max(command.commands.length, command.watches.length) : 0
   if (count > SMALL_TRANSACTION_MAX) return FEATURE_VERSIONS.largeCommands
   if (command.kind === 'transaction' && command.script !== undefined) return FEATURE_VERSIONS.scripts

@@ -17,6 +17,7 @@ import {
   DEFAULT_PARTITION,
   databaseNamed,
 } from './collections.ts'
+import { changeConstraints } from './constraints.ts'
 import { allocateCollectionId } from './hash-tag.ts'
 import { refuseLife } from './row-life.ts'
 
@@ -114,6 +115,8 @@ function changeCollection(
     case 'alterAlias':
     case 'setAlias':
       return putAlias(collections, collection, change)
+    case 'constrain':
+      return changeConstraints(collections, collection, change)
     case 'createIndex':
     case 'dropIndex':
     case 'alterIndex':

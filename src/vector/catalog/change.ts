@@ -3,7 +3,7 @@
  * identified by their client-visible names.
  */
 import type { Field } from '../schema.ts'
-import type { Collection, Collections, Properties } from './collections.ts'
+import type { Collection, Collections, ConstraintChange, Properties } from './collections.ts'
 
 type OfCollection = { readonly database: string; readonly collection: string }
 
@@ -86,6 +86,8 @@ export type CollectionsChange =
       readonly set: Properties
       readonly remove: readonly string[]
     })
+  /** Applies only if the name still refers to the collection `id`. */
+  | (OfCollection & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
   /** Null `partitions` means all, including future ones. */
   | (OfCollection & { readonly kind: 'load'; readonly partitions: readonly string[] | null })
   | (OfCollection & { readonly kind: 'release'; readonly partitions: readonly string[] | null })

@@ -14,6 +14,30 @@ export type Index = {
   readonly parameters: Properties
 }
 
+/** Writes obey it from its creation. `isValid`: the rows that existed then have been checked too. */
+export type UniqueConstraint = {
+  readonly id: number
+  readonly fields: readonly number[]
+  readonly isValid: boolean
+}
+
+export type Constraints = {
+  /** Increases with every new rule. A shard that has seen a revision refuses rows that were planned with a lower one. */
+  readonly revision: number
+  readonly unique: readonly UniqueConstraint[]
+  /** A client has chosen a key in this autoID collection, so a generated key may be in use. */
+  readonly hasGivenKeys?: true
+  /** Generated keys start here, above those that clients chose before cluster version 6. */
+  readonly keyFloor?: number
+}
+
+export type ConstraintChange =
+  | { readonly kind: 'add'; readonly fields: readonly number[] }
+  /** `abandon` drops the constraint unless a concurrent call has validated it. */
+  | { readonly kind: 'validate' | 'abandon' | 'drop'; readonly id: number }
+  | { readonly kind: 'givenKeys' }
+  | { readonly kind: 'keyFloor'; readonly floor: number }
+
 export type Collection = {
   /** Never reused, so that the shard ids of different collections cannot collide. */
   readonly id: number
@@ -31,6 +55,7 @@ export type Collection = {
   /** Rows are assigned to partitions by the hash of a field, and clients cannot name a partition. */
   readonly hasPartitionKey: boolean
   readonly indexes: readonly Index[]
+  readonly constraints?: Constraints
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
   /**

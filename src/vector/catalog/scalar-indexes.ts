@@ -7,9 +7,9 @@ import { compoundIndexesOf } from './compound-indexes.ts'
 import { pathWithin } from './json-index-path.ts'
 import { expiryFieldOf } from './row-life.ts'
 
-/** Declared indexes of any type, the partition key, and the expiry field, which the leader polls. */
+/** Declared indexes of any type, unique constraints, the partition key, and the expiry field, which the leader polls. */
 export function scalarIndexesOf(
-  collection: Pick<Collection, 'schema' | 'indexes' | 'properties'>,
+  collection: Pick<Collection, 'schema' | 'indexes' | 'properties' | 'constraints'>,
 ): ScalarIndexDefinition[] {
   const expiryField = expiryFieldOf(collection)
   const single = collection.schema.fields.flatMap((field) => {
@@ -25,5 +25,9 @@ export function scalarIndexesOf(
     const [first, ...rest] = columns.map(({ field, path }) => ({ field: field.id, path }))
     return first === undefined ? [] : { ...first, rest }
   })
-  return [...single, ...compound]
+  const unique = (collection.constraints?.unique ?? []).flatMap(({ fields }) => {
+    const [first, ...rest] = fields.map((field) => ({ field, path: [] }))
+    return first === undefined ? [] : { ...first, ...(rest.length > 0 && { rest }) }
+  })
+  return [...single, ...compound, ...unique]
 }

@@ -63,11 +63,18 @@ const hasCollectionShape = objectWith({
   partitions: listOf(objectWith({ id: isCount, name: isString, createdMs: isCount })),
   hasPartitionKey: isBoolean,
   indexes: listOf(objectWith({ id: isCount, name: isString, field: isCount, parameters: isProperties })),
+  constraints: optional(
+    objectWith({
+      revision: isCount,
+      unique: listOf(objectWith({ id: isCount, fields: listOf(isCount), isValid: isBoolean })),
+      keyFloor: optional(isCount),
+    }),
+  ),
 })
 
 export function isValidCollection(value: unknown): boolean {
   if (!hasCollectionShape(value)) return false
-  const { schema, partitions, hasPartitionKey } = value as Collection
+  const { schema, partitions, hasPartitionKey, constraints } = value as Collection
   const { fields } = schema
   const keys = fields.filter(({ isPrimaryKey }) => isPrimaryKey)
   return (
@@ -76,6 +83,9 @@ export function isValidCollection(value: unknown): boolean {
     new Set(fields.map(({ id }) => id)).size === fields.length &&
     fields.every((field) => isConsistent(field, schema)) &&
     (!hasPartitionKey || fields.some(({ isPartitionKey }) => isPartitionKey)) &&
+    (constraints?.unique ?? []).every(
+      (one) => one.fields.length > 0 && one.fields.every((id) => fields.some((field) => field.id === id)),
+    ) &&
     partitions.length > 0
   )
 }

@@ -9,7 +9,7 @@ import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
 import { type HybridTime, nextHybridTime } from '../hybrid-time.ts'
-import { guardedWrite, isAccepted } from './guarded-write.ts'
+import { CONSTRAINTS_KEY, guardedWrite, isAccepted } from './guarded-write.ts'
 import { RESERVATION_KEY } from './key-reservation.ts'
 import { type MergeOrder, mergeRun } from './merge-run.ts'
 import { listReceipts, lookUpReceipt } from './request-receipts.ts'
@@ -68,7 +68,7 @@ const DROPPED: ByteString = ''
 /** The reply to `drop` while a snapshot pins the shard. */
 const PINNED: ByteString = 'pinned'
 
-/** The reply to `fence` if the shard has applied the request. */
+/** The reply to `fence` if the shard has applied the request. The note of the receipt follows it. */
 export const HAS_RECEIPT: ByteString = '1'
 
 export type WrittenReply = { readonly time: HybridTime }
@@ -86,10 +86,10 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   }
   if (step === ShardStep.guardedWrite) {
     assert(!isQuery, 'a query must not write')
-    const [rows = '0', ...guarded] = rest
+    const [rows = '0'] = rest
     const reply = head.isDropped
       ? DROPPED
-      : guardedWrite(records, head, guarded, (batches) => write(records, head, [rows, ...batches]))
+      : guardedWrite(records, head, rest, (batches) => write(records, head, [rows, ...batches]))
     if (reply !== undefined && !isAccepted(reply)) records.refuse()
     return reply
   }
@@ -114,7 +114,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
 function fence(records: ShardRecords, [id = '', version]: readonly ByteString[]): ByteString | undefined {
   const receipt = lookUpReceipt(records, { id, delivery: null, catalogVersion: Number(version) })
   if (receipt === undefined) return undefined
-  if (receipt.result !== null) return HAS_RECEIPT
+  if (receipt.result !== null) return HAS_RECEIPT + receipt.note
   receipt.fence()
   return '0'
 }
@@ -176,7 +176,10 @@ function drop(
   const batches = records.range(batchKey(0), batchKey(head.next), limit)
   const receipts = listReceipts(records, limit * RECEIPTS_PER_BATCH)
   const reservation = records.get(RESERVATION_KEY)
-  if (batches === undefined || receipts === undefined || reservation === undefined) return undefined
+  const revision = records.get(CONSTRAINTS_KEY)
+  if (batches === undefined || receipts === undefined || reservation === undefined || revision === undefined)
+    return undefined
+  if (revision !== null) records.write(CONSTRAINTS_KEY, null, revision)
   for (const { key, value } of [...batches, ...receipts]) records.write(key, null, value)
   if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)
   if (pins !== null) records.write(PINS_KEY, null, pins)

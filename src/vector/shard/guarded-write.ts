@@ -1,10 +1,11 @@
 /**
  * The `guardedWrite` step (docs/internals/formats/collections.md, "Guarded writes"): appends all of its
- * record batches or none, unless the request was applied before, its keys are reserved, or they changed after
- * the gateway read them. Requires cluster version 2.
+ * record batches or none, unless the request was applied before, its keys are reserved, or what
+ * the gateway read has changed. Requires cluster version 2.
  *
  * Pure. Every read precedes the first write, because the step runs again when a record was not in memory.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
@@ -13,6 +14,7 @@ import type { HybridTime } from '../hybrid-time.ts'
 import {
   coversAnyKey,
   formatReservation,
+  hashFilter,
   type KeyReservation,
   keyFilter,
   parseReservation,
@@ -20,10 +22,14 @@ import {
 } from './key-reservation.ts'
 import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
-import { CHECKED_BYTES_MAX, keysOfBatches, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
+import { matchesAny, type Watches } from './watches.ts'
+import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyKey } from './written-keys.ts'
 
 /** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `FEATURE_VERSIONS.sequenceResult`. */
 export const SEQUENCE_RESULT_BASE: number = 2 ** 32
+
+/** The record that holds the highest `constraintRevision` of any accepted write. */
+export const CONSTRAINTS_KEY: ByteString = 'k'
 
 export type WriteGuards = {
   /** The field id of the primary key. */
@@ -42,33 +48,58 @@ export type WriteGuards = {
   readonly returnsSequence?: boolean
   /** A duplicate of `request` counts as a conflict, and leaves its receipt unchanged. Requires cluster version 4. */
   readonly mustBeNew?: boolean
+
+  // The following guards require `FEATURE_VERSIONS.transactions`.
+  /** The write, even one without batches, also conflicts if a batch since `unchangedSince` matches these. */
+  readonly watches?: Watches
+  /** An accepted write reserves the keys with these hashes for `reserve.owner`, instead of releasing its keys. */
+  readonly holds?: readonly number[] | 'all'
+  /** A JSON object that the shard returns, to retries too. */
+  readonly note?: ByteString
+  /** The revision of the constraints that the gateway has checked. Default: 0. */
+  readonly constraintRevision?: number
 }
+
+/** `outdated`: the write was planned with an older schema or older constraints. */
+export type Refusal = 'conflict' | 'reserved' | 'outdated'
 
 export type GuardedOutcome =
   /** `duplicate`: an earlier transmission of the request was applied, with this result. */
-  | { readonly kind: 'applied' | 'duplicate'; readonly time: HybridTime; readonly result: number }
-  | { readonly kind: 'conflict' }
-  | { readonly kind: 'reserved' }
+  | {
+      readonly kind: 'applied' | 'duplicate'
+      readonly time: HybridTime
+      readonly result: number
+      readonly note?: ByteString
+    }
+  | { readonly kind: Refusal }
   | { readonly kind: 'dropped' }
 
-const Reply = { applied: 'a', duplicate: 'd', conflict: 'c', reserved: 'r', fenced: 'f' } as const
+const Reply = {
+  applied: 'a',
+  duplicate: 'd',
+  conflict: 'c',
+  reserved: 'r',
+  fenced: 'f',
+  outdated: 'o',
+} as const
 const APPLIED_REPLY_BYTES = 17
 
 /**
- * `append` stores the record batches and returns their encoded time. A write without batches only leaves a
- * receipt or releases keys.
+ * `append` stores the record batches and returns their encoded time. A write without batches only validates
+ * reads, leaves a receipt, or reserves or releases keys.
  */
 export function guardedWrite(
   records: ShardRecords,
   head: ShardHead,
-  [guardsJson, ...batches]: readonly ByteString[],
+  [insertedRows, guardsJson, ...batches]: readonly ByteString[],
   append: (batches: readonly ByteString[]) => ByteString,
 ): ByteString | undefined {
   assert(guardsJson !== undefined, 'a guarded write has guards')
   const guards = JSON.parse(guardsJson) as WriteGuards
   const stored = records.get(RESERVATION_KEY)
   const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
-  if (stored === undefined || receipt === undefined) return undefined
+  const enforced = records.get(CONSTRAINTS_KEY)
+  if (stored === undefined || receipt === undefined || enforced === undefined) return undefined
   if (receipt?.isFenced === true) return Reply.fenced
   const reservation = stored === null ? null : parseReservation(stored)
   const isOwn = reservation !== null && reservation.owner === guards.reserve?.owner
@@ -76,19 +107,28 @@ export function guardedWrite(
   const earlier = receipt?.result ?? null
   if (earlier !== null && guards.mustBeNew === true) return Reply.conflict
   const isAppending = earlier === null && batches.length > 0
-  const isReserved = isAppending && foreign !== null && mustWait(foreign, guards, batches)
-  if (isAppending) {
-    if (isReserved && guards.ignoresReservation !== true) return Reply.reserved
+  const { constraintRevision = 0, reserve, holds, watches } = guards
+  if (isAppending && insertedRows !== '0' && constraintRevision < Number(enforced)) return Reply.outdated
+  const isHolding = earlier === null && reserve !== undefined && holds !== undefined
+  const isReserved = (isAppending || isHolding) && foreign !== null && mustWait(foreign, guards, batches)
+  if (isReserved && guards.ignoresReservation !== true) return Reply.reserved
+  if (isAppending || (earlier === null && watches !== undefined)) {
     const hasConflict = detectConflict(records, head, guards, batches, isOwn)
     if (hasConflict === undefined) return undefined
     if (hasConflict) return Reply.conflict
   }
-  if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
+  if (isHolding) takeReservation(records, reserve, hashFilter(holds))
+  else if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
+  if (constraintRevision > Number(enforced))
+    records.write(CONSTRAINTS_KEY, String(constraintRevision), enforced)
   const result = earlier ?? resultOf(guards, head)
-  receipt?.save(result)
+  const note = (earlier === null ? guards.note : receipt?.note) ?? ''
+  receipt?.save(result, note)
   const time = isAppending ? append(batches) : u64Bytes(head.time)
   const report = isReserved && guards.reportsReservation === true ? Reply.reserved : ''
-  return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report
+  return (
+    (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report + note
+  )
 }
 
 function resultOf({ returnsSequence, request }: WriteGuards, { next }: ShardHead): number {
@@ -107,24 +147,28 @@ function mustWait(reservation: KeyReservation, guards: WriteGuards, batches: rea
 function detectConflict(
   records: ShardRecords,
   { next }: ShardHead,
-  { keyField, unchangedSince = next, reserve }: WriteGuards,
+  { keyField, unchangedSince = next, reserve, watches = [] }: WriteGuards,
   batches: readonly ByteString[],
   holdsReservation: boolean,
 ): boolean | undefined {
   if (unchangedSince === next) return false
-  const changed = keysWrittenBetween(records, unchangedSince, next, keyField)
+  const changed = rowsWrittenBetween(records, unchangedSince, next)
   if (changed === undefined) return undefined
-  // If the keys of the intervening writes are unknown, treat all keys as conflicting, so that a reservation blocks every other
-  // write.
-  const keys = changed === 'any' ? changed : keysOfBatches(batches, keyField)
-  if (!shareAnyKey(changed, keys)) return false
-  if (reserve !== undefined) {
-    const untilMs = records.timeMs + reserve.leaseMs
-    // A conflict while the writer already holds the reservation means that its keys vary between attempts, so reserve all keys.
-    const filter = keyFilter(holdsReservation ? 'any' : keys)
-    records.write(RESERVATION_KEY, formatReservation({ owner: reserve.owner, untilMs, filter }))
-  }
+  // If the keys of the intervening writes are unknown, or a watch matches, treat all keys as conflicting, so that a reservation
+  // blocks every other write.
+  const keys = changed === 'any' || matchesAny(watches, changed) ? 'any' : keysOfBatches(batches, keyField)
+  if (!shareAnyKey(keysIn(changed, keyField), keys)) return false
+  // A conflict while the writer already holds the reservation means that its keys vary between attempts, so reserve all keys.
+  if (reserve !== undefined) takeReservation(records, reserve, keyFilter(holdsReservation ? 'any' : keys))
   return true
+}
+
+function takeReservation(
+  records: ShardRecords,
+  { owner, leaseMs }: NonNullable<WriteGuards['reserve']>,
+  filter: ByteString,
+): void {
+  records.write(RESERVATION_KEY, formatReservation({ owner, untilMs: records.timeMs + leaseMs, filter }))
 }
 
 export function isAccepted(reply: ByteString): boolean {
@@ -144,6 +188,8 @@ export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {
   if (reply === '') return { kind: 'dropped' }
   if (reply === Reply.conflict) return { kind: 'conflict' }
   if (reply === Reply.reserved) return { kind: 'reserved' }
+  if (reply === Reply.outdated) return { kind: 'outdated' }
+  const note = reply.slice(APPLIED_REPLY_BYTES + Number(bypassedReservation(reply)))
   const kind = reply.startsWith(Reply.applied) ? 'applied' : 'duplicate'
-  return { kind, time: readU64(reply, 1), result: Number(readU64(reply, 9)) }
+  return { kind, time: readU64(reply, 1), result: Number(readU64(reply, 9)), ...(note !== '' && { note }) }
 }

@@ -5,7 +5,6 @@
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import { hasBit, setBits } from '../bitmap.ts'
-import type { Column } from '../column.ts'
 import { hashOfValue } from '../spread.ts'
 import { readU64, u64Bytes } from './shard-records.ts'
 import type { WrittenKeys } from './written-keys.ts'
@@ -31,13 +30,16 @@ export function parseReservation(record: ByteString): KeyReservation {
 }
 
 export function keyFilter(keys: WrittenKeys): ByteString {
-  if (keys === 'any') return '\xff'.repeat(FILTER_BYTES)
+  if (keys === 'any') return hashFilter('all')
+  return hashFilter(
+    keys.flatMap((column) => Array.from({ length: column.length }, (_, row) => hashOfValue(column, row))),
+  )
+}
+
+export function hashFilter(hashes: readonly number[] | 'all'): ByteString {
+  if (hashes === 'all') return '\xff'.repeat(FILTER_BYTES)
   const bits = Buffer.alloc(FILTER_BYTES)
-  for (const column of keys)
-    for (let row = 0; row < column.length; row++) {
-      const bit = bitOf(column, row)
-      setBits(bits, bit, bit + 1)
-    }
+  for (const hash of hashes) setBits(bits, bitOf(hash), bitOf(hash) + 1)
   return bufferToBytes(bits)
 }
 
@@ -45,11 +47,12 @@ export function coversAnyKey({ filter }: KeyReservation, keys: WrittenKeys): boo
   if (keys === 'any') return true
   const bits = bytesToBuffer(filter)
   for (const column of keys)
-    for (let row = 0; row < column.length; row++) if (hasBit(bits, bitOf(column, row))) return true
+    for (let row = 0; row < column.length; row++)
+      if (hasBit(bits, bitOf(hashOfValue(column, row)))) return true
   return false
 }
 
 /** Uses the high bits, because the low bits chose the shard. */
-function bitOf(keys: Column, row: number): number {
-  return hashOfValue(keys, row) >>> (32 - HASH_BITS)
+function bitOf(hash: number): number {
+  return hash >>> (32 - HASH_BITS)
 }

@@ -34,6 +34,7 @@ export type RequestTag = {
 
 type Receipt = {
   readonly result: number
+  readonly note?: ByteString
   readonly connections: readonly string[]
   /** False while only retries have arrived. */
   readonly hasOriginal: boolean
@@ -45,8 +46,10 @@ type ReceiptRecord = readonly Receipt[] | number
 export type ReceiptLookup = {
   /** The result stored by an earlier transmission of the request; null: the request is new. */
   readonly result: number | null
+  /** The note stored with that result, or empty. */
+  readonly note: ByteString
   /** Records this transmission. */
-  readonly save: (result: number) => void
+  readonly save: (result: number, note: ByteString) => void
   /** An attempt with a newer catalog has fenced this one. */
   readonly isFenced: boolean
   /** Fences the attempts of a new request whose catalog is older than this one's. */
@@ -77,10 +80,16 @@ export function lookUpReceipt(
     .toSorted((left, right) => left.connections.length - right.connections.length)
   return {
     result: match?.result ?? null,
-    save: (result) => {
+    note: match?.note ?? '',
+    save: (result, note) => {
       const connections = delivery === null ? [] : [...(match?.connections ?? []), delivery.connection]
       const hasOriginal = match?.hasOriginal === true || delivery?.isRetry !== true
-      const saved: Receipt = { result, connections: connections.slice(-LIST_MAX), hasOriginal }
+      const saved: Receipt = {
+        result,
+        connections: connections.slice(-LIST_MAX),
+        hasOriginal,
+        ...(note !== '' && { note }),
+      }
       const others = receipts.filter((receipt) => receipt !== match)
       write([...others, saved].slice(-LIST_MAX))
     },

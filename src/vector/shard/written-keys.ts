@@ -1,17 +1,18 @@
 /**
- * Finds the primary keys that record batches write, so that a guarded write can detect conflicts without a
+ * Finds the rows and primary keys that record batches write, so that a guarded write can detect conflicts without a
  * view of the rows. Pure.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
-import type { Column } from '../column.ts'
+import type { Column, Rows } from '../column.ts'
 import { decodeStoredBatch, extractBatch, SECONDS_FIELD } from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
 import { batchKey, u64Bytes } from './shard-records.ts'
 
 /** `'any'`: the keys are unknown, so every key counts as written. */
 export type WrittenKeys = readonly Column[] | 'any'
+type WrittenRows = readonly Rows[] | 'any'
 
 /**
  * The maximum records and bytes that one conflict check reads, which bounds its CPU time. These limits affect the result of
@@ -23,13 +24,14 @@ export const CHECKED_BYTES_MAX: number = 4 * 1024 * 1024
 const FETCH_RECORDS = 32
 const NO_TIME = u64Bytes(0n)
 
-/** The keys written by the stored batches in [from, to). Undefined: a record is not in memory. */
-export function keysWrittenBetween(
-  records: ShardRecords,
-  from: number,
-  to: number,
-  keyField: number,
-): WrittenKeys | undefined {
+/**
+ * Concurrent writes check the same recent records, so they are decoded once. The key is a record's content, so the cache cannot
+ * change a result.
+ */
+const decoded = { rows: new Map<ByteString, WrittenRows>(), bytes: 0 }
+
+/** The rows and tombstones written by the stored batches in [from, to). Undefined: a record is not in memory. */
+export function rowsWrittenBetween(records: ShardRecords, from: number, to: number): WrittenRows | undefined {
   if (to - from > CHECKED_RECORDS_MAX) return 'any'
   const found: ByteString[] = []
   let bytes = 0
@@ -45,29 +47,44 @@ export function keysWrittenBetween(
     }
     if (bytes > CHECKED_BYTES_MAX) return 'any'
   }
-  return keysOfRecords(found, keyField)
+  return flatten(found.map(cachedRowsOf))
 }
 
 /** The keys of encoded batches that are not stored yet. */
 export function keysOfBatches(batches: readonly ByteString[], keyField: number): WrittenKeys {
-  return keysOfRecords(
-    batches.map((batch) => NO_TIME + batch),
-    keyField,
-  )
+  return keysIn(flatten(batches.map((batch) => rowsOf(NO_TIME + batch))), keyField)
 }
 
-function keysOfRecords(records: readonly ByteString[], keyField: number): WrittenKeys {
-  const keys: Column[] = []
-  for (const record of records) {
-    const { batch } = decodeStoredBatch(extractBatch(0, record))
-    // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
-    if (batch.kind === 'expiry') continue
-    if (batch.kind === 'droppedPartition') return 'any'
-    // Compaction wrote the record, and may have discarded tombstones.
-    if (batch.kind === 'several' || batch.rows.columns.has(SECONDS_FIELD)) return 'any'
-    keys.push(batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
+export function keysIn(written: WrittenRows, keyField: number): WrittenKeys {
+  if (written === 'any') return written
+  return written.map(({ columns }) => columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
+}
+
+function flatten(parts: readonly WrittenRows[]): WrittenRows {
+  return parts.every((part) => part !== 'any') ? parts.flat() : 'any'
+}
+
+function cachedRowsOf(record: ByteString): WrittenRows {
+  const known = decoded.rows.get(record)
+  if (known !== undefined) return known
+  if (decoded.rows.size >= 2 * CHECKED_RECORDS_MAX || decoded.bytes + record.length > CHECKED_BYTES_MAX) {
+    decoded.rows.clear()
+    decoded.bytes = 0
   }
-  return keys
+  const rows = rowsOf(record)
+  decoded.rows.set(record, rows)
+  decoded.bytes += record.length
+  return rows
+}
+
+function rowsOf(record: ByteString): WrittenRows {
+  const { batch } = decodeStoredBatch(extractBatch(0, record))
+  // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
+  if (batch.kind === 'expiry') return []
+  if (batch.kind === 'droppedPartition') return 'any'
+  // Compaction wrote the record, and may have discarded tombstones.
+  if (batch.kind === 'several' || batch.rows.columns.has(SECONDS_FIELD)) return 'any'
+  return [batch.rows]
 }
 
 export function shareAnyKey(left: WrittenKeys, right: WrittenKeys): boolean {

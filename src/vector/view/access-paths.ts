@@ -139,7 +139,7 @@ function isEquality(condition: Condition): boolean {
 }
 
 /** The values of an `==` or `in` condition. */
-function listedKeys(condition: Condition): Column | null {
+export function listedKeys(condition: Condition): Column | null {
   if (condition.kind === 'textMember') {
     const { size, offsets, bytes } = condition.set
     return { kind: 'texts', length: size, validity: null, offsets, values: bytes }

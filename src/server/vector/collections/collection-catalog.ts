@@ -23,7 +23,11 @@ const CHANGE_CHARS_MAX = 1_000_000
 /** Auto IDs are allocated from the control group in blocks of this size. */
 const ID_BLOCK = 1_000_000
 /** The changes that are safe to retry without a receipt. All others use names, which may refer to another collection on a retry. */
-const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set(['allocateRowIds', 'forgetDropped'])
+const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set([
+  'allocateRowIds',
+  'forgetDropped',
+  'constrain',
+])
 
 export class ChangeRefused extends Error {
   override readonly name = 'ChangeRefused'
@@ -135,16 +139,16 @@ export class CollectionCatalog {
     )
   }
 
-  /** The first of `count` consecutive unused row ids. A cached block that starts below `minRowId` is discarded. */
+  /** The first of `count` consecutive unused row ids. Cached ids below `minRowId` are discarded. */
   async allocateIds(count: number, minRowId = 0): Promise<number> {
-    while (this.#ids.end - this.#ids.next < count || this.#ids.next < minRowId) {
+    while (this.#ids.end - Math.max(this.#ids.next, minRowId) < count) {
       this.#allocating ??= this.#allocate(count, minRowId).finally(() => {
         this.#allocating = null
       })
       await this.#allocating
     }
-    const first = this.#ids.next
-    this.#ids.next += count
+    const first = Math.max(this.#ids.next, minRowId)
+    this.#ids.next = first + count
     return first
   }
 

@@ -17,12 +17,18 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { makeGroupId } from '../../../base/ids.ts'
 import { MilvusError } from '../../../milvus/status.ts'
-import type { Collection } from '../../../vector/catalog/collections.ts'
-import type { Rows } from '../../../vector/column.ts'
+import { type Collection, NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
 import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../../vector/record-batch.ts'
 import { DataType, type Field } from '../../../vector/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../../vector/shard/shard-records.ts'
+import type { Call } from '../service/call.ts'
+import { deleteRows } from '../service/delete-rows.ts'
+import type { Planner } from '../service/mutation.ts'
+import { rowsOfKeys } from '../service/staged-rows.ts'
+import { writeOnce } from '../service/write-once.ts'
+import { insertRows } from '../service/write-rows.ts'
 import { CollectionWriter } from './collection-writer.ts'
 import type { ShardRouter } from './shard-router.ts'
 
@@ -36,9 +42,9 @@ test("a row and its deletion go to the same shard, and a tenant's rows to one pa
     fc.asyncProperty(arbitraryRows([KEY, TENANT], 30), async (rows) => {
       const { writer, batches } = createShards()
       const target = collection([KEY, TENANT])
-      const inserted = await writer.insert(target, rows, 0)
-      const deleted = await writer.delete(target, columnOf(rows, KEY))
-      assert(inserted !== null && deleted !== null && (rows.count === 0 || deleted > inserted))
+      const inserted = await insert(writer, target, rows)
+      const deleted = await remove(writer, target, columnOf(rows, KEY))
+      assert(rows.count === 0 || deleted > inserted)
 
       const found: { readonly id: Value; readonly shard: number }[] = []
       const gone = new Set<string>()
@@ -69,11 +75,11 @@ test('an insert into a dropped collection is rejected if any shard knows of the 
   const target = collection([KEY])
   const ids = Array.from({ length: 30 }, (_, at) => `row ${at}`)
   const rows: Rows = { count: ids.length, columns: new Map([[KEY.id, makeColumn(KEY, ids)]]) }
-  assert.notEqual(await writer.insert(target, rows, 11), null)
+  await insert(writer, target, rows)
   const shard = shardId({ collection: target.id, number: 1 })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head]))?.rows, rowsIn(rows, ask, target))
   ask(shard, [ShardStep.drop, '100'])
-  assert.equal(await writer.insert(target, rows, 11), null)
+  await assert.rejects(insert(writer, target, rows), { kind: 'collectionNotFound' })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
 })
 
@@ -95,7 +101,7 @@ test('a multi-shard write waits for every shard, and counts as refused only if a
     }
     const ids = Array.from({ length: count }, (_, at) => `row ${at}`)
     const writer = writerOn({ ask })
-    await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: reported })
+    await assert.rejects(remove(writer, collection([KEY]), makeColumn(KEY, ids)), { name: reported })
     assert.deepEqual(left, [])
   }
 })
@@ -107,7 +113,7 @@ test('a field that is null in every row is not stored', async () => {
     [KEY.id, makeColumn(KEY, ['a', 'b'])],
     [place.id, makeColumn(place, [null, null])],
   ])
-  await writer.insert(collection([KEY, place]), { count: 2, columns }, 11)
+  await insert(writer, collection([KEY, place]), { count: 2, columns })
   for (const { batch } of batches().flat())
     assert.deepEqual(batch.kind === 'rows' && [...batch.rows.columns.keys()], [KEY.id])
 })
@@ -180,14 +186,47 @@ test('at cluster version 1 every write uses the unguarded step', async () => {
   }
   const writer = writerOn({ ask }, false)
   const rows: Rows = { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['a'])]]) }
-  await writer.insert(collection([KEY]), rows, 11)
-  const { count } = await writer.modify(collection([KEY]), [0], async () => ({
-    kind: 'delete',
+  await insert(writer, collection([KEY]), rows)
+  const { count } = await write(
+    writer,
+    collection([KEY]),
+    deleteRows({ expression: 'id > ""', values: new Map() }),
     rows,
-    readSequence: 1,
-  }))
+  )
   assert.deepEqual([count, steps], [1, [ShardStep.write, ShardStep.write]])
 })
+
+/** Runs a write as the service does. Any read finds `stored` in the first shard. */
+function write(writer: CollectionWriter, target: Collection, planner: Planner, stored?: Rows) {
+  const known = { ...NO_COLLECTIONS, collections: [target] }
+  const askAt = async (shard: ByteString) => ({
+    kind: 'rows',
+    rows: parseShardId(shard).number === 0 ? stored : rowsOfKeys(target.schema, []),
+  })
+  const reader = { nextSequence: async () => 1, askAt }
+  const call = {
+    writer,
+    reader,
+    catalog: { known, read: async () => known },
+    metadata: () => undefined,
+  } as unknown as Call
+  return writeOnce(call, { db_name: target.database, collection_name: target.name }, planner)
+}
+
+async function insert(writer: CollectionWriter, target: Collection, rows: Rows): Promise<bigint> {
+  return (
+    await write(
+      writer,
+      target,
+      insertRows(() => rows),
+    )
+  ).time
+}
+
+async function remove(writer: CollectionWriter, target: Collection, keys: Column): Promise<bigint> {
+  const values = new Map([['ids', valuesOf(keys) as string[]]])
+  return (await write(writer, target, deleteRows({ expression: 'id in {ids}', values }))).time
+}
 
 function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): CollectionWriter {
   const clock = createSimClock(createScheduler())
@@ -222,8 +261,17 @@ function rowsIn(
 }
 
 function collection(fields: readonly Field[]): Collection {
-  const partitions = PARTITIONS.map((id) => ({ id, name: `p${id}`, createdMs: 0 }))
-  return { id: 5, shardCount: SHARDS, schema: { fields }, partitions } as unknown as Collection
+  const partitions = PARTITIONS.map((id) => ({ id, name: id === 11 ? '_default' : `p${id}`, createdMs: 0 }))
+  return {
+    id: 5,
+    database: 'default',
+    name: 'rows',
+    properties: {},
+    loaded: PARTITIONS,
+    shardCount: SHARDS,
+    schema: { fields },
+    partitions,
+  } as unknown as Collection
 }
 
 function columnOf({ columns }: Rows, { id }: Field) {

@@ -5,9 +5,11 @@
  * Failure model: rejects with a `StorageError` or a `MilvusError`. No row was written unless it is
  * `outcomeUnknown` or `partlyWritten`.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { Latches } from '../../../env/latches.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { countBits } from '../../../vector/bitmap.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
@@ -17,10 +19,10 @@ import type { HybridTime } from '../../../vector/hybrid-time.ts'
 import { batchesOf, deletionsOf, encodeRecordBatch, type RecordBatch } from '../../../vector/record-batch.ts'
 import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
 import { ShardStep } from '../../../vector/shard/execute-shard.ts'
-import { SEQUENCE_RESULT_BASE } from '../../../vector/shard/guarded-write.ts'
 import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { spreadRows } from '../../../vector/spread.ts'
+import type { ConflictLoop } from './conflict-loop.ts'
 import { type ShardResult, type ShardWrite, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
 
 /** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
@@ -29,13 +31,12 @@ export type RowChange =
   /** `rows` holds only primary keys. */
   | { readonly kind: 'delete'; readonly rows: Rows }
 
-/** Reads the rows of one shard and derives a change. The read saw at least every batch below `readSequence`. */
-export type ShardPlan = (number: number) => Promise<RowChange & { readonly readSequence: number }>
-
 /** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
 export class CollectionWriter {
   /** The shards on which this gateway's latest atomic commit bypassed a reservation. */
   readonly contendedShards: Set<ByteString> = new Set()
+  /** Orders the catalog changes that writes make, by collection. */
+  readonly catalogChanges: Latches = new Latches()
   readonly #sources: ShardWriterSources
   readonly #shards: ShardWriter
 
@@ -49,14 +50,27 @@ export class CollectionWriter {
     return this.#sources.supportsGuards()
   }
 
-  /** Replaces rows that have the same keys. */
-  async insert(
-    collection: Collection,
-    rows: Rows,
-    partition: number,
-    tag: RequestTag | null = null,
-  ): Promise<HybridTime | null> {
-    return this.#writeAll(splitByShard(collection, { kind: 'upsert', rows, partition }, tag))
+  get conflicts(): ConflictLoop {
+    return this.#shards.conflicts
+  }
+
+  /**
+   * Applies one write to each of several shards, and passes each result through `settle`, which may reject it. `replan` plans
+   * the write at a position again.
+   */
+  async apply<Result>(
+    writes: readonly ShardWrite[],
+    settle: (result: ShardResult, at: number) => Result,
+    replan?: (at: number) => Promise<ShardWrite>,
+  ): Promise<readonly Result[]> {
+    const isBlind = writes.every(({ guards }) => guards.unchangedSince === undefined)
+    const together = isBlind && writes.length > 1 ? await this.#shards.writeTogether(writes) : null
+    if (together !== null) return together.map(settle)
+    return ofAllShards(
+      writes.map(async (write, at) =>
+        settle(await this.#shards.write(write, replan && (() => replan(at))), at),
+      ),
+    )
   }
 
   /**
@@ -96,76 +110,6 @@ export class CollectionWriter {
     return { time, firstKey: decided.result }
   }
 
-  /** Ignores keys that have no row. */
-  async delete(
-    collection: Collection,
-    keys: Column,
-    tag: RequestTag | null = null,
-  ): Promise<HybridTime | null> {
-    return this.#writeAll(splitByShard(collection, deletionOf(collection, keys), tag))
-  }
-
-  /** As `delete`, and then passes each shard's range of new batches to `countIn`. The count is null if that of any shard is. */
-  async deleteCounted(
-    collection: Collection,
-    keys: Column,
-    tag: RequestTag | null,
-    countIn: (shard: ByteString, first: number, next: number) => Promise<number | null>,
-  ): Promise<{ readonly time: HybridTime | null; readonly count: number | null }> {
-    const writes = splitByShard(collection, deletionOf(collection, keys), tag)
-      .filter(hasBatches)
-      .map((write) => ({ ...write, guards: { ...write.guards, returnsSequence: true } }))
-    const results =
-      (await this.#shards.writeTogether(writes)) ??
-      (await ofAllShards(writes.map((write) => this.#shards.write(write))))
-    const counts = await Promise.all(
-      results.map(async (outcome, at) => {
-        if (outcome.kind === 'dropped' || outcome.result < SEQUENCE_RESULT_BASE) return null
-        const { shard, batches } = writes[at] as ShardWrite
-        const first = outcome.result - SEQUENCE_RESULT_BASE
-        return countIn(shard, first, first + batches.length)
-      }),
-    )
-    const isKnown = counts.every((count) => count !== null)
-    return {
-      time: latestTime(results),
-      count: isKnown ? counts.reduce((sum, count) => sum + count, 0) : null,
-    }
-  }
-
-  /**
-   * A read-modify-write on each of the numbered shards. All are planned before any is written, so an invalid request changes nothing.
-   * `count` is the number of rows changed.
-   */
-  async modify(
-    collection: Collection,
-    numbers: readonly number[],
-    plan: ShardPlan,
-    tag: RequestTag | null = null,
-  ): Promise<{ readonly time: HybridTime | null; readonly count: number }> {
-    const counts = new Map<number, number>()
-    const prepare = async (number: number): Promise<ShardWrite> => {
-      const change = await plan(number)
-      counts.set(number, change.rows.count)
-      return plannedWrite(collection, number, change, tag)
-    }
-    const planned = await Promise.all(
-      numbers.map(async (number) => ({ number, first: await prepare(number) })),
-    )
-    const results = await ofAllShards(
-      planned
-        // Write even an empty change if the request has a tag, to store its deduplication record. Otherwise the retry of a delete
-        // that matched nothing would delete rows written since.
-        .filter(({ first }) => first.batches.length > 0 || tag !== null)
-        .map(async ({ number, first }) => {
-          const result = await this.#shards.modify(first, () => prepare(number))
-          if (result.kind === 'duplicate') counts.set(number, result.result)
-          return result
-        }),
-    )
-    return { time: latestTime(results), count: [...counts.values()].reduce((sum, count) => sum + count, 0) }
-  }
-
   /** Deletes all rows of the partitions. */
   async emptyPartitions(collection: Collection, partitions: readonly number[]): Promise<void> {
     const batches = partitions.map((partition) => encodeRecordBatch({ kind: 'droppedPartition', partition }))
@@ -190,28 +134,12 @@ export class CollectionWriter {
   }
 }
 
-export function deletionOf({ schema }: Collection, keys: Column): RowChange {
-  const columns = new Map([[primaryKeyOf(schema).id, keys]])
-  return { kind: 'delete', rows: { count: keys.length, columns } }
-}
-
-export function hasBatches({ batches }: ShardWrite): boolean {
+function hasBatches({ batches }: ShardWrite): boolean {
   return batches.length > 0
 }
 
-/** A write that applies only if its rows have not changed since the plan read them. */
-export function plannedWrite(
-  collection: Collection,
-  number: number,
-  change: Awaited<ReturnType<ShardPlan>>,
-  tag: RequestTag | null,
-): ShardWrite {
-  const write = shardWrite(collection, number, change, tag)
-  return { ...write, guards: { ...write.guards, unchangedSince: change.readSequence } }
-}
-
 /** One write for each shard, in order. The write is empty for a shard that gets no row. */
-export function splitByShard(
+function splitByShard(
   collection: Collection,
   change: RowChange,
   tag: RequestTag | null,
@@ -232,12 +160,15 @@ function shardWrite(
   const keyField = primaryKeyOf(collection.schema).id
   return {
     shard: shardId({ collection: collection.id, number }),
-    batches:
-      change.kind === 'delete'
-        ? deletionsOf(change.rows)
-        : batchesOfPartitions(collection, change.rows, change.partition),
+    batches: batchesOfChange(collection, change),
     guards: tag === null ? { keyField } : { keyField, request: { ...tag, result: change.rows.count } },
   }
+}
+
+export function batchesOfChange(collection: Collection, change: RowChange): readonly RecordBatch[] {
+  return change.kind === 'delete'
+    ? deletionsOf(change.rows)
+    : batchesOfPartitions(collection, change.rows, change.partition)
 }
 
 function latestTime(results: readonly ShardResult[]): HybridTime | null {
@@ -256,6 +187,9 @@ async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promis
   const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
   if (errors.length === 0) return written
   for (const error of errors) if (!isRefusal(error)) throw error
+  // A dropped collection keeps no part of the write.
+  for (const error of errors)
+    if (error instanceof MilvusError && error.kind === 'collectionNotFound') throw error
   const [cause] = errors as [Error]
   if (written.length === 0) throw cause
   const message = `${written.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`

@@ -28,6 +28,8 @@ export type Commit = {
   readonly tag: DedupTag | null
   /** If set, the commit is submitted there, in the order of its connection. */
   readonly position?: ReservedPosition | undefined
+  /** The checks and commands that this attempt omits. They still choose the group and the slot of the session. */
+  readonly omits?: 'commands' | 'keys' | undefined
 }
 
 export type CommitOutcome =
@@ -39,17 +41,18 @@ export type CommitOutcome =
 
 export async function sendCommit(
   router: Pick<ShardRouter, 'send'>,
-  { checks, shards, commands, tag, position }: Commit,
+  { checks, shards, commands: all, tag, position, omits }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
-  for (const { info, args } of commands) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
+  for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
   for (const { shard } of shards) slots.add(slotOf(shard))
   // The session must move with the data, so it is kept in the slot of the first key or shard.
   const [slot = 0] = slots
+  const commands = omits === undefined ? all : []
   const databases = commands.map(({ database = 0 }) => database)
   const command: AtomicCommand = {
     kind: 'transaction',
-    watches: checks,
+    watches: omits === 'keys' ? [] : checks,
     commands: commands.map(({ args }) => args),
     ...(databases.some((database) => database !== 0) ? { databases } : {}),
     session: tag,

@@ -28,6 +28,8 @@ const WAIT_MS = 500
 /** How long the first deletes during a load wait for their counts. A small collection loads in this time after a start. */
 const COUNT_WAIT_MS = 2_000
 
+export const NOT_YET_LOADED = 'the collection is not yet loaded on any reachable node'
+
 export type ShardReaderSources = RemoteReadSources & {
   readonly views: CollectionViews
   readonly feeds: ShardFeeds
@@ -141,7 +143,7 @@ export class ShardReader {
       await sleep(clock, PAUSE_MS)
     }
     throw storageError('groupUnavailable', {
-      message: 'the collection is not yet loaded on any reachable node',
+      message: NOT_YET_LOADED,
       hint: 'Retry; GetLoadingProgress reports the progress.',
     })
   }

@@ -4,12 +4,14 @@ import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
 import { MilvusError } from '../../../milvus/status.ts'
-import type { Collection } from '../../../vector/catalog/collections.ts'
-import type { Column } from '../../../vector/column.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
-import { type Action, type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { deleteRows } from '../service/delete-rows.ts'
+import type { Planner } from '../service/mutation.ts'
+import { keyColumnOf } from '../service/staged-rows.ts'
 import { writeOnce } from '../service/write-once.ts'
-import { deleteRows, insertRows, type RowSource, upsertRows, type Written } from '../service/write-rows.ts'
+import { insertRows, type RowSource, upsertRows } from '../service/write-rows.ts'
 import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
 import { type Method, OK, schemaTimestamp } from './method.ts'
 
@@ -28,8 +30,10 @@ type DeleteRequest = OfCollection & {
 }
 
 export const insert: Method<WriteRequest> = async (call, request) => {
-  const { time, keys } = await writeRows(call, request, (attempt, collection) =>
-    insertRows(attempt, collection, rowsOf(request), request.partition_name),
+  const { time, keys } = await writeRows(
+    call,
+    request,
+    insertRows(rowsOf(request), { partitionName: request.partition_name }),
   )
   return { ...mutation(time, keys), insert_cnt: String(keys.length) }
 }
@@ -40,11 +44,13 @@ export const upsert: Method<
     readonly field_ops: readonly FieldOperationMessage[]
   }
 > = async (call, request) => {
-  const { time, keys } = await writeRows(call, request, (attempt, collection) =>
-    upsertRows(attempt, collection, rowsOf(request), {
+  const { time, keys } = await writeRows(
+    call,
+    request,
+    upsertRows(rowsOf(request), {
       partitionName: request.partition_name,
       isPartial: request.partial_update || request.field_ops.some(({ op }) => op !== REPLACE),
-      operationsOn: (rows) => decodeOperations(collection.schema, request.field_ops, rows),
+      operationsOn: (schema, rows) => decodeOperations(schema, request.field_ops, rows),
     }),
   )
   const count = String(keys.length)
@@ -58,12 +64,9 @@ function rowsOf(request: WriteRequest): RowSource {
 /** The reply lists no keys, because clients treat a reply with keys as coming from an old server. */
 export const deleteEntities: Method<DeleteRequest> = async (call, request) => {
   const { time, count } = await writeOnce(call, request, (attempt, collection) =>
-    deleteRows(
-      attempt,
-      collection,
-      decodeFilter(request.expr, request.expr_template_values),
-      request.partition_name,
-    ),
+    deleteRows(decodeFilter(request.expr, request.expr_template_values), {
+      partitionName: request.partition_name,
+    })(attempt, collection),
   )
   return { ...mutation(time, null), delete_cnt: String(count) }
 }
@@ -80,15 +83,20 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
  * rows could pass validation by accident, for example if the client sends a newly added field as a dynamic
  * value.
  */
-function writeRows(call: Call, request: WriteRequest, write: Action<Collection, Written>): Promise<Written> {
+async function writeRows(
+  call: Call,
+  request: WriteRequest,
+  write: Planner,
+): Promise<{ readonly time: HybridTime; readonly keys: Column }> {
   const { schema_timestamp: seen } = request
-  return writeOnce(call, request, write, (collection) => {
+  const written = await writeOnce(call, request, write, (collection) => {
     if (seen === '0' || seen === schemaTimestamp(collection)) return collection
     throw new MilvusError(
       'schemaMismatch',
       `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
     )
   })
+  return { time: written.time, keys: keyColumnOf(written.collection.schema, written.rows as Rows) }
 }
 
 /** `keys` are those of the written rows, in request order. */

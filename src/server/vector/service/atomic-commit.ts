@@ -1,5 +1,5 @@
 /**
- * Plans and sends an atomic commit: checks, key commands and row changes in one log entry
+ * Plans and sends an atomic commit or a transaction: checks, key commands and row changes in one log entry
  * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
  * row changes.
  *
@@ -14,92 +14,230 @@ import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
-import type { Filter } from '../../../milvus/read-plans.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
-import type { Collection } from '../../../vector/catalog/collections.ts'
-import type { Schema } from '../../../vector/schema.ts'
-import { bypassedReservation, parseGuardedOutcome } from '../../../vector/shard/guarded-write.ts'
-import { type Commit, type CommitOutcome, sendCommit } from '../collections/commit-router.ts'
-import { bytesOfCommand } from '../collections/shard-router.ts'
 import {
-  CONFLICT_TIMEOUT_MS,
-  guardedStep,
-  LEASE_MS_MAX,
-  pauseBeforeRetry,
-  type ShardWrite,
-} from '../collections/shard-writer.ts'
-import { authorized } from './authorize.ts'
-import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
+  bypassedReservation,
+  parseGuardedOutcome,
+  type Refusal,
+  type WriteGuards,
+} from '../../../vector/shard/guarded-write.ts'
+import { type Commit, type CommitOutcome, sendCommit } from '../collections/commit-router.ts'
+import { type Attempted, type Footprint, leaseFor, type RetryGuards } from '../collections/conflict-loop.ts'
+import { bytesOfCommand } from '../collections/shard-router.ts'
+import { guardedStep, type ShardWrite } from '../collections/shard-writer.ts'
+import { declareGivenKeys } from './auto-ids.ts'
+import { type Call, callerRights } from './call.ts'
+import { CommitPlan, type Resolved, type RowRequest, resolveStatements, type Verdict } from './commit-plan.ts'
+import { requireTransactions } from './define-constraints.ts'
+import { formatNote, parseNote } from './mutation.ts'
 import { changeReceipt } from './request-tags.ts'
-import { findOrFence, formerTargets } from './write-once.ts'
-import { planDelete, planUpsert, type RowSource } from './write-rows.ts'
+import type { ShardDraft } from './shard-draft.ts'
 
-/** An upsert of no rows has null `rows`. Its collection is still resolved and authorized. */
-export type RowRequest = OfCollection &
-  (
-    | { readonly method: 'Upsert'; readonly rows: RowSource | null }
-    | { readonly method: 'Delete'; readonly filter: (schema: Schema) => Filter }
-  )
-
-export type CommitRequest = Omit<Commit, 'shards'> & {
-  readonly rows: readonly RowRequest[]
-  /** A delete is given as a filter instead of IDs. */
-  readonly hasFilter?: boolean
+export type TransactionOptions = {
+  /** Only the reads are validated, because the callback has thrown. */
+  readonly isAborted?: boolean
+  /** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. */
+  readonly priority?: { readonly owner: number; readonly attemptMs: number }
 }
-export type CommitResult = Exclude<CommitOutcome, { readonly kind: 'shardRefused' | 'split' }>
 
-/**
- * The maximum number of row changes per commit. Each change resolves its collection, and a change with a filter also reads
- * the collection.
- */
-export const ROW_CHANGES_MAX = 1_024
+export type CommitRequest = Omit<Commit, 'shards' | 'omits'> & {
+  readonly rows: readonly RowRequest[]
+  /** A change has a filter or inserts rows, so the commit may have to be planned again. */
+  readonly hasFilter?: boolean
+  readonly transaction?: TransactionOptions
+}
+
+type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
+/** `results` are the outputs of the statements. A transaction that `isStale` has written nothing. */
+export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
 
 const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
+const NOTHING: Sent = { kind: 'committed', shardReplies: [], replies: [] }
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
-  const { checks, commands, tag, position } = request
-  const { clock } = call
-  const startedMs = clock.monotonicMs()
-  // True if a tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and
-  // write deduplication would not keep it from being applied.
-  let mayApplyLater = false
-  try {
-    for (let nowMs = startedMs; nowMs - startedMs < CONFLICT_TIMEOUT_MS; nowMs = clock.monotonicMs()) {
-      const writes = await planShards(call, request)
-      if (writes === null) continue
-      await position?.reached
-      const isPipelined = mayPipeline(call, request, writes)
-      const guards = nowMs - startedMs >= LEASE_MS_MAX ? { ignoresReservation: true } : {}
-      const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : guards))
-      // Do not send an empty commit: the group would interpret it as a fence.
-      if (checks.length + commands.length + shards.length === 0)
-        return { kind: 'committed', shardReplies: [], replies: [] }
-      requireWithinLimit(request, shards)
-      const sent = sendCommit(call.router, { checks, commands, shards, tag, position })
-      if (isPipelined) position?.release()
-      const outcome = await sent
-      if (outcome.kind === 'committed') trackContention(call, writes, outcome.shardReplies)
-      if (outcome.kind === 'error' && mayApplyLater) throw new Error(outcome.text)
-      if (outcome.kind !== 'shardRefused') {
-        mayApplyLater = false
-        if (outcome.kind === 'split') throw storageError('crossGroup')
-        return outcome
-      }
-      const { kind } = parseGuardedOutcome(outcome.reply)
-      if (kind === 'dropped')
-        throw new MilvusError('collectionNotFound', 'a collection was dropped during the commit')
-      mayApplyLater ||= kind === 'reserved' && tag !== null
-      await pauseBeforeRetry(call, startedMs)
-    }
-    throw storageError('overloaded', {
-      message: `the commit conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
-      hint: 'Retry, or delete rows by their IDs instead of by a filter.',
-    })
-  } catch (error) {
-    throw mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
+  const { outcome, note } = await new Committer(call, request).run()
+  if (outcome.kind === 'split') throw storageError('crossGroup')
+  return { ...outcome, ...parseNote<Verdict>(note) }
+}
+
+/** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
+type Ended = { readonly outcome: Sent; readonly note?: ByteString | undefined }
+
+class Committer {
+  readonly #call: Call
+  readonly #request: CommitRequest
+  readonly #receipt: string | null
+  /** The writes of the last attempt. */
+  #writes: readonly ShardWrite[] = []
+  /**
+   * A tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and write
+   * deduplication would not keep it from being applied.
+   */
+  #mayApplyLater = false
+
+  constructor(call: Call, request: CommitRequest) {
+    this.#call = call
+    this.#request = request
+    // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
+    const needsReceipt =
+      request.checks.length + request.commands.length === 0 &&
+      call.requestId !== undefined &&
+      call.clusterVersion() >= FEATURE_VERSIONS.nameChanges
+    this.#receipt = needsReceipt ? changeReceipt(call) : null
   }
+
+  async run(): Promise<Ended> {
+    const { conflicts } = this.#call.writer
+    const { position, transaction } = this.#request
+    const owner = transaction?.priority?.owner
+    let resolved = await this.#resolve()
+    // The holder of a position or a reservation must not queue behind writes that wait for it.
+    const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
+    let attempts = 0
+    const attempt = async (guards: RetryGuards): Promise<Attempted<Ended>> => {
+      // Every attempt resolves the collections and checks the grants again.
+      if (attempts++ > 0) resolved = await this.#resolve()
+      return resolved === null ? { refusal: 'outdated', shard: '' } : this.#attempt(resolved, guards)
+    }
+    try {
+      return await conflicts.admit(footprints, () => conflicts.run(attempt, owner))
+    } catch (error) {
+      throw this.#mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
+    }
+  }
+
+  async #resolve(): Promise<Resolved | null> {
+    const resolved = await resolveStatements(this.#call, this.#request.rows, this.#receipt)
+    for (const { call, collection, mutation } of resolved?.statements ?? [])
+      if (mutation !== undefined) await declareGivenKeys(call, collection, mutation)
+    return resolved
+  }
+
+  async #attempt(resolved: Resolved, retry: RetryGuards): Promise<Attempted<Ended>> {
+    if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
+    const { position, transaction } = this.#request
+    if (footprintsOf(resolved).length > 0) await position?.earlierEnded
+    if (!(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
+    const plan = new CommitPlan(isSerializable(this.#request))
+    const found = await plan.runAll(resolved.statements)
+    const verdict = transaction?.isAborted && !found.isStale ? {} : found
+    const omits = verdict.isStale
+      ? 'keys'
+      : verdict.rejection || transaction?.isAborted
+        ? 'commands'
+        : undefined
+    const note = Object.keys(verdict).length === 0 ? undefined : formatNote(verdict)
+    // Without a request ID or a reservation, the group has nothing to record about a stale attempt.
+    if (
+      verdict.isStale &&
+      this.#request.tag === null &&
+      (transaction?.priority ?? retry.reserve) === undefined
+    )
+      return { result: { outcome: NOTHING, note } }
+    const shared = {
+      ...(note !== undefined && { note }),
+      ...(this.#receipt !== null && {
+        request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
+      }),
+      ...retry,
+    }
+    const writes = await Promise.all(plan.drafts.map((draft) => this.#writeOf(draft, shared, omits)))
+    if (!writes.every((write) => write !== null)) return { refusal: 'outdated', shard: '' }
+    this.#writes = writes
+    await position?.reached
+    return this.#send(omits, note)
+  }
+
+  async #writeOf(
+    draft: ShardDraft,
+    shared: Partial<WriteGuards>,
+    omits: Commit['omits'],
+  ): Promise<ShardWrite | null> {
+    const write = await draft.toWrite()
+    if (write === null) return null
+    const { shard, batches, guards } = write
+    const priority = this.#request.transaction?.priority
+    const own = priority && { reserve: { owner: priority.owner, leaseMs: leaseFor(priority.attemptMs) } }
+    if (omits !== 'keys')
+      return { shard, batches: omits ? [] : batches, guards: { ...guards, ...shared, ...own } }
+    const holds = own !== undefined && mayDelayWrites(draft) ? keysToHold(guards) : undefined
+    return {
+      shard,
+      batches: [],
+      guards: { keyField: guards.keyField, ...shared, ...own, ...(holds && { holds }) },
+    }
+  }
+
+  /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
+  async #reserve(retry: RetryGuards): Promise<boolean> {
+    if (retry.reserve === undefined || this.#call.clusterVersion() < FEATURE_VERSIONS.transactions)
+      return true
+    const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
+      guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
+    )
+    const outcome = await sendCommit(this.#call.router, { checks: [], commands: [], shards, tag: null })
+    return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
+  }
+
+  async #send(omits: Commit['omits'], note: ByteString | undefined): Promise<Attempted<Ended>> {
+    const [call, request, writes] = [this.#call, this.#request, this.#writes]
+    const { checks, commands, tag, position } = request
+    const isPipelined = mayPipeline(call, request, writes)
+    const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
+    // Do not send an empty commit: the group would interpret it as a fence.
+    if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : commands.length) === 0)
+      return { result: { outcome: NOTHING, note } }
+    requireWithinLimit(request, shards)
+    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits })
+    if (isPipelined) position?.release()
+    const outcome = await sent
+    if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
+    if (outcome.kind === 'committed') {
+      trackContention(call, writes, outcome.shardReplies)
+      const [first] = outcome.shardReplies.map(parseGuardedOutcome)
+      return {
+        result: { outcome, note: first === undefined ? note : 'note' in first ? first.note : undefined },
+      }
+    }
+    if (outcome.kind !== 'shardRefused') return { result: { outcome } }
+    const { kind } = parseGuardedOutcome(outcome.reply)
+    if (kind === 'dropped')
+      throw new MilvusError('collectionNotFound', 'a collection was dropped during the commit')
+    if (isPipelined)
+      throw new MilvusError(
+        'schemaMismatch',
+        'a constraint was added during the commit, so nothing was written; commit again',
+      )
+    this.#mayApplyLater ||= kind === 'reserved' && tag !== null
+    return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
+  }
+}
+
+function footprintsOf(resolved: Resolved | null): readonly Footprint[] {
+  return resolved?.statements.flatMap(({ mutation }) => mutation?.footprint ?? []) ?? []
+}
+
+/** A commit of only upserts and deletes guards just the rows that it writes. */
+function isSerializable({ transaction, rows }: CommitRequest): boolean {
+  return transaction !== undefined || rows.some(({ output }) => output !== undefined)
+}
+
+/** A user who may only read must not hold a reservation while application code runs. */
+function mayDelayWrites({ call, collection: { database, name } }: ShardDraft): boolean {
+  if (call.principal.permissions.isAdmin) return true
+  return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
+    callerRights(call).allows(privilege, database, name),
+  )
+}
+
+/** A reservation names only primary keys, so any other read reserves the shard. */
+function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
+  if (watches === undefined || watches === 'all') return watches
+  return watches.every(({ fields }) => fields.join() === String(keyField))
+    ? watches.flatMap(({ hashes }) => hashes)
+    : 'all'
 }
 
 /**
@@ -129,14 +267,17 @@ function trackContention(
   }
 }
 
-function validate({ clusterVersion }: Call, { checks, commands, rows }: CommitRequest): void {
+function validate(call: Call, request: CommitRequest): void {
+  const { clusterVersion } = call
+  const { checks, commands, transaction } = request
+  if (isSerializable(request))
+    requireTransactions(call, transaction ? 'a transaction' : 'a commit that inserts or updates rows')
   if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
     throw storageError('clusterVersionTooLow', {
       message: `an atomic commit requires cluster version ${FEATURE_VERSIONS.atomicCommits}, but the cluster is at version ${clusterVersion()}`,
     })
   requireAtMost(checks.length, WATCHED_KEYS_MAX, 'checks')
   requireAtMost(commands.length, TRANSACTION_COMMANDS_MAX, 'commands')
-  requireAtMost(rows.length, ROW_CHANGES_MAX, 'row changes; pass many rows to one change')
   for (const { info } of commands) {
     const reason = reasonToExclude(info)
     if (reason !== null)
@@ -160,79 +301,4 @@ function requireAtMost(count: number, max: number, what: string): void {
 function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonly ShardStep[]): void {
   const bytes = bytesOfCommand(checks, [...commands, ...shards])
   requireAtMost(bytes, TRANSACTION_BYTES_MAX, 'bytes; split it')
-}
-
-/**
- * Plans one write for each affected shard, or none if a former target of a name has applied the commit. Every attempt resolves the
- * collections and checks the grants again. Returns null if a name may have moved between the lookups of two changes.
- */
-async function planShards(
-  outer: Call,
-  { checks, commands, rows }: CommitRequest,
-): Promise<readonly ShardWrite[] | null> {
-  // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
-  const needsReceipt =
-    checks.length + commands.length === 0 &&
-    outer.requestId !== undefined &&
-    outer.clusterVersion() >= FEATURE_VERSIONS.nameChanges
-  const targets = new Map<string, number>()
-  const versions = new Set<number>()
-  const fences = new Map<number, Promise<boolean>>()
-  let hasMoved = false
-  const fenceOnce = (former: Collection, version: number): Promise<boolean> => {
-    const applied = fences.get(former.id) ?? findOrFence(outer, former, changeReceipt(outer), version)
-    fences.set(former.id, applied)
-    return applied
-  }
-  const plan: Action<RowRequest, readonly ShardWrite[] | 'reassigned' | 'applied'> = async (call, change) => {
-    const catalog = await call.catalog.read()
-    versions.add(catalog.version)
-    const formers = needsReceipt ? formerTargets(call, catalog, change) : null
-    if (formers !== null) {
-      hasMoved = true
-      const applied = await Promise.all(formers.map((former) => fenceOnce(former, catalog.version)))
-      if (applied.includes(true)) return 'applied'
-    }
-    const collection = findCollection(catalog, call, change)
-    const name = `${collection.database}.${change.collection_name}`
-    if ((targets.get(name) ?? collection.id) !== collection.id) return 'reassigned'
-    targets.set(name, collection.id)
-    return planChange(call, collection, change)
-  }
-  const planned = await Promise.all(rows.map((change) => authorized(change.method, plan)(outer, change)))
-  if (!planned.every((writes) => typeof writes !== 'string')) return planned.includes('applied') ? [] : null
-  // The fences and all writes must have one catalog version.
-  if (hasMoved && versions.size > 1) return null
-  const combined = [...Map.groupBy(planned.flat(), ({ shard }) => shard)].map(([shard, writes]) =>
-    combine(shard, writes),
-  )
-  if (!needsReceipt) return combined
-  const catalogVersion = Math.min(...versions)
-  const request = { id: changeReceipt(outer), delivery: null, result: 0, catalogVersion }
-  return combined.map((write) => ({ ...write, guards: { ...write.guards, request } }))
-}
-
-async function planChange(
-  call: Call,
-  collection: Collection,
-  change: RowRequest,
-): Promise<readonly ShardWrite[]> {
-  if (change.method === 'Delete') return planDelete(call, collection, change.filter(collection.schema))
-  return change.rows === null ? [] : planUpsert(collection, change.rows)
-}
-
-/**
- * Merges the writes to one shard. Deletes by filter go first, because a filter matches the rows as they were before the
- * commit.
- */
-function combine(shard: ByteString, writes: readonly ShardWrite[]): ShardWrite {
-  const filtered = writes.filter(({ guards }) => guards.unchangedSince !== undefined)
-  const blind = writes.filter(({ guards }) => guards.unchangedSince === undefined)
-  const { keyField } = (writes[0] as ShardWrite).guards
-  const unchangedSince = Math.min(...filtered.map(({ guards }) => guards.unchangedSince as number))
-  return {
-    shard,
-    batches: [...filtered, ...blind].flatMap(({ batches }) => batches),
-    guards: filtered.length === 0 ? { keyField } : { keyField, unchangedSince },
-  }
 }

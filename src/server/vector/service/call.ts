@@ -80,10 +80,6 @@ export type Call = Omit<CollectionParts, 'catalog'> &
      * the collection name to another component.
      */
     readonly authorizedId?: number | null
-    /** Set for a write whose collection name has moved recently (write-once.ts). */
-    readonly catalogVersion?: number
-    /** Receives the ID of a write's request tag before the write reads or changes a row, and may throw to stop it. */
-    readonly onTag?: (id: string) => void
   }
 
 export type OfDatabase = { readonly db_name: string }

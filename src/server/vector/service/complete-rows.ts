@@ -16,8 +16,8 @@ import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
 import { NO_ROW } from '../../../vector/view/key-index.ts'
 import { PARTITION_FIELD } from '../collections/view-messages.ts'
 import { type ArrayOperations, applyOperation } from './array-operations.ts'
-import type { Call } from './call.ts'
-import { placesOfKeys, readForUpdate } from './read-rows.ts'
+import { placesOfKeys } from './read-rows.ts'
+import type { ShardDraft } from './shard-draft.ts'
 
 /** The fields for which a partial upsert needs the stored rows. */
 export function storedFields({ schema }: Collection, rows: Rows): readonly Field[] {
@@ -36,15 +36,14 @@ export type PartialUpdate = {
 
 /** Completes the rows of one shard. `positions` are their indexes in the request. */
 export async function completeRows(
-  call: Call,
-  collection: Collection,
+  draft: ShardDraft,
   { rows: all, operations, partition, keepsPartitions }: PartialUpdate,
-  { number, positions }: { readonly number: number; readonly positions: Uint32Array },
+  positions: Uint32Array,
 ): Promise<{
   readonly rows: Rows
   readonly partition: number | readonly number[]
-  readonly readSequence: number
 }> {
+  const { collection } = draft
   const { schema } = collection
   const open = storedFields(collection, all)
   const rows = positions.length === all.count ? all : gatherRows(all, positions)
@@ -54,11 +53,7 @@ export async function completeRows(
     ...operations.keys(),
     ...(keepsPartitions ? [PARTITION_FIELD] : []),
   ]
-  const { rows: present, readSequence } = await readForUpdate(call, collection, number, {
-    kind: 'keys',
-    keys,
-    fields,
-  })
+  const present = await draft.read({ kind: 'keys', keys, fields })
   const places = placesOfKeys(collection, present, keys)
   refuseIncomplete(open, places, positions)
   const columns = new Map(rows.columns)
@@ -77,7 +72,7 @@ export async function completeRows(
     )
   }
   const partitions = storedPartitions(collection, present, places, partition)
-  return { rows: { count: rows.count, columns }, partition: partitions, readSequence }
+  return { rows: { count: rows.count, columns }, partition: partitions }
 }
 
 /** Returns the stored partition of each row. New rows, and rows whose partition was dropped, get `fallback`. */

@@ -94,21 +94,6 @@ export async function askForRows(
   )
 }
 
-/** A strong read of one shard for a read-modify-write. It sees at least every batch below `readSequence`. */
-export async function readForUpdate(
-  { reader, signal }: Call,
-  { id }: Collection,
-  number: number,
-  request: RowsRequest,
-): Promise<{ readonly rows: Rows; readonly readSequence: number }> {
-  const shard = shardId({ collection: id, number })
-  const readSequence = await reader.nextSequence(shard)
-  const reply = await reader.askAt(shard, request, readSequence, signal)
-  if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
-  assert(reply.kind === 'rows')
-  return { rows: reply.rows, readSequence }
-}
-
 /** Maps each key to its position in `rows`, or to `NO_ROW` if it is absent. */
 export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
   const index = createKeyIndex(keys.kind)

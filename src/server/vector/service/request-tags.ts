@@ -51,9 +51,7 @@ export async function explicitTag(call: Call, content: RequestContent): Promise<
       'unimplemented',
       'request ids require cluster version 2; finish the upgrade of the cluster, or send the write without one',
     )
-  const tag = { id: await digest(call, [id], content), delivery: null }
-  call.onTag?.(tag.id)
-  return call.catalogVersion === undefined ? tag : { ...tag, catalogVersion: call.catalogVersion }
+  return { id: await digest(call, [id], content), delivery: null }
 }
 
 /** Returns null if a retry of this request cannot be distinguished from a new request. */

@@ -12,58 +12,80 @@ import { type Collection, DEFAULT_PARTITION } from '../../../vector/catalog/coll
 import type { Column, Rows } from '../../../vector/column.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import { rowsBytes } from '../../../vector/rows-codec.ts'
-import { primaryKeyOf } from '../../../vector/schema.ts'
-import type { RowChange, ShardPlan } from '../collections/collection-writer.ts'
+import type { Field } from '../../../vector/schema.ts'
+import type { RowChange } from '../collections/collection-writer.ts'
 import { PARTITION_FIELD } from '../collections/view-messages.ts'
-import { type Call, partitionOf } from './call.ts'
+import { partitionOf } from './call.ts'
 import { mergeObjects, storedFields, storedPartitions } from './complete-rows.ts'
-import { choiceOf, readForUpdate, requireLoaded } from './read-rows.ts'
-import { explicitTag } from './request-tags.ts'
-import { type RowSource, requireApplied, shardNumbers, writeFilter } from './write-rows.ts'
+import { selectRows } from './delete-rows.ts'
+import { type Amount, type FieldIncrement, incremented, resolveIncrement } from './increments.ts'
+import type { Mutation, Planner } from './mutation.ts'
+import { choiceOf, requireLoaded } from './read-rows.ts'
+import type { ShardDraft } from './shard-draft.ts'
+import { keyColumnOf, withFields } from './staged-rows.ts'
+import type { RowSource } from './write-rows.ts'
 
-/** `source` yields one row with the new values, without a primary key. Resolves with the number of rows changed. */
-export async function updateRows(
-  call: Call,
-  collection: Collection,
-  given: Filter,
-  source: RowSource,
-): Promise<number> {
-  const { schema, properties, partitions, hasPartitionKey } = collection
-  const changes = source(
-    { fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
-    { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
-  )
-  const filter = writeFilter('an update', collection, given)
-  const parameters = ['UpdateRows', filter.expression, [...filter.values]]
-  const tag = await explicitTag(call, { parameters, rows: changes })
-  requireLoaded(collection)
-  const choice = choiceOf(call, collection, filter, [])
-  const kept = storedFields(collection, changes).map(({ id }) => id)
-  // Only a read by key returns the partition of each row, so that case takes a second read.
-  const needsPartitions = !hasPartitionKey && partitions.length > 1
-  const matching = {
-    kind: 'query',
-    choice,
-    fields: needsPartitions ? [] : kept,
-    limit: Number.MAX_SAFE_INTEGER,
-  } as const
-  const withPartitions = async (number: number, { columns }: Rows): Promise<Rows> => {
-    const keys = columns.get(primaryKeyOf(schema).id) as Column
-    const request = { kind: 'keys', keys, fields: [...kept, PARTITION_FIELD] } as const
-    return (await readForUpdate(call, collection, number, request)).rows
-  }
-  const plan: ShardPlan = async (number) => {
-    const { rows, readSequence } = await readForUpdate(call, collection, number, matching)
-    if (rows.count === 0) return { kind: 'delete', rows, readSequence }
-    const stored = needsPartitions ? await withPartitions(number, rows) : rows
-    return { readSequence, ...changeRows(collection, stored, changes) }
-  }
-  const { time, count } = await call.writer.modify(collection, shardNumbers(collection), plan, tag)
-  requireApplied(time)
-  return count
+export type UpdateOptions = {
+  readonly increments?: readonly (readonly [name: string, by: Amount])[]
+  /** The fields to return, including the primary key. */
+  readonly returned?: readonly Field[] | undefined
 }
 
-function changeRows(collection: Collection, stored: Rows, changes: Rows): RowChange {
+/** `source` yields one row with the new values, without a primary key. */
+export function updateRows(
+  given: Filter,
+  source: RowSource,
+  { increments: amounts = [], returned }: UpdateOptions = {},
+): Planner {
+  return (_call, collection) => {
+    const { schema, properties } = collection
+    const changes = source(
+      { fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
+      { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
+    )
+    const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+    const assigned = [...changes.columns.keys(), ...increments.map(({ field }) => field.id)]
+    const { filter, common } = selectRows('an update', collection, given)
+    const plan: Mutation['plan'] = async (draft) => {
+      const stored = await readKept(draft, filter, changes)
+      const change = changeRows(draft.collection, stored, changes, increments)
+      return {
+        change,
+        assigned,
+        effect: {
+          result: stored.count,
+          ...(returned !== undefined && { rows: withFields(change.rows, returned) }),
+        },
+      }
+    }
+    const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
+    return { content: { parameters, rows: changes }, plan, ...common }
+  }
+}
+
+/** Reads the fields that `changes` does not replace, by the schema of this attempt. */
+async function readKept(draft: ShardDraft, filter: Filter, changes: Rows): Promise<Rows> {
+  const { call, collection } = draft
+  requireLoaded(collection)
+  const fields = storedFields(collection, changes).map(({ id }) => id)
+  const matching = {
+    kind: 'query',
+    choice: choiceOf(call, collection, filter, []),
+    limit: Number.MAX_SAFE_INTEGER,
+  } as const
+  if (collection.hasPartitionKey || collection.partitions.length === 1)
+    return draft.read({ fields, ...matching })
+  // Only a read by key returns the partition of each row.
+  const keys = keyColumnOf(collection.schema, await draft.read({ fields: [], ...matching }))
+  return draft.read({ kind: 'keys', keys, fields: [...fields, PARTITION_FIELD] })
+}
+
+function changeRows(
+  collection: Collection,
+  stored: Rows,
+  changes: Rows,
+  increments: readonly FieldIncrement[],
+): RowChange {
   const { count } = stored
   checkSize(count, rowsBytes(stored) + rowsBytes(changes) * count)
   const positions = Uint32Array.from({ length: count }, (_, row) => row)
@@ -72,6 +94,8 @@ function changeRows(collection: Collection, stored: Rows, changes: Rows): RowCha
     const [before, given] = [stored.columns.get(field.id) as Column, columns.get(field.id)]
     columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))
   }
+  for (const one of increments)
+    columns.set(one.field.id, incremented(columns.get(one.field.id) as Column, one))
   const fallback = collection.hasPartitionKey ? 0 : partitionOf(collection, DEFAULT_PARTITION).id
   const partition = storedPartitions(collection, stored, positions, fallback)
   return { kind: 'upsert', rows: { count, columns }, partition }

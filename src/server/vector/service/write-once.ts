@@ -1,91 +1,168 @@
 /**
- * Chooses the collection of a write that the client may send more than once. If its name has moved, another attempt may have
- * reached a former target, or may still do so (docs/internals/design/collection-names.md#retried-writes).
+ * Executes one insert, upsert, update or delete. A retry of the request returns the original result. Unlike a commit, the write
+ * may span groups, and is then atomic only within each shard.
+ *
+ * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
  */
+import { Buffer } from 'node:buffer'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import type { HybridTime } from '../../../vector/hybrid-time.ts'
+import { decodeRows, encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
+import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import type { ShardResult, ShardWrite } from '../collections/shard-writer.ts'
+import { declareGivenKeys } from './auto-ids.ts'
+import { type Call, findCollection, type OfCollection } from './call.ts'
+import { fenceFormerTargets } from './former-targets.ts'
 import {
-  type Collection,
-  type Collections,
-  collectionNamed,
-  collectionWithId,
-} from '../../../vector/catalog/collections.ts'
-import { HAS_RECEIPT, ShardStep } from '../../../vector/shard/execute-shard.ts'
-import { shardId } from '../../../vector/shard/shard-records.ts'
-import { type Action, type Call, databaseOf, findCollection, type OfCollection } from './call.ts'
-import { requestIdOf } from './request-tags.ts'
-import { shardNumbers } from './write-rows.ts'
+  asRejection,
+  type Changed,
+  type Effect,
+  formatNote,
+  type Mutation,
+  type Planner,
+  parseNote,
+  Rejection,
+} from './mutation.ts'
+import { explicitTag, inferredTag } from './request-tags.ts'
+import { ShardDraft } from './shard-draft.ts'
+import { requireUnique } from './unique-rows.ts'
 
-const TAG_FOUND = new Error('the write ran only to derive its request tag')
+/** A receipt keeps returned rows up to this size. */
+const RECEIPT_ROWS_BYTES_MAX = 1024 * 1024
 
-/**
- * Runs `write` on the former target that has applied it, which returns the original result, or else on the current one,
- * which `accept` may reject by throwing.
- */
-export async function writeOnce<Result>(
+export type Written = Changed & { readonly time: HybridTime; readonly collection: Collection }
+
+type Write = {
+  readonly call: Call
+  readonly collection: Collection
+  readonly mutation: Mutation
+  readonly tag: RequestTag | null
+}
+/** A rejected write has no effect. */
+type Planned = { readonly write: ShardWrite; readonly effect: Effect | null }
+type Applied = Effect & { readonly time: HybridTime }
+
+/** Runs on the former target of the name that has applied the request, or else on the current one, which `accept` may reject. */
+export async function writeOnce(
   call: Call,
   target: OfCollection,
-  write: Action<Collection, Result>,
+  planner: Planner,
   accept: (current: Collection) => Collection = (current) => current,
-): Promise<Result> {
+): Promise<Written> {
   const catalog = await call.catalog.read()
-  const formers = formerTargets(call, catalog, target)
-  if (formers === null) return write(call, accept(findCollection(catalog, call, target)))
-  const applied = await Promise.all(
-    formers.map(async (former) => {
-      const id = await tagIdIn(call, former, write)
-      return id !== undefined && findOrFence(call, former, id, catalog.version)
-    }),
+  const fenced = await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
+  const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
+  const mutation = planner(call, collection)
+  const { content, infersTag, footprint } = mutation
+  const found = (await explicitTag(call, content)) ?? (infersTag ? await inferredTag(call, content) : null)
+  const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
+  await declareGivenKeys(call, collection, mutation)
+  const effects = await call.writer.conflicts.admit(footprint === null ? [] : [footprint], () =>
+    applyToShards({ call, collection, mutation, tag }),
   )
-  const collection = formers[applied.indexOf(true)] ?? accept(findCollection(catalog, call, target))
-  return write({ ...call, catalogVersion: catalog.version }, collection)
+  const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
+  return { time, collection, ...(await mutation.summarize(effects)) }
 }
 
-/**
- * The other collections that an attempt of this call can reach by the same name. Null if the name has not moved recently or the
- * call has no request ID, so that no fence needs to be passed either.
- */
-export function formerTargets(
-  call: Call,
-  catalog: Collections,
-  target: OfCollection,
-): readonly Collection[] | null {
-  const [database, name] = [databaseOf(call, target), target.collection_name]
-  const recent = (catalog.index?.formerlyNamed(database, name) ?? []).filter(
-    ({ untilMs }) => call.clock.wallMs() < untilMs,
-  )
-  if (recent.length === 0 || requestIdOf(call) === '') return null
-  const current = collectionNamed(catalog, database, name)
-  return recent
-    .filter(({ collection }) => collection !== current?.id)
-    .flatMap(({ collection }) => collectionWithId(catalog, collection) ?? [])
-}
-
-/** The tag covers the rows as the collection encodes them. Undefined if the write is invalid there, so that no attempt can apply. */
-async function tagIdIn(
-  call: Call,
-  collection: Collection,
-  write: Action<Collection, unknown>,
-): Promise<string | undefined> {
-  const tags: string[] = []
-  const onTag = (id: string): never => {
-    tags.push(id)
-    throw TAG_FOUND
+/** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
+async function receiptIn(call: Call, collection: Collection, planner: Planner): Promise<string | undefined> {
+  try {
+    return (await explicitTag(call, planner(call, collection).content))?.id
+  } catch (error) {
+    const isInvalid =
+      error instanceof MilvusError
+        ? error.isInputError
+        : (error as { code?: unknown }).code === 'parameterInvalid'
+    if (isInvalid) return undefined
+    throw error
   }
-  await Promise.allSettled([(async () => write({ ...call, onTag }, collection))()])
-  return tags[0]
 }
 
-/** Whether any shard has applied the request. The others refuse it from now on if it was resolved before `catalogVersion`. */
-export async function findOrFence(
-  call: Call,
-  collection: Collection,
-  id: string,
-  catalogVersion: number,
-): Promise<boolean> {
-  const step = [ShardStep.fence, id, String(catalogVersion)]
-  const replies = await Promise.all(
-    shardNumbers(collection).map((number) =>
-      call.router.ask(shardId({ collection: collection.id, number }), step, true),
-    ),
+/** All shards are planned before any is written, so an invalid request changes nothing. */
+async function applyToShards(request: Write): Promise<readonly Applied[]> {
+  const {
+    call,
+    collection,
+    mutation: { generated, shards },
+    tag,
+  } = request
+  if (generated !== undefined && tag !== null) {
+    const keys = { firstKey: await generated.firstKey(), withKeys: generated.withKeys }
+    const { time, firstKey } = await call.writer.insertOnce(collection, keys, generated.partition, tag)
+    return [{ time: time ?? refuseDropped(), result: firstKey }]
+  }
+  const parts = await Promise.all(
+    shards.map(async (number) => ({ number, time: 0n, ...(await planShard(request, number)) })),
   )
-  return replies.includes(HAS_RECEIPT)
+  type Part = (typeof parts)[number]
+  const apply = (some: readonly Part[]): Promise<unknown> =>
+    call.writer.apply(
+      some.map(({ write }) => write),
+      (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
+      async (at) => {
+        await call.catalog.read()
+        return Object.assign(some[at] as Part, await planShard(request, (some[at] as Part).number)).write
+      },
+    )
+  const rejected = parts.filter(({ effect }) => effect === null)
+  // Even an empty change stores its receipt. Otherwise the retry of a delete that matched nothing would delete rows written since.
+  const others = parts.filter(
+    ({ effect, write }) => effect !== null && (write.batches.length > 0 || tag !== null),
+  )
+  if (rejected.length > 0) await apply(rejected)
+  await apply(others)
+  return parts.map(({ time, effect }) => ({ time, ...(effect as Effect) }))
+}
+
+async function planShard(request: Write, number: number): Promise<Planned> {
+  const { call, collection, mutation, tag } = request
+  const draft = new ShardDraft(call, collection, number, false)
+  const effect = await stage(draft, mutation).catch(asRejection)
+  const write = await draft.toWrite()
+  if (write === null) return planShard(request, number)
+  const isRejected = effect instanceof Rejection
+  const note = isRejected ? { rejection: effect } : tag && noteOf(effect)
+  const guards = {
+    ...write.guards,
+    ...(tag !== null && { request: { ...tag, result: isRejected ? 0 : effect.result } }),
+    ...(mutation.returnsSequence === true && { returnsSequence: true }),
+    ...(note !== null && { note: formatNote(note) }),
+  }
+  return {
+    write: { shard: write.shard, guards, batches: isRejected ? [] : write.batches },
+    effect: isRejected ? null : effect,
+  }
+}
+
+async function stage(draft: ShardDraft, mutation: Mutation): Promise<Effect> {
+  const { change, assigned, effect } = await mutation.plan(draft)
+  draft.stage(change, assigned)
+  await requireUnique(draft)
+  return effect
+}
+
+function noteOf({ skipped, rows }: Effect): object | null {
+  if (skipped !== undefined) return { skipped }
+  if (rows === undefined || rowsBytes(rows) > RECEIPT_ROWS_BYTES_MAX) return null
+  return { rows: Buffer.from(encodeRows(rows)).toString('base64') }
+}
+
+/** Throws the rejection that the shard has recorded. */
+function settle(
+  { write, effect }: Planned,
+  outcome: ShardResult,
+): { readonly time: HybridTime; readonly effect: Effect } {
+  if (outcome.kind === 'dropped') return refuseDropped()
+  const { kind, time, result, note } = outcome
+  if (kind === 'applied' && effect !== null && write.guards.returnsSequence !== true) return { time, effect }
+  const { skipped = [], rows } = parseNote<{ skipped: number[]; rows: string }>(note)
+  return {
+    time,
+    effect: { result, skipped, ...(rows !== undefined && { rows: decodeRows(Buffer.from(rows, 'base64')) }) },
+  }
+}
+
+function refuseDropped(): never {
+  throw new MilvusError('collectionNotFound', 'the collection was dropped while it was written to')
 }

@@ -4,6 +4,7 @@
  *
  * Failure model: a failed delete is retried at the next poll. Reads omit expired rows in the meantime.
  */
+
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { Clock, Timer } from '../../../../env/clock.ts'
 import type { Logger } from '../../../../env/logger.ts'
@@ -11,7 +12,8 @@ import { startPeriodicTask } from '../../../../env/periodic-task.ts'
 import { collectionWithId } from '../../../../vector/catalog/collections.ts'
 import { expiryFieldOf } from '../../../../vector/catalog/row-life.ts'
 import type { Rows } from '../../../../vector/column.ts'
-import type { Field } from '../../../../vector/schema.ts'
+import { deletionsOf } from '../../../../vector/record-batch.ts'
+import { type Field, primaryKeyOf } from '../../../../vector/schema.ts'
 import { parseShardId } from '../../../../vector/shard/shard-records.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
@@ -19,6 +21,7 @@ import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
+import type { ShardWrite } from '../shard-writer.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 2_000
@@ -75,7 +78,7 @@ export class FieldExpiry {
 
   async #expire(feed: ShardFeed, field: Field): Promise<void> {
     const { clock, catalog, reader, writer } = this.#sources
-    const { collection: id, number } = parseShardId(feed.shard)
+    const { collection: id } = parseShardId(feed.shard)
     const nowMs = clock.wallMs()
     for (const horizonMs of HORIZONS_MS) {
       if (!feed.isLoaded) return this.#schedule.add(feed.shard)
@@ -87,14 +90,18 @@ export class FieldExpiry {
     // Read the current catalog: the local one may be stale, and the property may have been removed since.
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return
-    for (let count = BATCH_ROWS; count === BATCH_ROWS; ) {
-      const deleted = await writer.modify(collection, [number], async () => {
-        const readSequence = await reader.nextSequence(feed.shard)
-        const isCurrent = await feed.reached(readSequence, REACH_MS)
-        const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, BATCH_ROWS) : NO_ROWS
-        return { kind: 'delete', rows, readSequence }
-      })
-      count = deleted.count
+    const keyField = primaryKeyOf(collection.schema).id
+    let count = 0
+    const plan = async (): Promise<ShardWrite> => {
+      const unchangedSince = await reader.nextSequence(feed.shard)
+      const isCurrent = await feed.reached(unchangedSince, REACH_MS)
+      const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, BATCH_ROWS) : NO_ROWS
+      count = rows.count
+      return { shard: feed.shard, batches: deletionsOf(rows), guards: { keyField, unchangedSince } }
+    }
+    for (let isMore = true; isMore; isMore = count === BATCH_ROWS) {
+      const write = await plan()
+      if (count > 0) await writer.apply([write], () => {}, plan)
     }
   }
 

@@ -1,0 +1,167 @@
+/**
+ * The node's side of `db.transaction()` (docs/internals/design/transactions.md). It keeps no state between calls: `preview` runs
+ * one statement without writing, and `transact` runs them all again and commits if each has the same result.
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import { sha256Hex } from '../../base/checksum.ts'
+import type { CommitResult, TransactionOptions } from '../../server/vector/service/atomic-commit.ts'
+import { authorized } from '../../server/vector/service/authorize.ts'
+import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
+import { CommitPlan, type RowRequest, statementOf } from '../../server/vector/service/commit-plan.ts'
+import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
+import { asRejection, Rejection } from '../../server/vector/service/mutation.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import { primaryKeyOf } from '../../vector/schema.ts'
+import type { Id, Row } from '../api.ts'
+import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
+import type { ErrorFields } from '../holdfast-error.ts'
+import { encodeValue } from '../wire/value-codec.ts'
+import { type Check, parseKeyChanges } from './atomic-operations.ts'
+import type { CollectionCaller } from './collection-caller.ts'
+import type { OperationContext } from './context.ts'
+import { fieldsOf } from './error-fields.ts'
+import { rowOperations } from './row-operations.ts'
+import { sizeOf } from './value-size.ts'
+import { idsOf, objectsOf, type RowChange, requestOf, resultOf } from './write-operations.ts'
+
+const READS = ['get', 'query', 'count'] as const
+
+export type Statement =
+  | RowChange
+  | readonly [
+      method: 'Query',
+      collection: string,
+      operation: (typeof READS)[number],
+      args: readonly unknown[],
+    ]
+
+/** What the commit must reproduce: the digest of a statement's result, and the first key that it generated. */
+export type Observed = { readonly digest: string; readonly firstKey?: number }
+
+/** `ids`: the rows that a write changes. `rows`: those of an update, whole. `skipped`: the positions that an insert ignores. */
+type Written = {
+  readonly key: string
+  readonly ids: Id[]
+  readonly rows?: Row[]
+  readonly skipped: readonly number[]
+}
+
+export type Preview = {
+  readonly collection: number
+  readonly observed: Observed
+  readonly result?: unknown
+  /** An error that depends on the stored rows. */
+  readonly error?: ErrorFields
+  readonly written?: Written | undefined
+}
+
+export type TransactionOperations = {
+  /** `rows` and `deleted` are the transaction's earlier changes to the collection. */
+  preview(statement: Statement, rows: readonly Row[], deleted: readonly Id[]): Promise<Preview>
+  transact(
+    checks: readonly Check[],
+    commands: readonly (readonly ByteString[])[],
+    statements: readonly (readonly [Statement, Observed])[],
+    options: TransactionOptions,
+  ): Promise<CommitResult>
+}
+
+export function transactionOperations(context: OperationContext): TransactionOperations {
+  const caller = context.collections
+  return {
+    preview: (statement, rows, deleted) => preview(caller, statement, rows, deleted),
+    async transact(checks, commands, statements, transaction) {
+      if (
+        !Array.isArray(statements) ||
+        statements.length > STATEMENTS_MAX ||
+        !statements.every((one): boolean => Array.isArray(one))
+      )
+        throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
+      checkOptions('a transaction', transaction, ['isAborted', 'priority'])
+      const { priority } = transaction
+      if (priority !== undefined && !(isCount(priority?.owner) && isCount(priority.attemptMs)))
+        throw invalidArgument('the priority of a transaction has an owner and a duration')
+      const keys = parseKeyChanges(context, checks, commands)
+      if ('kind' in keys) return keys
+      const rows = (statements as readonly (readonly [Statement, Observed?])[]).map(
+        ([statement, observed]): RowRequest => ({
+          isExpected: (collection, outcome) => digestOf(collection, outcome) === observed?.digest,
+          ...statementRequest(caller, statement, observed?.firstKey),
+        }),
+      )
+      const commit = { rows, hasFilter: true, tag: context.requestId, transaction, ...keys }
+      return caller.commit(commit, sizeOf([commands, statements]))
+    },
+  }
+}
+
+function preview(
+  caller: CollectionCaller,
+  statement: Statement,
+  rows: readonly Row[],
+  deleted: readonly Id[],
+): Promise<Preview> {
+  const request = statementRequest(caller, statement)
+  const name = request.collection_name
+  if (!Array.isArray(deleted)) throw invalidArgument('the deleted keys must be an array')
+  const earlier: RowChange[] = [['Upsert', name, rows]]
+  if (deleted.length > 0) earlier.push(['Delete', name, deleted])
+  const action: Action<OfCollection, Preview> = async (call, target) => {
+    requireTransactions(call, 'a transaction')
+    const collection = await describedCollection(call, target)
+    const key = primaryKeyOf(collection.schema)
+    const plan = new CommitPlan(false)
+    for (const change of earlier)
+      await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
+    let written: Written | undefined
+    let firstKey: number | undefined
+    const output: RowRequest['output'] = (_, changed, effects) => {
+      const whole = statement[0] === 'Update' &&
+        changed.rows !== null && { rows: objectsOf(collection, changed.rows, true) }
+      written = {
+        key: key.name,
+        ids: idsOf(collection, changed.rows),
+        skipped: changed.skipped ?? [],
+        ...whole,
+      }
+      if (statement[0] === 'Insert' && key.isAutoId) firstKey = effects[0]?.result
+      return request.output?.(collection, changed, effects)
+    }
+    const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
+    return {
+      collection: collection.id,
+      observed: { digest: digestOf(collection, outcome), ...(firstKey !== undefined && { firstKey }) },
+      ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
+    }
+  }
+  return caller.run(request.method, name, request.revealsRows ? authorized('Query', action) : action, [
+    statement,
+    earlier,
+  ])
+}
+
+function statementRequest(caller: CollectionCaller, statement: Statement, firstKey?: number): RowRequest {
+  if (firstKey !== undefined && !isCount(firstKey))
+    throw invalidArgument('a generated key is a positive integer')
+  if (statement?.[0] !== 'Query')
+    return {
+      output: (collection, changed) => resultOf(statement, collection, changed),
+      ...requestOf(caller, statement, { kind: 'transaction', firstKey }),
+    }
+  const [method, name, operation, args] = statement
+  if (!READS.includes(operation) || !Array.isArray(args))
+    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
+  const read: Action<Collection, unknown> = async (call, collection) => {
+    const operations = rowOperations({ read: (_method, _name, action) => action(call, collection) })
+    return operations[operation](name, args[0], args[1])
+  }
+  return { method, read, ...caller.targetOf(method, name) }
+}
+
+function digestOf({ id }: Collection, outcome: unknown): string {
+  return sha256Hex(encodeValue([id, outcome instanceof Rejection ? outcome.message : outcome]))
+}
+
+function isCount(value: unknown): boolean {
+  return Number.isSafeInteger(value) && (value as number) >= 0
+}

@@ -1,0 +1,190 @@
+/** The library's row writes. Single calls, commits and transactions describe them in one form, the `RowChange`. */
+import { storageError } from '../../base/errors/errors.ts'
+import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
+import { type OutputFields, resolveOutputFields, withPrimaryKey } from '../../milvus/output-fields.ts'
+import { timeZoneOf } from '../../milvus/properties.ts'
+import { authorized } from '../../server/vector/service/authorize.ts'
+import type { Action, OfCollection } from '../../server/vector/service/call.ts'
+import type { RowRequest } from '../../server/vector/service/commit-plan.ts'
+import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
+import { deleteRows } from '../../server/vector/service/delete-rows.ts'
+import type { Changed, Planner } from '../../server/vector/service/mutation.ts'
+import { keyColumnOf, withFields } from '../../server/vector/service/staged-rows.ts'
+import { type UpdateOptions, updateRows } from '../../server/vector/service/update-rows.ts'
+import { writeOnce } from '../../server/vector/service/write-once.ts'
+import { insertRows, upsertRows } from '../../server/vector/service/write-rows.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
+import type { Rows } from '../../vector/column.ts'
+import { primaryKeyOf } from '../../vector/schema.ts'
+import type { Filter, Id, Row } from '../api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
+import type { InsertOptions, Returning } from '../write-types.ts'
+import type { CollectionCaller } from './collection-caller.ts'
+import { selectionOf } from './read-options.ts'
+import { rowSource } from './row-encoding.ts'
+
+type Selection = readonly Id[] | Filter
+type Required = readonly string[] | undefined
+type Returned = Returning['returning']
+
+export type ChangeOptions = InsertOptions &
+  Pick<UpdateOptions, 'increments'> & { readonly returning?: Returned | undefined; readonly changes?: Row }
+
+export type RowChange =
+  | readonly [
+      method: 'Insert' | 'Upsert',
+      collection: string,
+      rows: readonly Row[],
+      required?: Required,
+      options?: ChangeOptions,
+    ]
+  | readonly [
+      method: 'Update' | 'Delete',
+      collection: string,
+      rows: Selection,
+      required?: Required,
+      options?: ChangeOptions,
+    ]
+
+/** The keys of an insert or upsert, the count of an update or delete, or the rows that `returning` asks for. */
+export type ChangeResult = Id[] | number | null | Row[]
+
+export type WriteOperations = {
+  write(name: string, method: 'Insert' | 'Upsert', rows: readonly Row[], required?: Required): Promise<Id[]>
+  update(name: string, rows: Selection, changes: Row, required?: Required): Promise<number>
+  delete(name: string, rows: Selection): Promise<number | null>
+  /** A write with options or increments. It is an operation of its own, so that an older node refuses it. */
+  change(change: RowChange): Promise<ChangeResult>
+}
+
+/** How the caller uses a change. In a transaction, updates and deletes also yield the rows that its later reads must see. */
+export type Use = {
+  readonly kind: 'single' | 'commit' | 'transaction'
+  readonly firstKey?: number | undefined
+}
+
+const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
+  ['Insert', ['returning', 'onConflict']],
+  ['Upsert', ['returning']],
+  ['Update', ['returning', 'changes', 'increments']],
+  ['Delete', ['returning']],
+])
+
+export function writeOperations(caller: CollectionCaller): WriteOperations {
+  const run = async <Result extends ChangeResult>(change: RowChange, hasOptions = false): Promise<Result> => {
+    const {
+      method,
+      collection_name: name,
+      planner,
+      revealsRows,
+    } = requestOf(caller, change, { kind: 'single' })
+    if (planner === undefined) return caller.describe(name).then(() => [] as ChangeResult as Result)
+    const write: Action<OfCollection, Result> = async (call, target) => {
+      if (hasOptions) requireTransactions(call, 'a write with onConflict, returning or increment()')
+      const written = await writeOnce(call, target, planner)
+      return resultOf(change, written.collection, written) as Result
+    }
+    return caller.run(method, name, revealsRows ? authorized('Query', write) : write, change)
+  }
+  return {
+    write(name, method, rows, required) {
+      if (method !== 'Insert' && method !== 'Upsert')
+        throw invalidArgument('a write is an Insert or an Upsert')
+      return run([method, name, rows, required])
+    },
+    update: (name, rows, changes, required) => run(['Update', name, rows, required, { changes }]),
+    delete: (name, rows) => run(['Delete', name, rows]),
+    change: (change) => run(change, true),
+  }
+}
+
+export function requestOf(caller: CollectionCaller, change: RowChange, use: Use): RowRequest {
+  const allowed = Array.isArray(change) ? OPTIONS.get(change[0]) : undefined
+  if (allowed === undefined) throw invalidArgument('a row change is an Insert, Upsert, Update or Delete')
+  const [kind, name, , , options = {}] = change
+  const what = `${kind.toLowerCase()}${use.kind === 'commit' ? 'Rows' : ''}()`
+  checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
+  const { returning = true, onConflict = 'replace' } = options
+  if (
+    returning !== true &&
+    !(Array.isArray(returning) && returning.every((field) => typeof field === 'string'))
+  )
+    throw invalidArgument('returning must be true or an array of field names')
+  if (!['error', 'ignore', 'replace'].includes(onConflict))
+    throw invalidArgument("onConflict must be 'error', 'ignore' or 'replace'")
+  const method = kind === 'Update' ? 'UpdateRows' : kind
+  return {
+    method,
+    revealsRows: kind === 'Delete' && (options.returning !== undefined || use.kind === 'transaction'),
+    planner: plannerOf(what, change, use),
+    ...caller.targetOf(method, name),
+  }
+}
+
+/** Undefined for a write of no rows. */
+function plannerOf(
+  what: string,
+  [kind, , rows, required, options = {}]: RowChange,
+  use: Use,
+): Planner | undefined {
+  const { returning, onConflict, changes, increments = [] } = options
+  if (kind === 'Insert' || kind === 'Upsert') {
+    if (!Array.isArray(rows) || !rows.every(isPlainObject))
+      throw invalidArgument('rows must be an array of objects')
+    if (rows.length === 0) return undefined
+    const source = rowSource(rows, required)
+    const planner =
+      kind === 'Upsert' ? upsertRows(source) : insertRows(source, { onConflict, firstKey: use.firstKey })
+    return (call, collection) => {
+      // A misspelt field must fail before the write.
+      if (returning !== undefined) outputOf(collection, returning)
+      return planner(call, collection)
+    }
+  }
+  const wanted = use.kind === 'transaction' ? kind === 'Update' || (returning ?? []) : returning
+  return (call, collection) => {
+    const filter = selectionOf(what, collection.schema, rows as Selection)
+    const returned = wanted && outputOf(collection, wanted).fields
+    if (kind === 'Delete')
+      return deleteRows(filter, { returned, countsRows: use.kind === 'single' })(call, collection)
+    if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
+    if (
+      !Array.isArray(increments) ||
+      !increments.every((one) => Array.isArray(one) && typeof one[0] === 'string')
+    )
+      throw invalidArgument('increments must be pairs of a field and an amount')
+    const key = primaryKeyOf(collection.schema).name
+    if (changes[key] !== undefined)
+      throw invalidArgument(`${what} cannot change the primary key '${key}'; insert a new row instead`)
+    return updateRows(filter, rowSource([changes], required), { increments, returned })(call, collection)
+  }
+}
+
+export function resultOf(
+  [kind, , , , options]: RowChange,
+  collection: Collection,
+  { count, rows }: Changed,
+): ChangeResult {
+  if (options?.returning === undefined)
+    return kind === 'Update' || kind === 'Delete' ? count : idsOf(collection, rows)
+  if (count === 0) return []
+  if (rows !== null) return objectsOf(collection, rows, options.returning)
+  throw storageError('outcomeUnknown', {
+    message: `the write changed ${count} rows, but its reply was lost, and the rows are too large to be returned again`,
+    hint: 'Do not repeat the write. Return fewer fields, or use a transaction.',
+  })
+}
+
+export function idsOf({ schema }: Collection, rows: Rows | null): Id[] {
+  return rows === null ? [] : (storedValues(primaryKeyOf(schema), keyColumnOf(schema, rows)) as Id[])
+}
+
+export function objectsOf(collection: Collection, rows: Rows, returning: Returned): Row[] {
+  const output = outputOf(collection, returning)
+  return objectsFromRows(withFields(rows, output.fields), output)
+}
+
+function outputOf({ schema, properties }: Collection, returning: Returned): OutputFields {
+  const output = withPrimaryKey(schema, resolveOutputFields(schema, returning === true ? ['*'] : returning))
+  return { ...output, time: { zone: timeZoneOf(properties), parts: [] } }
+}

@@ -1,0 +1,73 @@
+/** Builds the `RowChange` of each kind of write, for collection handles, commits and transactions. */
+import type { Filter, Id, Row } from '../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
+import type { SchemaField } from '../api/field-types.ts'
+import { isIncrement } from '../api/increment.ts'
+import type { ChangeOptions, ChangeResult, RowChange } from '../api/operations/write-operations.ts'
+import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
+import type { Transport } from './transport.ts'
+
+type Selection = readonly Id[] | Filter
+
+export type RowChanges = {
+  put(method: 'Insert' | 'Upsert', rows: readonly object[], options?: unknown): RowChange
+  update(rows: Selection, changes: object, options?: unknown): RowChange
+  delete(rows: Selection, options?: unknown): RowChange
+}
+
+/** `copy` is applied to each value, if the change is kept after the call has returned. */
+export function rowChanges(
+  name: string,
+  fields: readonly SchemaField[],
+  copy?: (value: unknown) => unknown,
+): RowChanges {
+  const required = requiredNames(fields)
+  const selected = (rows: Selection): Selection => {
+    const plain = toPlainData(rows, 'IDs and filter values')
+    return (copy?.(plain) ?? plain) as Selection
+  }
+  return {
+    put: (method, rows, options) => [
+      method,
+      name,
+      plainRows(rows, fields, copy),
+      required,
+      optionsOf(options),
+    ],
+    update(rows, given, options) {
+      if (!isPlainObject(given)) throw invalidArgument('update() takes an object with the new values')
+      const entries = Object.entries(given)
+      const increments = entries.flatMap(([field, value]) =>
+        isIncrement(value) ? [[field, value.by] as const] : [],
+      )
+      const values =
+        increments.length === 0
+          ? given
+          : Object.fromEntries(entries.filter(([, value]) => !isIncrement(value)))
+      const changes = plainRows([values], fields, copy)[0] as Row
+      return ['Update', name, selected(rows), required, { changes, increments, ...optionsOf(options) }]
+    },
+    delete: (rows, options) => ['Delete', name, selected(rows), [], optionsOf(options)],
+  }
+}
+
+/** Ignores any other argument, such as the index that `batches.map(books.insert)` passes. */
+function optionsOf(options: unknown): ChangeOptions {
+  if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
+  checkOptions('a write', options, ['onConflict', 'returning'])
+  return { ...options }
+}
+
+/** Uses the operations that every release has, unless the change needs more. */
+export async function sendChange(
+  transport: Pick<Transport, 'call'>,
+  change: RowChange,
+): Promise<ChangeResult> {
+  const [method, name, rows, required, { changes = {}, increments = [], returning, onConflict } = {}] = change
+  if (increments.length > 0 || returning !== undefined || onConflict !== undefined)
+    return transport.call('change', change)
+  if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)
+  if (method === 'Update') return transport.call('update', name, rows, changes, required)
+  // A node of release 0.4 returns no count.
+  return (await transport.call('delete', name, rows as Selection)) ?? null
+}

@@ -1,0 +1,142 @@
+/** The keys of one attempt of a transaction. A read adds a check of the key's revision to the commit, and a write a command. */
+import type { Argument, Keys } from '../../api/api.ts'
+import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import { toJsonText } from '../../api/json-text.ts'
+import type { TransactionKeys } from '../../api/transaction-types.ts'
+import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
+import { narrow } from '../../milvus/json/exact-json.ts'
+import type { AtomicBuilder } from '../atomic.ts'
+import { encodeArgument, parseValue } from '../keys.ts'
+import type { Touched } from './transaction-rows.ts'
+
+/** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. `isOpaque`: a command may have changed it. */
+type OwnKey = {
+  readonly text?: ByteString | null
+  readonly fields?: Map<string, string>
+  readonly isOpaque?: true
+}
+
+/** The caller runs one method at a time. */
+export class KeyChanges implements TransactionKeys {
+  readonly #keys: Keys
+  readonly #commit: AtomicBuilder
+  readonly #touched: Touched
+  readonly #own = new Map<ByteString, OwnKey>()
+  readonly #revisions = new Map<ByteString, number | null>()
+
+  constructor(keys: Keys, commit: AtomicBuilder, touched: Touched) {
+    this.#keys = keys
+    this.#commit = commit
+    this.#touched = touched
+  }
+
+  async getBytes(key: Argument): Promise<Uint8Array | null> {
+    const { text, fields } = this.#ownKey(key)
+    if (fields !== undefined) throw wrongType()
+    if (text === undefined) return this.#read(key, () => this.#keys.getBytes(key))
+    return text === null ? null : bytesToBuffer(text)
+  }
+
+  async get(key: Argument): Promise<string | null> {
+    const bytes = await this.getBytes(key)
+    return bytes && bytesToUtf8(encodeArgument(bytes))
+  }
+
+  async getJson<T>(key: Argument): Promise<T | null> {
+    return parseValue(await this.get(key)) as T | null
+  }
+
+  async getFields(key: Argument): Promise<Record<string, string>> {
+    const { text, fields = [] } = this.#ownKey(key)
+    if (typeof text === 'string') throw wrongType()
+    const stored = text === null ? null : await this.#read(key, () => this.#keys.getFields(key))
+    return { ...stored, ...Object.fromEntries(fields) }
+  }
+
+  async has(key: Argument): Promise<boolean> {
+    const { text, fields } = this.#ownKey(key)
+    return (fields ?? (text === undefined ? await this.#read(key, async () => true) : text)) !== null
+  }
+
+  async set(key: Argument, value: Argument, options?: { readonly ttlMs?: number }): Promise<void> {
+    this.#commit.set(key, value, options)
+    this.#write(key, { text: encodeArgument(value) })
+  }
+
+  async setJson(key: Argument, value: unknown, options?: { readonly ttlMs?: number }): Promise<void> {
+    return this.set(key, toJsonText(value, 'the value'), options)
+  }
+
+  async setFields(key: Argument, given: Readonly<Record<string, Argument>>): Promise<void> {
+    if (!isPlainObject(given)) throw invalidArgument('setFields() takes an object of fields')
+    const entries = Object.entries(given)
+    if (entries.length === 0) return
+    this.#commit.command('hset', key, ...entries.flat())
+    const own = this.#own.get(encodeArgument(key))
+    const fields = own?.fields ?? new Map<string, string>()
+    for (const [name, value] of entries) fields.set(name, bytesToUtf8(encodeArgument(value)))
+    this.#write(key, { ...own, fields })
+  }
+
+  async delete(...keys: Argument[]): Promise<void> {
+    for (const key of keys) {
+      this.#commit.delete(key)
+      this.#write(key, { text: null })
+    }
+  }
+
+  async increment(key: Argument, by: number | bigint = 1): Promise<number | bigint> {
+    const operands = [(await this.get(key)) ?? '0', String(by)]
+    if (!operands.every((text) => /^-?\d{1,19}$/.test(text)))
+      throw new HoldfastError({ code: 'ERR', message: 'the value or the increment is not an integer' })
+    const sum = operands.reduce((total, text) => total + BigInt(text), 0n)
+    this.#commit.command('incrby', key, by)
+    this.#write(key, { text: String(sum) })
+    return narrow(sum)
+  }
+
+  /** Only the node knows which arguments of a command are keys. */
+  command(name: string, args: readonly Argument[]): void {
+    this.#commit.command(name, ...args)
+    for (const argument of args) this.#own.set(encodeArgument(argument), { isOpaque: true })
+  }
+
+  #write(key: Argument, own: OwnKey): void {
+    this.#own.set(encodeArgument(key), own)
+    this.#touched.written.add(`key ${encodeArgument(key)}`)
+  }
+
+  #ownKey(key: Argument): OwnKey {
+    const own = this.#own.get(encodeArgument(key)) ?? {}
+    if (own.isOpaque)
+      throw invalidArgument(
+        'the key is an argument of an earlier tx.command(), which runs only in the commit; read the key first',
+      )
+    return own
+  }
+
+  /** Null if the key was absent at its first read. The check of an absent key would not notice a value that came and went. */
+  async #read<Value>(key: Argument, read: () => Promise<Value>): Promise<Value | null> {
+    const name = encodeArgument(key)
+    const check = async (): Promise<void> => {
+      if (this.#revisions.has(name)) return
+      const revision = await this.#keys.revision(key)
+      this.#revisions.set(name, revision)
+      this.#commit.check(key, revision)
+      this.#touched.read.add(`key ${name}`)
+    }
+    // Key calls take effect in call order, so the revision is not newer than the value.
+    const [checked, value] = [check(), read()]
+    await Promise.allSettled([checked, value])
+    await checked
+    return this.#revisions.get(name) === null ? null : value
+  }
+}
+
+function wrongType(): HoldfastError {
+  return new HoldfastError({
+    code: 'WRONGTYPE',
+    message: 'the transaction has written another type of value to the key',
+  })
+}

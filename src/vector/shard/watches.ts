@@ -1,0 +1,46 @@
+/**
+ * Describes what a guarded write has read, so that replicas detect a conflict without a schema or a filter
+ * (docs/internals/formats/collections.md, "Guarded writes"). Pure. A hash collision causes a needless retry, and nothing else.
+ */
+import { type Column, hasValue, type Rows } from '../column.ts'
+import { hashOfValue } from '../spread.ts'
+
+/** Matches a row or tombstone that has a value in each of `fields`, if the hash of those values is listed. */
+export type Watch = { readonly fields: readonly number[]; readonly hashes: readonly number[] }
+
+/** `'all'` matches every row and tombstone. */
+export type Watches = readonly Watch[] | 'all'
+
+const double = new Float64Array(1)
+const doubleBits: Column = {
+  kind: 'longs',
+  length: 1,
+  validity: null,
+  values: new BigInt64Array(double.buffer),
+}
+
+/** One hash for each row without a null in `fields`. That of a primary key alone is its `hashOfValue`. */
+export function hashesOf({ count, columns }: Rows, fields: readonly number[]): number[] {
+  const watched = fields.map((field) => columns.get(field))
+  if (!watched.every((column) => column !== undefined)) return []
+  const hashes: number[] = []
+  for (let row = 0; row < count; row++)
+    if (watched.every(({ validity }) => hasValue(validity, row)))
+      hashes.push(watched.reduce((hash, column) => (Math.imul(hash, 31) + hashAt(column, row)) >>> 0, 0))
+  return hashes
+}
+
+function hashAt(column: Column, row: number): number {
+  if (column.kind !== 'numbers') return hashOfValue(column, row)
+  // Adding 0 turns -0 into 0.
+  double[0] = (column.values[row] as number) + 0
+  return hashOfValue(doubleBits, 0)
+}
+
+export function matchesAny(watches: Watches, written: readonly Rows[]): boolean {
+  if (watches === 'all') return written.length > 0
+  return watches.some(({ fields, hashes }) => {
+    const watched = new Set(hashes)
+    return written.some((rows) => hashesOf(rows, fields).some((hash) => watched.has(hash)))
+  })
+}
