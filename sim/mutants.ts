@@ -44,6 +44,7 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   snapshots: { seedsMax: 200, cpuSeconds: 90 },
   commits: { seedsMax: 100, cpuSeconds: 90 },
   rows: { seedsMax: 200, cpuSeconds: 200 },
+  ingestion: { seedsMax: 30, cpuSeconds: 60 },
   library: { seedsMax: 200, cpuSeconds: 400 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }

@@ -22,6 +22,7 @@ export const SIMULATION_NAMES = [
   'moves',
   'snapshots',
   'commits',
+  'ingestion',
   'rows',
   'library',
   'cluster',
@@ -70,6 +71,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     case 'commits':
       await runCommits(seed)
       return
+    case 'ingestion':
     case 'rows':
       await runLibrary(seed, name)
       return

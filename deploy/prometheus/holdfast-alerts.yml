@@ -351,6 +351,17 @@ groups:
           severity: warning
         annotations:
           summary: A job has waited for a worker for more than 15 minutes
-          description: The queue has no worker, or its workers cannot keep up. No job is lost.
-          action: Run `holdfast queues list`. If the queue completes no jobs, start a worker; otherwise add
-            workers or raise their `concurrency`.
+          description: The queue is paused or has no worker, or its workers or limits cannot keep up. No job
+            is lost.
+          action: Run `holdfast queues list`. If the queue completes no jobs, resume it or start a worker;
+            otherwise add workers, or raise their `concurrency` or the limits.
+      - alert: HoldfastScheduleFailing
+        expr: holdfast_queue_failing_schedules > 0
+        for: 300s
+        labels:
+          severity: warning
+        annotations:
+          summary: The latest run of a cron schedule has failed
+          description: Runs never overlap, so later ticks wait while the job is being retried.
+          action: Run `holdfast queues show QUEUE` for the error. Fix the handler, and then retry or remove
+            the job.

@@ -184,7 +184,7 @@ function counterOf(job: number): string {
 }
 
 /** A worker catches what its handler throws, so a checker's failure must become an unhandled rejection. */
-function checkError(error: unknown): void {
+export function checkError(error: unknown): void {
   const isExpected =
     error === HANDLER_ERROR ||
     (error instanceof HoldfastError && ['leaseLost', 'closed'].includes(error.code))

@@ -4,6 +4,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import type { LibraryWorkload, LibraryWorld } from './application.ts'
 import { BlockingPops } from './blocking-pops.ts'
 import { GracefulStops } from './graceful-stops.ts'
+import { IngestionWorkers } from './ingestion-workers.ts'
 import { JobWorkers } from './job-workers.ts'
 import { Languages } from './languages.ts'
 import { NameChanges } from './name-changes.ts'
@@ -19,6 +20,7 @@ export type LibraryCounts = Readonly<Record<string, number>>
 
 /** The workloads that also run alone, where a seed costs less. */
 const FOCUSED = {
+  ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
 }
 export type Focus = keyof typeof FOCUSED
@@ -40,6 +42,7 @@ export class LibraryClients {
             revisions: new Revisions(world),
             pops: new BlockingPops(world),
             jobs: new JobWorkers(world),
+            ingestion: new IngestionWorkers(world),
             ...(world.hasLanguages === true && { languages: new Languages(world) }),
             ...(world.changesNames && { names: new NameChanges(world) }),
             drains: this.#drains,

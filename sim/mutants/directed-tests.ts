@@ -80,6 +80,26 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/cluster/call-order.test.ts',
     title: 'that timed out is not applied after a later write',
   },
+  'library-queue-concurrency-per-claim': {
+    file: 'src/kv/types/queue/queue-controls.test.ts',
+    title: 'the concurrency limits',
+  },
+  'library-queue-final-job-early': {
+    file: 'src/kv/types/queue/queue-controls.test.ts',
+    title: 'a final job waits',
+  },
+  'library-queue-group-keeps-turn': {
+    file: 'src/kv/types/queue/queue-controls.test.ts',
+    title: 'take turns within a priority',
+  },
+  'library-queue-group-limit-exceeded': {
+    file: 'src/kv/types/queue/queue-controls.test.ts',
+    title: 'the concurrency limits',
+  },
+  'library-queue-rate-window-forgotten': {
+    file: 'src/kv/types/queue/queue-controls.test.ts',
+    title: 'the rate limit is a sliding window',
+  },
   'library-read-overtakes-retried-read': {
     file: 'src/server/redis/command-order.test.ts',
     title: 'a read that was answered early is repeated',

@@ -60,6 +60,31 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
     edit('src/kv/types/queue/leases.ts', ' && job.token === identifier(token)', ''),
   ),
   bug(
+    'queue-rate-window-forgotten',
+    'the rate limit counts the starts of earlier claims',
+    edit('src/kv/types/queue/claims.ts', '    dispatcher.reserveStart(timeMs)\n', ''),
+  ),
+  bug(
+    'queue-concurrency-per-claim',
+    'the concurrency limit counts the leases of all workers',
+    edit('src/kv/types/queue/dispatcher.ts', ' - this.#index.sizeOf(Section.leased)', ''),
+  ),
+  bug(
+    'queue-group-limit-exceeded',
+    'a group at its limit has no turn',
+    edit('src/kv/types/queue/dispatcher.ts', 'leases < (', 'leases <= ('),
+  ),
+  bug(
+    'queue-group-keeps-turn',
+    'a claim moves its group to the back',
+    edit('src/kv/types/queue/dispatcher.ts', ' || addedLeases > 0', ''),
+  ),
+  bug(
+    'queue-final-job-early',
+    'a final job waits for the last job of its batch',
+    edit('src/kv/types/queue/queue.ts', 'removed >= total', 'removed >= total - 1'),
+  ),
+  bug(
     'retried-rename-fails',
     'the control group recognises the retry of a change of names',
     edit('src/vector/catalog/change-receipts.ts', 'id === request', "id === ''"),

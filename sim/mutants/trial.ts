@@ -46,6 +46,7 @@ export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
   if (files.some((file) => /^src\/(kv\/slots|server\/moves)\//.test(file))) simulations.push('moves')
   if (mutant.name.startsWith('collection-snapshot-')) simulations.push('snapshots')
   if (mutant.name.startsWith('atomic-')) simulations.push('commits')
+  if (mutant.name.startsWith('library-queue-')) simulations.push('ingestion')
   if (mutant.extra === 'library') simulations.push('library')
   return [...simulations, 'cluster']
 }

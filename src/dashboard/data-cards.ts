@@ -1,6 +1,6 @@
 /** Queues, collections, their snapshots, restore jobs and backups. */
 import { type ComponentChildren, h } from 'preact'
-import { formatBytes, formatCount, formatDuration, formatTime } from './format.ts'
+import { formatBytes, formatCount, formatDuration, formatTime, MISSING } from './format.ts'
 import type { DashboardState, QueueView } from './state.ts'
 import { linkTo } from './use-route.ts'
 import { badge, card, detailLine, named, progressBar, type Tone, table } from './widgets.ts'
@@ -33,7 +33,7 @@ export function queuesCard({ queues }: DashboardState): ComponentChildren {
     table({
       label: 'Queues',
       rows: queues,
-      empty: 'No queue has been used since the nodes started.',
+      empty: 'No queues.',
       columns: [
         { title: 'Name', cell: link },
         { title: 'Waiting', isNumeric: true, cell: ({ waiting }) => formatCount(waiting) },
@@ -49,6 +49,36 @@ export function queuesCard({ queues }: DashboardState): ComponentChildren {
           title: 'Oldest waiting',
           isNumeric: true,
           cell: ({ oldestWaitingMs }) => formatDuration(oldestWaitingMs || null),
+        },
+        {
+          title: 'Limits',
+          cell: ({ paused, limits }) =>
+            paused ? [badge('warning', 'paused'), ' ', limits] : limits || MISSING,
+        },
+      ],
+    }),
+  )
+}
+
+export function schedulesCard({ queues }: DashboardState): ComponentChildren {
+  const rows = queues.flatMap(({ name: queue, schedules = [] }) =>
+    schedules.map((each) => ({ ...each, queue })),
+  )
+  if (rows.length === 0) return null
+  return card(
+    'Schedules',
+    'failing schedules first',
+    table({
+      label: 'Schedules',
+      rows: rows.sort((left, right) => Number(left.error === null) - Number(right.error === null)),
+      empty: '',
+      columns: [
+        { title: 'Name', cell: ({ name, queue }) => named(name, queue) },
+        { title: 'Pattern', cell: ({ cron, timeZone }) => named(cron, timeZone) },
+        { title: 'Next tick', cell: ({ nextMs }) => formatTime(nextMs) },
+        {
+          title: 'Latest error',
+          cell: ({ error }) => (error === null ? MISSING : [badge('critical', 'failing'), detailLine(error)]),
         },
       ],
     }),

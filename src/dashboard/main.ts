@@ -3,7 +3,14 @@ import { type ComponentChildren, h, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { balancingCard } from './balancing-card.ts'
 import { groupsCard, movesCard, nodesCard } from './cluster-cards.ts'
-import { backupsCard, collectionsCard, jobsCard, queuesCard, snapshotsCard } from './data-cards.ts'
+import {
+  backupsCard,
+  collectionsCard,
+  jobsCard,
+  queuesCard,
+  schedulesCard,
+  snapshotsCard,
+} from './data-cards.ts'
 import { formatClock } from './format.ts'
 import { alertList, plots, summary } from './overview.ts'
 import type { DashboardState } from './state.ts'
@@ -49,6 +56,7 @@ function App(): ComponentChildren {
           groupsCard(state),
           h('div', { class: 'pairs' }, balancingCard(state), movesCard(state)),
           queuesCard(state),
+          schedulesCard(state),
           collectionsCard(state),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
           backupsCard(state),

@@ -137,7 +137,20 @@ export type QueueView = {
   /** The key as the data browser displays it. */
   readonly name: string
   readonly db: number
+  /** A node of release 0.5 does not report these. */
+  readonly limits?: string
+  readonly paused?: boolean
+  readonly schedules?: readonly ScheduleView[]
 } & Readonly<Record<'waiting' | 'delayed' | 'active' | 'failed' | 'completed' | 'oldestWaitingMs', number>>
+
+export type ScheduleView = {
+  readonly name: string
+  readonly cron: string
+  readonly timeZone: string
+  readonly nextMs: number
+  /** The error of the latest run, if it has failed or is being retried. */
+  readonly error: string | null
+}
 
 export type SnapshotView = {
   readonly id: number

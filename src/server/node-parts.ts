@@ -276,7 +276,9 @@ export class NodeParts implements RunningNode {
     this.#node.archiver?.start()
     this.#scrubber.start()
     this.#balance.start()
-    this.#queues.start(this.#node.world.clock, this.openKeySession())
+    this.#queues.start(this.#node.world.clock, this.openKeySession(), () =>
+      this.#node.cluster.members.filter((member) => this.#node.transport.isConnected(member)),
+    )
   }
 
   waitingFor(): Readonly<Record<string, unknown>> {

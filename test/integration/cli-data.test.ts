@@ -168,7 +168,10 @@ async function checkQueues(cli: Cli, db: Database): Promise<void> {
   ids.push(await queue.add('now'), await queue.add('later', { delayMs: 1e9 }))
   assert.match(await text(cli('queues', 'list')), /\nmäil +1 +1 +0 +1,?003 +0 /)
   assert.match(await text(cli('keys', 'scan', 'mä*')), /\nmäil +queue +1,?005 /)
-  assert.match(await text(cli('keys', 'show', 'mäil')), /\n[\d.]+ +failed +1 +\S+Z +refused\\x1b.* \{"to":0\}\n/)
+  assert.match(
+    await text(cli('keys', 'show', 'mäil')),
+    /\n[\d.]+ +failed +1 +\S+Z +refused\\x1b.* \{"to":0\}\n/,
+  )
   assert.match(await text(cli('queues', 'jobs', 'mäil', '--state', 'delayed')), /^ID.*\n.*Z +"later"\n$/)
   const first = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--limit', '5000')
   const rest = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--cursor', String(first.cursor))
@@ -191,6 +194,16 @@ async function checkQueues(cli: Cli, db: Database): Promise<void> {
   await using _ = queue.work((job) => job.fail('again'), { concurrency: 200 })
   while ((await queue.stats()).failed < 1_004) await sleep(20)
   assert.deepEqual(await json(cli, 'queues', 'retry', 'mäil', '--all'), { retried: 1_004 })
+  await queue.configure({ rate: { max: 5, perMs: 500 }, groupConcurrency: 2 })
+  await queue.schedule(`digest${ESCAPE}`, { cron: '0 6 1 1 *', data: null })
+  assert.equal(await text(cli('queues', 'pause', 'mäil')), 'paused mäil\n')
+  assert.match(
+    await text(cli('queues', 'show', 'mäil')),
+    / paused; 5 per 0.5 s, 2 active per group\n\nSCHEDULE.*\n"digest\\x1b.* 0 6 1 1 \* +UTC +\d+-01-01T06/,
+  )
+  assert.deepEqual(await json(cli, 'queues', 'resume', 'mäil'), { paused: false })
+  assert.equal((await queue.settings()).paused, false)
+  await fails(cli('queues', 'pause', 'mail'), /does not exist/)
 }
 
 async function checkCursors(cli: Cli, { keys }: Database): Promise<void> {

@@ -200,6 +200,13 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     nearlyGood: 2_000,
   },
   {
+    alert: 'HoldfastScheduleFailing',
+    metric: 'holdfast_queue_failing_schedules',
+    labels: { queue: 'mail' },
+    good: 0,
+    bad: 1,
+  },
+  {
     alert: 'HoldfastQueueBacklog',
     metric: 'holdfast_queue_oldest_waiting_seconds',
     labels: { queue: 'mail' },

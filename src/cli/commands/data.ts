@@ -1,4 +1,4 @@
-/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. Only `queues retry` writes. */
+/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. Only some `queues` commands write. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
@@ -11,7 +11,7 @@ export function addDataCommands(
 ): void {
   const collections = program.command('collections').summary('list, describe, query and search collections')
   const keys = program.command('keys').summary('list keys and show their values')
-  const queues = program.command('queues').summary('list queues and jobs, and retry failed jobs')
+  const queues = program.command('queues').summary('inspect, pause and resume queues, and retry failed jobs')
   const add = (parent: Command, name: string, usage: string, summary: string): Command => {
     const command = parent
       .command(`${name} ${usage}`.trim())
@@ -47,6 +47,9 @@ export function addDataCommands(
   add(queues, 'list', '[pattern]', 'list the queues that match a glob pattern, with their job counts')
     .option('--limit <N>', 'maximum number of queues', '50')
     .option('--cursor <CURSOR>', 'continue an earlier listing')
+  add(queues, 'show', '<queue>', 'show the counts, limits and schedules of a queue')
+  add(queues, 'pause', '<queue>', 'stop all workers from starting jobs of a queue')
+  add(queues, 'resume', '<queue>', 'let workers start jobs of a paused queue')
   add(queues, 'jobs', '<queue>', 'list jobs with their errors, failed jobs first')
     .option('--state <STATE>', 'list only jobs in this state: failed, active, waiting or delayed')
     .option('--limit <N>', 'maximum number of jobs', '50')

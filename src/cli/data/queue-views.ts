@@ -6,7 +6,15 @@ import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes } from '../../base/show-bytes.ts'
 import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
-import { JOB_STATES, type QueueCounts } from '../../kv/types/queue/queue-stats.ts'
+import {
+  describeLimits,
+  JOB_STATES,
+  parseSettings,
+  parseStats,
+  type QueueCounts,
+  type ScheduleReply,
+  type Settings,
+} from '../../kv/types/queue/queue-stats.ts'
 import { renderColumns } from '../columns.ts'
 import type { CliSession } from './cli-session.ts'
 import { continuation, findKeys, showDuration, toJson, valueToJson } from './key-views.ts'
@@ -14,24 +22,91 @@ import { renderTable, type View, type ViewFlags } from './view.ts'
 
 const COUNTS = [...JOB_STATES, 'completed'] as const
 
+type Summary = QueueCounts & Settings & { readonly name: ByteString }
+
 export async function listQueues(
   call: CallOperation,
   pattern: string | undefined,
   flags: ViewFlags,
+  send: CliSession['send'],
 ): Promise<View> {
   const { keys, cursor } = await findKeys(call, pattern, { ...flags, type: 'queue' })
-  const queues = keys.map(({ key, jobs }) => ({ name: key, ...(jobs as QueueCounts) }))
+  const queues = await Promise.all(keys.map(({ key }) => readSummary(send, key)))
+  return {
+    json: { queues: queues.map((queue) => ({ ...queue, name: toJson(queue.name) })), cursor },
+    text: queues.length === 0 ? '' : renderSummaries(queues),
+    note: queues.length === 0 ? 'no queues match' : continuation(cursor),
+  }
+}
+
+export async function showQueue(
+  call: CallOperation,
+  name: string | undefined,
+  _: ViewFlags,
+  send: CliSession['send'],
+): Promise<View> {
+  const key = await existingQueue(call, name)
+  const summary = await readSummary(send, key)
+  const [schedules, rows]: [object[], string[][]] = [[], []]
+  let cursor = '0'
+  do {
+    const [next, page] = (await send(['holdfast.qlist', key, 'schedules', cursor])) as unknown as [
+      string,
+      ScheduleReply[],
+    ]
+    for (const [schedule, cron, timeZone, nextMs, data, , failed] of page) {
+      const nextAt = new Date(Number(nextMs)).toISOString()
+      const failure = failed ? { id: failed[0], attempt: Number(failed[1]), error: toJson(failed[2]) } : null
+      schedules.push({
+        name: toJson(schedule),
+        cron: toJson(cron),
+        timeZone: toJson(timeZone),
+        nextAt,
+        data: toJson(data),
+        failure,
+      })
+      rows.push([schedule, cron, timeZone, nextAt, failed?.[2] ?? '-'].map(showBytes))
+    }
+    cursor = next
+  } while (cursor !== '0')
+  const table = renderTable(['SCHEDULE', 'CRON', 'TIME ZONE', 'NEXT TICK', 'LATEST ERROR'], rows)
+  return {
+    json: { ...summary, name: toJson(key), schedules },
+    text: renderSummaries([summary]) + (rows.length === 0 ? '' : `\n${table}`),
+  }
+}
+
+export async function setPaused(
+  paused: boolean,
+  call: CallOperation,
+  name: string | undefined,
+  _: ViewFlags,
+  send: CliSession['send'],
+): Promise<View> {
+  const key = await existingQueue(call, name)
+  await send(['holdfast.qconfigure', key, 'paused', paused ? '1' : '0'])
+  return { json: { paused }, text: `${paused ? 'paused' : 'resumed'} ${showBytes(key)}\n` }
+}
+
+/** QCONFIGURE would create a queue under a mistyped name. */
+async function existingQueue(call: CallOperation, name: string = ''): Promise<ByteString> {
+  return (await readJobs(call, parseShown(name), { limit: 1 })).key
+}
+
+async function readSummary(send: CliSession['send'], name: ByteString): Promise<Summary> {
+  const fields = (await send(['holdfast.qstats', name])) as unknown[]
+  return { name, ...parseStats(fields), ...parseSettings(fields) }
+}
+
+function renderSummaries(queues: readonly Summary[]): string {
   const rows = queues.map((queue) => [
     showBytes(queue.name),
     ...COUNTS.map((count) => queue[count]),
     showDuration(queue.oldestWaitingMs || null),
+    [queue.paused && 'paused', describeLimits(queue)].filter(Boolean).join('; ') || '-',
   ])
-  const headings = ['queue', ...COUNTS, 'oldest waiting'].map((heading) => heading.toUpperCase())
-  return {
-    json: { queues: queues.map((queue) => ({ ...queue, name: toJson(queue.name) })), cursor },
-    text: rows.length === 0 ? '' : renderColumns(headings, rows),
-    note: rows.length === 0 ? 'no queues match' : continuation(cursor),
-  }
+  const headings = ['queue', ...COUNTS, 'oldest waiting', 'limits'].map((heading) => heading.toUpperCase())
+  return renderColumns(headings, rows)
 }
 
 export async function listJobs(

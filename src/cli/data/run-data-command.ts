@@ -9,7 +9,7 @@ import { reportError } from '../report-error.ts'
 import { openSession } from './cli-session.ts'
 import { describeCollection, listCollections, queryRows, searchRows } from './collection-views.ts'
 import { scanKeys, showKey } from './key-views.ts'
-import { listJobs, listQueues, retryJobs } from './queue-views.ts'
+import { listJobs, listQueues, retryJobs, setPaused, showQueue } from './queue-views.ts'
 import type { ViewFlags } from './view.ts'
 
 const VIEWS = {
@@ -20,6 +20,9 @@ const VIEWS = {
   'keys scan': { what: 'cannot scan the keys', view: scanKeys },
   'keys show': { what: 'cannot show the key', view: showKey },
   'queues list': { what: 'cannot list the queues', view: listQueues },
+  'queues show': { what: 'cannot show the queue', view: showQueue },
+  'queues pause': { what: 'cannot pause the queue', view: setPaused.bind(null, true) },
+  'queues resume': { what: 'cannot resume the queue', view: setPaused.bind(null, false) },
   'queues jobs': { what: 'cannot list the jobs', view: listJobs },
   'queues retry': { what: 'cannot retry', view: retryJobs },
 }

@@ -107,8 +107,10 @@ export class JobSource {
       update()
       this.#sink.wake()
     }
-    const delayMs = Math.max(1, this.#resumeMs - this.#nowMs)
-    void delay(this.#transport.env, delayMs, signal).then(() => end(() => (this.#step = 'check')))
+    void this.#sleep(signal).then(
+      () => end(() => (this.#step = 'check')),
+      (error: unknown) => end(() => this.#backOff(error)),
+    )
     if (this.#step === 'backOff') return
     void this.#transport
       .wait(encodeCommand(['holdfast.qwait', this.#name, this.#nextMs ?? 0, 0]), signal)
@@ -126,6 +128,14 @@ export class JobSource {
 
   get #nowMs(): number {
     return this.#transport.env.clock.monotonicMs()
+  }
+
+  /** While the periodic read finds nothing to do, the wait on the node continues: a new one costs several reads. */
+  async #sleep(signal: AbortSignal): Promise<void> {
+    const { env } = this.#transport
+    await delay(env, Math.max(1, this.#resumeMs - this.#nowMs), signal)
+    const isIdle = (): boolean => !signal.aborted && this.#step === 'wait' && this.#nextMs === null
+    while (isIdle() && (await readOutlook(this.#call)).nextMs === null) await delay(env, IDLE_MS_MAX, signal)
   }
 
   async #deliver(

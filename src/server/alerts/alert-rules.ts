@@ -429,9 +429,23 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: MINUTE_MS,
     unit: 'duration',
     summary: 'A job has waited for a worker for more than {}',
-    meaning: 'The queue has no worker, or its workers cannot keep up. No job is lost.',
+    meaning: 'The queue is paused or has no worker, or its workers or limits cannot keep up. No job is lost.',
     action:
-      'Run `holdfast queues list`. If the queue completes no jobs, start a worker; otherwise add workers or raise their `concurrency`.',
+      'Run `holdfast queues list`. If the queue completes no jobs, resume it or start a worker; otherwise add workers, or raise their `concurrency` or the limits.',
+  },
+  {
+    name: 'HoldfastScheduleFailing',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_queue_failing_schedules' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 5 * MINUTE_MS,
+    unit: 'count',
+    summary: 'The latest run of a cron schedule has failed',
+    meaning: 'Runs never overlap, so later ticks wait while the job is being retried.',
+    action:
+      'Run `holdfast queues show QUEUE` for the error. Fix the handler, and then retry or remove the job.',
   },
 ]
 

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import { runConnected } from '../../../sim/regressions/library/connect-scenario.ts'
+import { loadCron } from '../../library/queues/cron.ts'
 import { renderMetrics } from './metrics-text.ts'
+
+await loadCron()
 
 function series({ nodes }: SimCluster, name: string): readonly string[] {
   const lines = renderMetrics(nodes[0]?.running?.metrics() ?? []).split('\n')
@@ -63,4 +66,36 @@ test('a node reports at most 1,000 queues, and then evicts the empty ones', () =
       [1_000, '{queue="q1"} 0', '{queue="q1000"} 0'],
     )
     await db.close()
+  }))
+
+for (const nodes of [1, 3])
+  test(`waiting jobs are still reported after ${nodes === 1 ? 'a restart' : 'the loss of the node that tracked them'}`, () =>
+    runConnected({ seed: 1, nodes }, async ({ cluster, connect, wait }) => {
+      await wait(8_000)
+      const node = cluster.nodes.at(-1) ?? assert.fail()
+      const db = await connect(node.host)
+      await db.keys.command('MSET', ...Array(2_400).keys())
+      await Promise.all(Array.from({ length: 91 }, (_, at) => db.queues.get('mail').add(at)))
+      await db.keys.command('COPY', 'mail', 'mail', 'DB', 9)
+      await db.close()
+      node.crash('reset', true)
+      if (nodes === 1) node.start()
+      await wait(16_000)
+      assert.deepEqual(series(cluster, 'jobs.*"waiting"} '), ['91', '91'])
+    }))
+
+test('a failing tick is reported, and maxAttempts lets the next one run', () =>
+  runConnected({ seed: 1, nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const queue = (await connect()).queues.get('q')
+    const options = { cron: '0/5 * * * * *', data: null, maxAttempts: 2, priority: 0, group: 'priority' }
+    await queue.schedule('tick', options)
+    let isBroken = true
+    queue.work(() => assert(!isBroken, 'broken'), { onError: () => {} })
+    await wait(17_000)
+    assert((await queue.stats()).failed >= 3)
+    assert.partialDeepStrictEqual(await queue.schedules(), [{ ...options, failure: { error: 'broken' } }])
+    assert.deepEqual(series(cluster, 'failing_schedules'), ['{queue="q"} 1'])
+    isBroken = false
+    await wait(11_000)
+    assert.deepEqual(series(cluster, 'failing_schedules'), ['{queue="q"} 0'])
   }))

@@ -1,24 +1,36 @@
 /**
- * The statistics of the job queues that this node's clients have used since it started. Only a scan of all keys could list
- * every queue. The statistics are read in the background, so a scrape never waits for a quorum.
+ * The statistics of job queues. A node tracks the queues that its clients use, and scans for the others when it starts and when
+ * it loses a peer, which may have been the only one to track them. It reads in the background, so a scrape never waits.
  *
  * Failure model: a queue that cannot be read has no series until a later read succeeds.
  */
-import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
-import { showBytes } from '../../base/show-bytes.ts'
-import type { QueueView } from '../../dashboard/state.ts'
+import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
+import { showBytes, showText } from '../../base/show-bytes.ts'
+import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { isError, type MapReply } from '../../kv/reply.ts'
 import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
-import { countJobs, JOB_STATES, parseStats } from '../../kv/types/queue/queue-stats.ts'
+import {
+  countJobs,
+  describeLimits,
+  JOB_STATES,
+  parseSettings,
+  parseStats,
+  type ScheduleReply,
+  statOf,
+} from '../../kv/types/queue/queue-stats.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
-import { type DataRequest, internalCommand, type ParsedCommand } from '../../redis/data-request.ts'
+import { type DataRequest, internalCommand } from '../../redis/data-request.ts'
 import type { Labels, Metric } from './metrics-text.ts'
+import { QueueDiscovery } from './queue-discovery.ts'
 
 const QUEUES_MAX = 1_000
 const REFRESH_MS = 5_000
 const CONCURRENT_READS = 20
+/** Bound the reads of one refresh, and the size of the node's report to a dashboard. */
+const SCHEDULES_MAX = 1_000
+const ERROR_LENGTH_MAX = 200
 
 type Tracked = { readonly key: ByteString; readonly db: number; view: QueueView | null }
 
@@ -27,26 +39,38 @@ export class QueueMonitor {
   /** A queue was ignored because of `QUEUES_MAX`, so the next refresh evicts the empty ones. */
   #hasOverflowed = false
   #timer: Timer | null = null
+  #discovery: QueueDiscovery | null = null
+  /** The number of schedules that the current refresh may still read. */
+  #scheduleBudget = 0
 
-  start(clock: Clock, keys: KeySession): void {
-    this.#timer = startPeriodicTask(clock, REFRESH_MS, () => this.#refresh(keys))
+  start(clock: Clock, keys: KeySession, connectedPeers: () => readonly number[]): void {
+    const discovery = new QueueDiscovery(clock, keys, (key, db) => this.#track(key, db))
+    let known: readonly number[] | null = null
+    this.#discovery = discovery
+    this.#timer = startPeriodicTask(clock, REFRESH_MS, () => {
+      const peers = connectedPeers()
+      if (!known?.every((peer) => peers.includes(peer))) discovery.request()
+      known = peers
+      return this.#refresh(keys)
+    })
   }
 
   stop(): void {
+    this.#discovery?.stop()
     this.#timer?.cancel()
     this.#timer = null
   }
 
   observe(request: DataRequest): void {
     if (request.kind === 'transaction') for (const command of request.commands) this.observe(command)
-    else if (request.info.docs.group === 'queue') this.#track(request)
+    else if (request.info.docs.group === 'queue') this.#track(request.args[1] ?? '', request.database ?? 0)
   }
 
   views(): readonly QueueView[] {
     return [...this.#queues.values()].flatMap(({ view }) => view ?? [])
   }
 
-  #track({ args: [, name = ''], database: db = 0 }: ParsedCommand): void {
+  #track(name: ByteString, db: number): void {
     if (name.length > NAME_BYTES_MAX || this.#queues.has(`${db} ${name}`)) return
     // Copy the name: it is a slice that would keep the whole request in memory.
     const key = bufferToBytes(bytesToBuffer(name))
@@ -57,6 +81,7 @@ export class QueueMonitor {
   async #refresh(keys: KeySession): Promise<void> {
     const [pending, evictsEmpty] = [[...this.#queues], this.#hasOverflowed]
     this.#hasOverflowed = false
+    this.#scheduleBudget = SCHEDULES_MAX
     while (pending.length > 0 && this.#timer !== null) {
       const reads = pending.splice(0, CONCURRENT_READS).map(async ([id, queue]) => {
         const { key, db } = queue
@@ -67,14 +92,41 @@ export class QueueMonitor {
           return
         }
         const { entries } = reply as MapReply
-        const counts = parseStats(entries.flat())
+        const fields = entries.flat()
+        const [counts, settings] = [parseStats(fields), parseSettings(fields)]
+        const [limits, { paused }] = [describeLimits(settings), settings]
         const isEmpty = countJobs(counts) === 0 && new Map(entries).get('next-ms') === null
-        queue.view = { name: showBytes(key), db, ...counts }
+        const schedules = statOf(fields, 'schedules') === 0 ? [] : await this.#readSchedules(keys, queue)
+        queue.view = schedules && { name: showBytes(key), db, ...counts, limits, paused, schedules }
         // All counts of a deleted queue are 0.
-        if (isEmpty && (evictsEmpty || counts.completed === 0)) this.#queues.delete(id)
+        if (isEmpty && (evictsEmpty || (counts.completed === 0 && limits === '' && !paused)))
+          this.#queues.delete(id)
       })
       await Promise.all(reads)
     }
+  }
+
+  async #readSchedules(keys: KeySession, { key, db }: Tracked): Promise<ScheduleView[] | null> {
+    const views: ScheduleView[] = []
+    for (let cursor = '0'; this.#scheduleBudget > 0; ) {
+      const reply = await keys.execute(internalCommand(['holdfast.qlist', key, 'schedules', cursor], db))
+      if (isError(reply)) return null
+      const [next, page] = reply as unknown as [string, ScheduleReply[]]
+      this.#scheduleBudget -= page.length
+      for (const [name, cron, timeZone, nextMs, , , failure] of page) {
+        const error = failure ? showText(bytesToUtf8(failure[2]).slice(0, ERROR_LENGTH_MAX)) : null
+        views.push({
+          name: showBytes(name),
+          cron: showBytes(cron),
+          timeZone: showBytes(timeZone),
+          nextMs,
+          error,
+        })
+      }
+      if (next === '0') break
+      cursor = next
+    }
+    return views
   }
 }
 
@@ -100,6 +152,15 @@ export function queueMetrics(queues: readonly QueueView[]): readonly Metric[] {
       kind: 'gauge',
       help: 'Longest time for which a job in the queue has been waiting for a worker',
       samples: queues.map((queue) => ({ labels: labelsOf(queue), value: queue.oldestWaitingMs / 1_000 })),
+    },
+    {
+      name: 'holdfast_queue_failing_schedules',
+      kind: 'gauge',
+      help: 'Schedules of the queue whose latest run has failed or is being retried',
+      samples: queues.map((queue) => ({
+        labels: labelsOf(queue),
+        value: queue.schedules?.filter(({ error }) => error !== null).length ?? 0,
+      })),
     },
   ]
 }

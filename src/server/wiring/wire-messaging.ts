@@ -82,6 +82,7 @@ export function wireMessaging(
       peers,
       groupOf: (key) =>
         node.cluster.catalog === null ? null : groupOfSlot(node.cluster.catalog, slotOf(key)),
+      placement: () => node.cluster.catalog,
       leaderOf: (group) => node.routers?.keys.leaderOf(group)?.leader ?? null,
     }),
     stop: () => {

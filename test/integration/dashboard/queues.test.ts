@@ -20,10 +20,19 @@ test('the dashboard links a queue to its failed jobs', { timeout: 240_000 }, asy
   const queue = db.queues.get(NAME)
   const [id] = await Promise.all([0, 1e9, 1e9].map((delayMs) => queue.add({ order: 7 }, { delayMs })))
   queue.work((job) => job.fail(ERROR))
+  const cron = db.queues.get('cron')
+  await cron.schedule('<i>digest</i>', { cron: '* * * * * *', data: null })
+  cron.work((job) =>
+    cron.configure({ paused: true, rate: { max: 5, perMs: 60_000 } }).then(() => job.fail(ERROR)),
+  )
   const origin = `http://127.0.0.1:${http.port}`
   const { page, violations } = await openPage(t, origin, {})
   await page.goto(origin)
   await shows(rowOf(page, 'Queues', NAME), `${NAME}02010`)
+  await shows(rowOf(page, 'Queues', 'cron'), 'paused 5 per 60 s')
+  await shows(rowOf(page, 'Schedules', '<i>digest</i>'), ERROR)
+  if (SCREENSHOTS !== undefined)
+    await page.screenshot({ path: join(SCREENSHOTS, 'queues.png'), fullPage: true })
   await page.getByRole('link', { name: NAME }).click()
   await shows(rowOf(page, 'Keys', NAME), '3 jobs')
   await shows(rowOf(page, 'Value', String(id)), `${ERROR}{"order":7}`)

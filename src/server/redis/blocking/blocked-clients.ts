@@ -14,6 +14,9 @@ import { probeData } from './probe-data.ts'
 
 /** Tickets are renewed this often, or more slowly so that a gateway renews at most one per millisecond. */
 const RENEW_MS_MIN = 1_000
+/** The same interval for idle queue workers, which are many. A worker also has its own timer in case a wakeup is lost. */
+const RENEW_MS_PER_WORKER = 40
+const WORKER_RENEW_MS_MAX = 30_000
 const LEADER_POLL_MS = 50
 /** The maximum time that a pop waits for an earlier blocked client, whose connection may be stalled. */
 const TURN_MS_MAX = 2_000
@@ -24,6 +27,8 @@ export type BlockedClientsOptions = {
   readonly random: Random
   readonly peers: GatewayPeers
   readonly groupOf: (key: string) => GroupId | null
+  /** Returns another object whenever the results of `groupOf` change. */
+  readonly placement: () => object | null
   readonly leaderOf: (group: GroupId) => ReplicaId | null
 }
 
@@ -60,6 +65,7 @@ export class BlockedClients {
   readonly #bySource = new Map<string, Set<Waiter>>()
   readonly #pops: ExactPops
   #lastId = 0
+  #placement: object | null = null
   #isPolling = false
 
   constructor(options: BlockedClientsOptions) {
@@ -199,7 +205,9 @@ export class BlockedClients {
     const { id, request, startMs, sinceMs } = waiter
     this.#waiters.set(id, waiter)
     this.#schedulePoll()
-    const renewMs = Math.max(RENEW_MS_MIN, this.#waiters.size)
+    const { size } = this.#waiters
+    const workerMs = request.type === 'queue' ? Math.min(WORKER_RENEW_MS_MAX, size * RENEW_MS_PER_WORKER) : 0
+    const renewMs = Math.max(RENEW_MS_MIN, size, workerMs)
     waiter.renewal?.cancel()
     waiter.renewal = clock.setTimer(renewMs, () => waiter.client.signal('renew'))
     waiter.group = groupOf(request.keys[0] as string)
@@ -225,10 +233,14 @@ export class BlockedClients {
     this.#isPolling = true
     this.#options.clock.setTimer(LEADER_POLL_MS, () => {
       this.#isPolling = false
+      const [placement, leaders] = [this.#options.placement(), new Map<GroupId | null, ReplicaId | null>()]
       for (const waiter of this.#waiters.values()) {
-        waiter.group = this.#options.groupOf(waiter.request.keys[0] as string)
-        if (this.#leaderOf(waiter) !== waiter.leader) waiter.client.signal('renew')
+        if (placement !== this.#placement)
+          waiter.group = this.#options.groupOf(waiter.request.keys[0] as string)
+        if (!leaders.has(waiter.group)) leaders.set(waiter.group, this.#leaderOf(waiter))
+        if (leaders.get(waiter.group) !== waiter.leader) waiter.client.signal('renew')
       }
+      this.#placement = placement
       this.#schedulePoll()
     })
   }

@@ -122,7 +122,8 @@ export class WaitQueues {
       queue.splice(queue.indexOf(ticket), 1)
       if (queue.length === 0) byLabel.delete(ticket.label)
       if (byLabel.size === 0) this.#queues.delete(name)
-      if (mayPassOn && ticket.isWoken) this.#wakeFirst(queue)
+      // A queue worker may be the only one that has a timer for the next due time.
+      if (mayPassOn && (ticket.isWoken || ticket.label === 'd')) this.#wakeFirst(queue)
     }
   }
 }
