@@ -317,44 +317,48 @@ export const QUEUE_CASES: Cases = {
     assert.equal(await db.keys.has(queue.name), false)
   },
 
-  'a batch commits with its parent job, takes turns with another group, and reports to its final job': async (
-    db,
-  ) => {
-    const queue = db.queues.get<number | string>('{q}:batch')
-    const items = [...Array(300).keys()]
-    // @ts-expect-error the final job's data does not match the queue's type
-    db.atomic().enqueueBatch(queue, items, { final: true })
-    const result = await db
-      .atomic()
-      .enqueueBatch(queue, items, { final: 'large', group: 'é' })
-      .enqueue('{q}:other', 1)
-      .commit()
-    assert(result.ok && new Set(result.replies).size === 2 && result.replies.length === 2)
-    const large = result.replies[0] as string
-    await queue.addBatch(['a', 'bad'], { final: 'small', group: 'small' })
-    const { worker, next } = manualWorker(queue as Queue)
-    const ran: Job[] = []
-    while (ran.length < 6) {
+  'a batch from a commit or a transaction takes turns with another group and reports to its final job':
+    async (db) => {
+      const queue = db.queues.get<number | string>('{q}:batch')
+      const items = [...Array(300).keys()]
+      // @ts-expect-error the final job's data does not match the queue's type
+      db.atomic().enqueueBatch(queue, items, { final: true })
+      const result = await db
+        .atomic()
+        .enqueueBatch(queue, items, { final: 'large', group: 'é' })
+        .enqueue('{q}:other', 1)
+        .commit()
+      assert(result.ok && new Set(result.replies).size === 2 && result.replies.length === 2)
+      const large = result.replies[0] as string
+      await db.transaction(async (tx) =>
+        tx.enqueueBatch(queue, ['a', 'bad'], { final: 'small', group: 'small' }),
+      )
+      const { worker, next } = manualWorker(queue as Queue)
+      const ran: Job[] = []
+      while (ran.length < 6) {
+        const { job, finish } = await next()
+        if (ran.push(job) === 6) await queue.configure({ paused: true })
+        if (job.data === 'bad') await job.fail('no')
+        finish()
+      }
+      assert.deepEqual(
+        ran.map(({ data }) => data),
+        [0, 'a', 1, 'bad', 2, 'small'],
+      )
+      assert.deepEqual(
+        [ran[0]?.group, ran[5]?.batch],
+        ['é', { total: 2, completed: 1, failed: 1, removed: 0 }],
+      )
+      assert.deepEqual((await queue.get(large))?.batch, { total: 300, completed: 3, failed: 0, removed: 0 })
+      assert.deepEqual([await queue.clear('waiting'), await queue.clear('failed')], [297, 1])
+      await queue.addBatch([], { final: 'empty' })
+      await queue.configure({ paused: false })
       const { job, finish } = await next()
-      if (ran.push(job) === 6) await queue.configure({ paused: true })
-      if (job.data === 'bad') await job.fail('no')
+      assert.deepEqual([job.id, job.batch?.removed], [large, 297])
       finish()
-    }
-    assert.deepEqual(
-      ran.map(({ data }) => data),
-      [0, 'a', 1, 'bad', 2, 'small'],
-    )
-    assert.deepEqual([ran[0]?.group, ran[5]?.batch], ['é', { total: 2, completed: 1, failed: 1, removed: 0 }])
-    assert.deepEqual((await queue.get(large))?.batch, { total: 300, completed: 3, failed: 0, removed: 0 })
-    assert.deepEqual([await queue.clear('waiting'), await queue.clear('failed')], [297, 1])
-    await queue.addBatch([], { final: 'empty' })
-    await queue.configure({ paused: false })
-    const { job, finish } = await next()
-    assert.deepEqual([job.id, job.batch?.removed], [large, 297])
-    finish()
-    assert.equal((await next()).job.batch?.total, 0)
-    await worker.stop({ graceMs: 0 })
-  },
+      assert.equal((await next()).job.batch?.total, 0)
+      await worker.stop({ graceMs: 0 })
+    },
 
   'configure() merges its options, and invalid limits or batches change nothing': async (db) => {
     const queue = db.queues.get<unknown>('{q}:limits')
