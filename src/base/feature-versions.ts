@@ -88,4 +88,6 @@ export const FEATURE_VERSIONS = {
   largeValues: 6,
   /** Constraints in the catalog, and the write guards `watches`, `holds`, `note` and `constraintRevision`. */
   transactions: 6,
+  /** The catalog marks added fields, so that they do not change the tag of a retried write. */
+  addedFields: 6,
 } as const

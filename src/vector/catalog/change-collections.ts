@@ -103,7 +103,7 @@ function changeCollection(
         })
       )
     case 'addField':
-      return addField(collections, collection, change.field, timeMs)
+      return addField(collections, collection, change, timeMs)
     case 'alterField':
       return alterField(collections, collection, change, timeMs)
     case 'createPartition':
@@ -267,7 +267,7 @@ function renameCollection(
 function addField(
   collections: Collections,
   collection: Collection,
-  field: Field,
+  { field, marksField }: Extract<CollectionsChange, { readonly kind: 'addField' }>,
   updatedMs: number,
 ): Outcome {
   const known = collection.schema.fields.find(({ name }) => name === field.name)
@@ -285,6 +285,7 @@ function addField(
     ...collection,
     schema: { fields: [...collection.schema.fields, added] },
     nextFieldId: added.id + 1,
+ ...(marksField && { firstAddedField: collection.firstAddedField ?? added.id }),
     updatedMs,
   })
 }

@@ -53,7 +53,8 @@ export type CollectionsChange =
       readonly description: string | null
       readonly consistencyLevel?: number
     })
-  | (OfCollection & { readonly kind: 'addField'; readonly field: Field })
+  /** `marksField` sets `firstAddedField`. */
+  | (OfCollection & { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true })
   | (OfCollection & {
       readonly kind: 'alterField'
       readonly field: string

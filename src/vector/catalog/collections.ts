@@ -46,6 +46,8 @@ export type Collection = {
   readonly description: string
   readonly schema: Schema
   readonly nextFieldId: number
+  /** The first field that was added at cluster version 6 or later. Request tags omit such a field if a write gives it no value. */
+  readonly firstAddedField?: number
   readonly shardCount: number
   readonly consistencyLevel: number
   readonly properties: Properties

@@ -2,6 +2,7 @@
  * Validates the properties and fields that a collection is created or altered with, and interprets the properties that
  * affect behaviour.
  */
+import { fieldAddition } from '../service/define-collections.ts'
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import { checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
@@ -50,7 +51,7 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
         'parameterInvalid',
         `${DYNAMIC_FIELD_PROPERTY} cannot be turned off once it is on`,
       )
-    await change(call, { kind: 'addField', ...name, field: makeDynamicField(0) })
+    await change(call, { ...fieldAddition(call, makeDynamicField(0)), ...name })
   }
   return change(call, {
     kind: 'alterCollection',

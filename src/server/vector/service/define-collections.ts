@@ -103,7 +103,11 @@ export async function addField(call: Call, target: OfCollection, field: Field): 
       'parameterInvalid',
       `field '${field.name}' must be nullable: existing rows have no value`,
     )
-  await call.catalog.change({ kind: 'addField', ...nameOf(call, target), field: storableField(call, field) })
+  await call.catalog.change({ ...fieldAddition(call, storableField(call, field)), ...nameOf(call, target) })
+}
+
+export function fieldAddition(call: Call, field: Field): { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true } {
+  return { kind: 'addField', field, ...(call.clusterVersion() >= FEATURE_VERSIONS.addedFields && { marksField: true }) }
 }
 
 /** The collections of a database that the caller may see. */

@@ -55,7 +55,7 @@ export async function writeOnce(
   const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
   const mutation = planner(call, collection)
   const { content, infersTag, footprint } = mutation
-  const found = (await explicitTag(call, content)) ?? (infersTag ? await inferredTag(call, content) : null)
+  const found = (await explicitTag(call, collection, content)) ?? (infersTag ? await inferredTag(call, collection, content) : null)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   await declareGivenKeys(call, collection, mutation)
   const effects = await call.writer.conflicts.admit(footprint === null ? [] : [footprint], () =>
@@ -68,7 +68,7 @@ export async function writeOnce(
 /** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
 async function receiptIn(call: Call, collection: Collection, planner: Planner): Promise<string | undefined> {
   try {
-    return (await explicitTag(call, planner(call, collection).content))?.id
+    return (await explicitTag(call, collection, planner(call, collection).content))?.id
   } catch (error) {
     const isInvalid =
       error instanceof MilvusError

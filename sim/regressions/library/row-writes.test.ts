@@ -1,0 +1,188 @@
+/** The promises of docs/guide/transactions.md about retries, concurrent schema changes, starvation and upgrades. */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { increment } from '../../../src/api/increment.ts'
+import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
+import { ShardDraft } from '../../../src/server/vector/service/shard-draft.ts'
+import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
+const COUNTERS = { schema: { n: 'integer' } } as const
+const VIOLATION = { code: 'uniqueViolation' }
+
+/** Runs `interfere` after the next write has been planned, and before it is proposed. */
+function beforeNextWrite({ mock }: TestContext, interfere: () => Promise<unknown>): void {
+  const spy = mock.method(ShardDraft.prototype, 'toWrite', async function (this: ShardDraft) {
+    spy.mock.restore()
+    await interfere()
+    return this.toWrite()
+  })
+}
+
+test('a retry after a lost reply gets the original result, and does not collide with itself', () =>
+  runConnected({ seed: 'retries', nodes: 2, node }, async ({ connect, loseNextReply, delayNext, wait }) => {
+    const [db, other] = [await connect(), await connect()]
+    const options = { ...COUNTERS, id: 'auto', unique: ['n'] } as const
+    const rows = await db.collections.create('rows', options)
+    const lost = async <Result>(write: () => Promise<Result>): Promise<Result> => {
+      // Reconnect first, so that the lost reply is that of the write.
+      await wait(2_000)
+      for (let host = 0; host < 2; host++) await rows.count()
+      loseNextReply()
+      return write()
+    }
+    const [id = 0] = await lost(() => rows.insert([{ n: 1 }], { onConflict: 'error' }))
+    const added = await lost(() => rows.insert([{ n: 1 }, { n: 5 }], { onConflict: 'ignore', returning: true }))
+    assert.deepEqual(await lost(() => rows.update([id], { n: increment(1) }, { returning: true })), [{ id, n: 2 }])
+    assert.deepEqual([added.length, await lost(() => rows.delete({ where: { n: 5 } }, { returning: true }))], [1, added])
+    const result = await lost(() => db.atomic().insertRows(rows, [{ n: 7 }]).commit())
+    assert.deepEqual(result.ok && result.inserted, [(await rows.query({ where: { n: 7 } })).map((row) => row.id)])
+    await db.transaction(async (tx) => {
+      const [row] = await tx.collection(rows).get([id])
+      await tx.collection(rows).update([id], { n: (row?.n ?? 0) + 1 })
+      await lost(async () => assert.equal(tx.attempt, 1))
+    })
+    assert.deepEqual(await rows.get([id]), [{ id, n: 3 }])
+
+    // An attempt that arrives after its retry was refused must not apply, although it no longer conflicts.
+    await wait(2_000)
+    delayNext('request', 'Insert', 5_000)
+    await assert.rejects(rows.insert([{ n: 7 }]), VIOLATION)
+    await other.collections.get('rows').delete({ where: { n: 7 } })
+    await wait(6_000)
+    assert.equal(await rows.count(), 1)
+  }))
+
+test('a retry applies once if a field was added after its first attempt', (t) =>
+  runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    beforeNextWrite(t, async () => {
+      await other.collections.create('rows', { id: 'auto', schema: { n: 'integer', note: 'string?', tags: 'string[]?' } })
+      loseNextReply()
+    })
+    await rows.insert([{ n: 1 }])
+    assert.equal(await rows.count(), 1)
+  }))
+
+test('every read-modify-write keeps a field that is added and set during its attempt', (t) =>
+  runConnected({ seed: 'fields', nodes: 1, node }, async ({ cluster, connect }) => {
+    const [db, other] = [await connect(), await connect()]
+    const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
+    const partial = (name: string) => {
+      const request = updateRequest(name, [1, 2], {}, true) as { fields_data: { field_name: string }[] }
+      return milvus.execute('Upsert', { ...request, fields_data: request.fields_data.filter(({ field_name }) => field_name !== 'place') })
+    }
+    const writes: Record<string, (name: string) => Promise<unknown>> = {
+      partial,
+      single: (name) => db.collections.get(name).update([1], { serial: 2 }),
+      commit: (name) => db.atomic().updateRows(name, [1], { serial: 2 }).commit(),
+      transaction: (name) => db.transaction((tx) => tx.collection(name).update([1], { serial: 2 })),
+    }
+    for (const [name, write] of Object.entries(writes)) {
+      const rows = await db.collections.create(name, { schema: { serial: 'integer' } })
+      await rows.insert([{ id: 1, serial: 0 }])
+      beforeNextWrite(t, async () => {
+        const wider = await other.collections.create(name, { schema: { serial: 'integer', note: 'string?' } })
+        await wider.upsert([{ id: 1, serial: 1, note: 'kept' }])
+      })
+      await write(name)
+      assert.deepEqual(await rows.get([1]), [{ id: 1, serial: 2, note: 'kept' }], name)
+    }
+  }))
+
+test('a write that was planned before a constraint or a chosen key is planned again', (t) =>
+  runConnected({ seed: 'fence', nodes: 1, node }, async ({ connect }) => {
+    const rows = await (await connect()).collections.create('rows', { ...COUNTERS, id: 'auto' })
+    const same = (await connect()).collections.get('rows')
+    const [id = 0] = await rows.insert([{ n: 1 }])
+    beforeNextWrite(t, () => same.upsert([{ id: id + 1, n: 2 }]))
+    await rows.insert([{ n: 3 }])
+    beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+    await assert.rejects(rows.upsert([{ id: -1, n: 1 }]), VIOLATION)
+    assert.deepEqual((await rows.query({ limit: 9 })).map(({ n }) => n), [1, 2, 3])
+  }))
+
+test('a slow transaction commits while other clients keep writing its row', () =>
+  runConnected({ seed: 'starvation', nodes: 1, node }, async ({ connect, wait }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.collections.create('rows', COUNTERS)
+    await rows.insert([{ id: 1, n: 0 }])
+    for (const where of [{ id: 1 }, { n: { gte: 0 } }]) {
+      const writer = { isStopped: false }
+      const writing = (async () => {
+        while (!writer.isStopped) await other.collections.get('rows').update([1], { n: increment(1) }).then(() => wait(30))
+      })()
+      const attempts = await db.transaction(async (tx) => {
+        const [row] = await tx.collection(rows).query({ where })
+        await wait(300)
+        await tx.collection(rows).update([1], { n: (row?.n ?? 0) * 2 })
+        return tx.attempt
+      })
+      writer.isStopped = true
+      await writing
+      assert.equal(attempts, 4)
+    }
+  }))
+
+test('rows that are too large for the conflict check do not repeat the callback', ({ mock }) =>
+  runConnected({ seed: 'large', nodes: 1, node }, async ({ connect, wait }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.collections.create('rows', { schema: { n: 'integer', body: 'string?' } })
+    await rows.insert([{ id: 1, n: 0 }])
+    const large: Promise<unknown>[] = []
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the router
+    const { send } = ShardRouter.prototype
+    mock.method(ShardRouter.prototype, 'send', async function (this: ShardRouter, ...args: Parameters<typeof send>) {
+      if (JSON.stringify(args[1]).includes('watches\\"')) {
+        large.push(other.collections.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
+        await Promise.race([large.at(-1), wait(200)])
+      }
+      return send.apply(this, args)
+    })
+    const attempts = await db.transaction((tx) => tx.collection(rows).update([1], { n: increment(1) }).then(() => tx.attempt))
+    await Promise.all(large)
+    assert.deepEqual([attempts, large.length, (await rows.get([1]))[0]?.n], [1, 3, 1])
+  }))
+
+test('a collection with several shards takes transactions and onConflict, but no unique constraint', () =>
+  runConnected({ seed: 'shards', nodes: 1, node }, async ({ cluster, connect }) => {
+    const db = await connect()
+    await cluster.nodes[0]?.running?.milvus.execute('CreateCollection', createRequest('rows', { shardCount: 3, isKeyed: true, isAutoId: false }))
+    const rows = db.collections.get('rows')
+    const of = (...ids: number[]) => ids.map((id) => ({ id, serial: id, place: [id, 0] }))
+    await rows.load()
+    await rows.insert(of(3))
+    await assert.rejects(rows.insert(of(1, 2, 3, 4, 5), { onConflict: 'error' }), VIOLATION)
+    assert.deepEqual(await rows.insert(of(1, 2, 3, 4, 5), { onConflict: 'ignore' }), [1, 2, 4, 5])
+    const seen = await db.transaction(async (tx) => {
+      await tx.collection(rows).insert(of(6, 7))
+      await tx.collection(rows).update({ where: { id: { gt: 3 } } }, { serial: increment(-10) })
+      return tx.collection(rows).delete({ where: { serial: { lt: 2 } } }, { returning: [] })
+    })
+    assert.deepEqual([seen.map(({ id }) => id), await rows.count()], [[1, 4, 5, 6, 7], 2])
+    await assert.rejects(rows.createIndex('serial', { unique: true }), /requires one shard/)
+  }))
+
+test('cluster version 5 refuses the new writes, and keys chosen then are not generated later', () =>
+  runConnected({ seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 5 } }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    await rows.upsert([1, 2, 3].map((id) => ({ id, n: id })))
+    for (const refused of [
+      () => rows.createIndex('n', { unique: true }),
+      () => db.collections.create('other', { ...COUNTERS, unique: ['n'] }),
+      () => rows.update([1], { n: increment(1) }),
+      () => db.atomic().insertRows(rows, [{ n: 1 }]).commit(),
+      () => db.transaction((tx) => tx.collection(rows).count()),
+    ])
+      await assert.rejects(refused, { code: 'clusterVersionTooLow' })
+    const only = cluster.nodes[0] ?? assert.fail()
+    only.changes = { holdClusterVersion: null }
+    only.crash('reset', true)
+    only.start()
+    await wait(10_000)
+    await rows.insert([{ n: 4 }, { n: 5 }])
+    assert.deepEqual([await rows.count(), await db.collections.list()], [5, ['rows']])
+  }))
