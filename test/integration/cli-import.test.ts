@@ -1,5 +1,5 @@
 /** `holdfast import` against a real node. IMPORT_ROWS=1000000 runs the interrupted imports at full size. */
-import { open } from '../../src/index.ts'
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
@@ -7,10 +7,11 @@ import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DataType, FunctionType, MilvusClient } from '@zilliz/milvus2-sdk-node'
+import { DataType, FunctionType, type MilvusClient } from '@zilliz/milvus2-sdk-node'
 import type { Checkpoint } from '../../src/cli/import/checkpoint.ts'
+import { connect } from '../../src/index.ts'
 import { writeParquetRows } from '../support/import/parquet-rows.ts'
-import { runHoldfast, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
+import { readEndpointsJson, runHoldfast, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 import { connectMilvus, type MilvusNode, startMilvusNode, succeeded } from './milvus-client.ts'
 
 const ROWS = Number(process.env['IMPORT_ROWS'] ?? 200_000)
@@ -50,22 +51,30 @@ test('holdfast import', async (t) => {
 
 test('an import and a Milvus client obey a unique constraint', async (t) => {
   const directory = await temporaryDirectory(t)
-  await using db = await open({ dataDir: join(directory, 'data'), listen: { milvus: 0 } })
-  const users = await db.collections.create('users', { id: 'auto', schema: { email: 'string' }, unique: ['email'] })
+  const node = await startMilvusNode(t)
+  await using db = await connect(
+    `holdfast://127.0.0.1:${(await readEndpointsJson(node.directory)).redis.port}`,
+  )
+  const users = await db.collections.create('users', {
+    id: 'auto',
+    schema: { email: 'string' },
+    unique: ['email'],
+  })
   await users.upsert([{ id: 2, email: 'ada' }])
-  const address = `127.0.0.1:${db.endpoints.milvus?.port}`
   const importing = async (...emails: string[]) => {
     const path = join(directory, `${emails.join('-')}.jsonl`)
     await writeFile(path, emails.map((email) => JSON.stringify({ email })).join('\n'))
-    return runHoldfast(t, ['import', path, '--collection', 'users', '--data-dir', join(directory, 'data')])
+    return runHoldfast(t, ['import', path, '--collection', 'users', '--data-dir', node.directory])
   }
   await importing('bob', 'eve')
   assert.match((await importing('new', 'ada')).err, /email = "ada" must be unique/)
-  const client = new MilvusClient({ address, logLevel: 'error' })
+  const client = await connectMilvus(t, node)
   const { status } = await client.insert({ collection_name: 'users', data: [{ email: 'bob' }] })
-  await client.closeConnection()
   assert.deepEqual([status.code, status.detail], [1100, 'unique constraint violated'])
-  assert.deepEqual((await users.query({ limit: 9 })).map(({ email }) => email), ['ada', 'bob', 'eve'])
+  assert.deepEqual(
+    (await users.query({ limit: 9 })).map(({ email }) => email),
+    ['ada', 'bob', 'eve'],
+  )
 })
 
 test('below cluster version 5, a non-ASCII column goes to the dynamic field', async (t) => {

@@ -33,11 +33,25 @@ test('a retry after a lost reply gets the original result, and does not collide 
       return write()
     }
     const [id = 0] = await lost(() => rows.insert([{ n: 1 }], { onConflict: 'error' }))
-    const added = await lost(() => rows.insert([{ n: 1 }, { n: 5 }], { onConflict: 'ignore', returning: true }))
-    assert.deepEqual(await lost(() => rows.update([id], { n: increment(1) }, { returning: true })), [{ id, n: 2 }])
-    assert.deepEqual([added.length, await lost(() => rows.delete({ where: { n: 5 } }, { returning: true }))], [1, added])
-    const result = await lost(() => db.atomic().insertRows(rows, [{ n: 7 }]).commit())
-    assert.deepEqual(result.ok && result.inserted, [(await rows.query({ where: { n: 7 } })).map((row) => row.id)])
+    const added = await lost(() =>
+      rows.insert([{ n: 1 }, { n: 5 }], { onConflict: 'ignore', returning: true }),
+    )
+    assert.deepEqual(await lost(() => rows.update([id], { n: increment(1) }, { returning: true })), [
+      { id, n: 2 },
+    ])
+    assert.deepEqual(
+      [added.length, await lost(() => rows.delete({ where: { n: 5 } }, { returning: true }))],
+      [1, added],
+    )
+    const result = await lost(() =>
+      db
+        .atomic()
+        .insertRows(rows, [{ n: 7 }])
+        .commit(),
+    )
+    assert.deepEqual(result.ok && result.inserted, [
+      (await rows.query({ where: { n: 7 } })).map((row) => row.id),
+    ])
     await db.transaction(async (tx) => {
       const [row] = await tx.collection(rows).get([id])
       await tx.collection(rows).update([id], { n: (row?.n ?? 0) + 1 })
@@ -59,7 +73,10 @@ test('a retry applies once if a field was added after its first attempt', (t) =>
     const [db, other] = [await connect(), await connect()]
     const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
     beforeNextWrite(t, async () => {
-      await other.collections.create('rows', { id: 'auto', schema: { n: 'integer', note: 'string?', tags: 'string[]?' } })
+      await other.collections.create('rows', {
+        id: 'auto',
+        schema: { n: 'integer', note: 'string?', tags: 'string[]?' },
+      })
       loseNextReply()
     })
     await rows.insert([{ n: 1 }])
@@ -72,7 +89,10 @@ test('every read-modify-write keeps a field that is added and set during its att
     const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
     const partial = (name: string) => {
       const request = updateRequest(name, [1, 2], {}, true) as { fields_data: { field_name: string }[] }
-      return milvus.execute('Upsert', { ...request, fields_data: request.fields_data.filter(({ field_name }) => field_name !== 'place') })
+      return milvus.execute('Upsert', {
+        ...request,
+        fields_data: request.fields_data.filter(({ field_name }) => field_name !== 'place'),
+      })
     }
     const writes: Record<string, (name: string) => Promise<unknown>> = {
       partial,
@@ -101,7 +121,36 @@ test('a write that was planned before a constraint or a chosen key is planned ag
     await rows.insert([{ n: 3 }])
     beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
     await assert.rejects(rows.upsert([{ id: -1, n: 1 }]), VIOLATION)
-    assert.deepEqual((await rows.query({ limit: 9 })).map(({ n }) => n), [1, 2, 3])
+    assert.deepEqual(
+      (await rows.query({ limit: 9 })).map(({ n }) => n),
+      [1, 2, 3],
+    )
+  }))
+
+test('a delete by filter notices a row that starts to match, and finishes even if it is slow', (t) =>
+  runConnected({ seed: 'phantoms', nodes: 1, node }, async ({ connect, wait }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', COUNTERS)
+    const same = (await connect()).collections.get('rows')
+    const positive = { where: { n: { gt: 0 } } }
+    beforeNextWrite(t, () => same.insert([{ id: 1, n: 1 }]))
+    await db
+      .atomic()
+      .deleteRows(rows, { where: { n: 1 } })
+      .upsertRows(rows, [{ id: 2, n: 1 }])
+      .commit()
+    beforeNextWrite(t, () => same.insert([{ id: 3, n: 1 }]))
+    assert.deepEqual(await rows.delete(positive, { returning: [] }), [{ id: 2 }, { id: 3 }])
+    await rows.insert([{ id: 4, n: 1 }])
+    let attempts = 0
+    const slowly = async (): Promise<void> => {
+      await wait(3_000)
+      await same.insert([{ id: -++attempts, n: 0 }])
+      void wait(0).then(() => beforeNextWrite(t, slowly))
+    }
+    beforeNextWrite(t, slowly)
+    // The first plan precedes the conflict loop, which times the next two.
+    assert.deepEqual([await rows.delete(positive), attempts], [1, 4])
   }))
 
 test('a slow transaction commits while other clients keep writing its row', () =>
@@ -112,7 +161,11 @@ test('a slow transaction commits while other clients keep writing its row', () =
     for (const where of [{ id: 1 }, { n: { gte: 0 } }]) {
       const writer = { isStopped: false }
       const writing = (async () => {
-        while (!writer.isStopped) await other.collections.get('rows').update([1], { n: increment(1) }).then(() => wait(30))
+        while (!writer.isStopped)
+          await other.collections
+            .get('rows')
+            .update([1], { n: increment(1) })
+            .then(() => wait(30))
       })()
       const attempts = await db.transaction(async (tx) => {
         const [row] = await tx.collection(rows).query({ where })
@@ -134,14 +187,23 @@ test('rows that are too large for the conflict check do not repeat the callback'
     const large: Promise<unknown>[] = []
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the router
     const { send } = ShardRouter.prototype
-    mock.method(ShardRouter.prototype, 'send', async function (this: ShardRouter, ...args: Parameters<typeof send>) {
-      if (JSON.stringify(args[1]).includes('watches\\"')) {
-        large.push(other.collections.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
-        await Promise.race([large.at(-1), wait(200)])
-      }
-      return send.apply(this, args)
-    })
-    const attempts = await db.transaction((tx) => tx.collection(rows).update([1], { n: increment(1) }).then(() => tx.attempt))
+    mock.method(
+      ShardRouter.prototype,
+      'send',
+      async function (this: ShardRouter, ...args: Parameters<typeof send>) {
+        if (JSON.stringify(args[1]).includes('watches\\"')) {
+          large.push(other.collections.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
+          await Promise.race([large.at(-1), wait(200)])
+        }
+        return send.apply(this, args)
+      },
+    )
+    const attempts = await db.transaction((tx) =>
+      tx
+        .collection(rows)
+        .update([1], { n: increment(1) })
+        .then(() => tx.attempt),
+    )
     await Promise.all(large)
     assert.deepEqual([attempts, large.length, (await rows.get([1]))[0]?.n], [1, 3, 1])
   }))
@@ -149,7 +211,10 @@ test('rows that are too large for the conflict check do not repeat the callback'
 test('a collection with several shards takes transactions and onConflict, but no unique constraint', () =>
   runConnected({ seed: 'shards', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()
-    await cluster.nodes[0]?.running?.milvus.execute('CreateCollection', createRequest('rows', { shardCount: 3, isKeyed: true, isAutoId: false }))
+    await cluster.nodes[0]?.running?.milvus.execute(
+      'CreateCollection',
+      createRequest('rows', { shardCount: 3, isKeyed: true, isAutoId: false }),
+    )
     const rows = db.collections.get('rows')
     const of = (...ids: number[]) => ids.map((id) => ({ id, serial: id, place: [id, 0] }))
     await rows.load()
@@ -166,23 +231,30 @@ test('a collection with several shards takes transactions and onConflict, but no
   }))
 
 test('cluster version 5 refuses the new writes, and keys chosen then are not generated later', () =>
-  runConnected({ seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 5 } }, async ({ cluster, connect, wait }) => {
-    const db = await connect()
-    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
-    await rows.upsert([1, 2, 3].map((id) => ({ id, n: id })))
-    for (const refused of [
-      () => rows.createIndex('n', { unique: true }),
-      () => db.collections.create('other', { ...COUNTERS, unique: ['n'] }),
-      () => rows.update([1], { n: increment(1) }),
-      () => db.atomic().insertRows(rows, [{ n: 1 }]).commit(),
-      () => db.transaction((tx) => tx.collection(rows).count()),
-    ])
-      await assert.rejects(refused, { code: 'clusterVersionTooLow' })
-    const only = cluster.nodes[0] ?? assert.fail()
-    only.changes = { holdClusterVersion: null }
-    only.crash('reset', true)
-    only.start()
-    await wait(10_000)
-    await rows.insert([{ n: 4 }, { n: 5 }])
-    assert.deepEqual([await rows.count(), await db.collections.list()], [5, ['rows']])
-  }))
+  runConnected(
+    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 5 } },
+    async ({ cluster, connect, wait }) => {
+      const db = await connect()
+      const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+      await rows.upsert([1, 2, 3].map((id) => ({ id, n: id })))
+      for (const refused of [
+        () => rows.createIndex('n', { unique: true }),
+        () => db.collections.create('other', { ...COUNTERS, unique: ['n'] }),
+        () => rows.update([1], { n: increment(1) }),
+        () =>
+          db
+            .atomic()
+            .insertRows(rows, [{ n: 1 }])
+            .commit(),
+        () => db.transaction((tx) => tx.collection(rows).count()),
+      ])
+        await assert.rejects(refused, { code: 'clusterVersionTooLow' })
+      const only = cluster.nodes[0] ?? assert.fail()
+      only.changes = { holdClusterVersion: null }
+      only.crash('reset', true)
+      only.start()
+      await wait(10_000)
+      await rows.insert([{ n: 4 }, { n: 5 }])
+      assert.deepEqual([await rows.count(), await db.collections.list()], [5, ['rows']])
+    },
+  ))

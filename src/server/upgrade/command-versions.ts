@@ -82,7 +82,8 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   renameCollection: ({ keepsAlias, receipt }) =>
     keepsAlias === undefined && receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges,
   alterCollection: ({ consistencyLevel }) => (consistencyLevel === undefined ? 1 : 3),
-  addField: ({ field, marksField }) => Math.max(fieldsVersion([field]), marksField ? FEATURE_VERSIONS.addedFields : 1),
+  addField: ({ field, marksField }) =>
+    Math.max(fieldsVersion([field]), marksField ? FEATURE_VERSIONS.addedFields : 1),
   alterField: ({ description, hints, maxLength }) => {
     if ((maxLength ?? 0) > SHORT_STRING_BYTES_MAX) return FEATURE_VERSIONS.largeValues
     return description === undefined && hints === undefined ? 1 : 3

@@ -285,7 +285,7 @@ function addField(
     ...collection,
     schema: { fields: [...collection.schema.fields, added] },
     nextFieldId: added.id + 1,
- ...(marksField && { firstAddedField: collection.firstAddedField ?? added.id }),
+    ...(marksField && { firstAddedField: collection.firstAddedField ?? added.id }),
     updatedMs,
   })
 }

@@ -154,12 +154,14 @@ function detectConflict(
   if (unchangedSince === next) return false
   const changed = rowsWrittenBetween(records, unchangedSince, next)
   if (changed === undefined) return undefined
-  // If the keys of the intervening writes are unknown, or a watch matches, treat all keys as conflicting, so that a reservation
-  // blocks every other write.
-  const keys = changed === 'any' || matchesAny(watches, changed) ? 'any' : keysOfBatches(batches, keyField)
-  if (!shareAnyKey(keysIn(changed, keyField), keys)) return false
-  // A conflict while the writer already holds the reservation means that its keys vary between attempts, so reserve all keys.
-  if (reserve !== undefined) takeReservation(records, reserve, keyFilter(holdsReservation ? 'any' : keys))
+  // If the keys of the intervening writes are unknown, treat all keys as conflicting, so that a reservation blocks every other
+  // write.
+  const keys = changed === 'any' ? changed : keysOfBatches(batches, keyField)
+  const sharesKey = changed === 'any' || shareAnyKey(keysIn(changed, keyField), keys)
+  if (!sharesKey && !matchesAny(watches, changed)) return false
+  // The write's own keys do not suffice if only a watch matched, or if it conflicts although it holds them.
+  if (reserve !== undefined)
+    takeReservation(records, reserve, keyFilter(holdsReservation || !sharesKey ? 'any' : keys))
   return true
 }
 

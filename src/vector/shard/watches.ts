@@ -11,6 +11,8 @@ export type Watch = { readonly fields: readonly number[]; readonly hashes: reado
 /** `'all'` matches every row and tombstone. */
 export type Watches = readonly Watch[] | 'all'
 
+/** Concurrent writes check the same recent rows, so each is hashed once for a list of fields. */
+const hashed = new WeakMap<Rows, Map<string, readonly number[]>>()
 const double = new Float64Array(1)
 const doubleBits: Column = {
   kind: 'longs',
@@ -41,6 +43,11 @@ export function matchesAny(watches: Watches, written: readonly Rows[]): boolean 
   if (watches === 'all') return written.length > 0
   return watches.some(({ fields, hashes }) => {
     const watched = new Set(hashes)
-    return written.some((rows) => hashesOf(rows, fields).some((hash) => watched.has(hash)))
+    const name = fields.join()
+    return written.some((rows) => {
+      const known = hashed.get(rows) ?? new Map<string, readonly number[]>()
+      if (!known.has(name)) hashed.set(rows, known.set(name, hashesOf(rows, fields)))
+      return known.get(name)?.some((hash) => watched.has(hash))
+    })
   })
 }

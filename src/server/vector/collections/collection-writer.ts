@@ -61,14 +61,14 @@ export class CollectionWriter {
   async apply<Result>(
     writes: readonly ShardWrite[],
     settle: (result: ShardResult, at: number) => Result,
-    replan?: (at: number) => Promise<ShardWrite>,
+    replan?: (at: number, isSlow: boolean) => Promise<ShardWrite>,
   ): Promise<readonly Result[]> {
     const isBlind = writes.every(({ guards }) => guards.unchangedSince === undefined)
     const together = isBlind && writes.length > 1 ? await this.#shards.writeTogether(writes) : null
     if (together !== null) return together.map(settle)
     return ofAllShards(
       writes.map(async (write, at) =>
-        settle(await this.#shards.write(write, replan && (() => replan(at))), at),
+        settle(await this.#shards.write(write, replan && ((isSlow) => replan(at, isSlow))), at),
       ),
     )
   }

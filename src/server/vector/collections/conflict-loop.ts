@@ -86,26 +86,34 @@ export class ConflictLoop {
     }
   }
 
-  /** `guards.reserve` is set once the write is starving. A caller that already has a reservation passes its `owner`. */
+  /**
+   * `guards.reserve` is set once the write is starving, and `isSlow` if its attempts take too long for a reservation to help. A
+   * caller that already has a reservation passes its `owner`.
+   */
   async run<Result>(
-    attempt: (guards: RetryGuards) => Promise<Attempted<Result>>,
+    attempt: (guards: RetryGuards, isSlow: boolean) => Promise<Attempted<Result>>,
     owner?: number,
   ): Promise<Result> {
     const clock = this.#clock
     let startedMs = clock.monotonicMs()
-    let conflicts = 0
+    let [conflicts, slowConflicts] = [0, 0]
     let reserve: RetryGuards['reserve']
     let turn: Turn | undefined
     try {
       for (let nowMs = startedMs; nowMs - startedMs < CONFLICT_TIMEOUT_MS; nowMs = clock.monotonicMs()) {
-        const outcome = await attempt({
-          ...(reserve !== undefined && { reserve }),
-          ...(nowMs - startedMs >= LEASE_MS_MAX && { ignoresReservation: true }),
-        })
+        const outcome = await attempt(
+          {
+            ...(reserve !== undefined && { reserve }),
+            ...(nowMs - startedMs >= LEASE_MS_MAX && { ignoresReservation: true }),
+          },
+          slowConflicts >= OPTIMISTIC_ATTEMPTS,
+        )
         if ('result' in outcome) return outcome.result
+        const attemptMs = clock.monotonicMs() - nowMs
+        if (outcome.refusal === 'conflict' && attemptMs >= LEASE_MS_MAX / 2) slowConflicts += 1
         if (outcome.refusal !== 'conflict') await this.#pause(startedMs)
         else if (++conflicts >= OPTIMISTIC_ATTEMPTS) {
-          const leaseMs = leaseFor(clock.monotonicMs() - nowMs)
+          const leaseMs = leaseFor(attemptMs)
           reserve = { owner: reserve?.owner ?? owner ?? this.#random.u32(), leaseMs }
           if (turn !== undefined || owner !== undefined) continue
           turn = this.#reservations.acquire([outcome.shard])

@@ -54,10 +54,13 @@ export class ShardWriter {
   }
 
   /** Applies `first`. After a refusal, `replan` reads the catalog and the rows again. */
-  write(first: ShardWrite, replan = async (): Promise<ShardWrite> => first): Promise<ShardResult> {
+  write(
+    first: ShardWrite,
+    replan = async (_isSlow: boolean): Promise<ShardWrite> => first,
+  ): Promise<ShardResult> {
     let attempts = 0
-    return this.conflicts.run<ShardResult>(async (guards) => {
-      const outcome = await this.#propose(attempts++ === 0 ? first : await replan(), guards)
+    return this.conflicts.run<ShardResult>(async (guards, isSlow) => {
+      const outcome = await this.#propose(attempts++ === 0 ? first : await replan(isSlow), guards)
       return isFinal(outcome) ? { result: outcome } : { refusal: outcome.kind, shard: first.shard }
     })
   }

@@ -2,7 +2,7 @@
  * Validates the properties and fields that a collection is created or altered with, and interprets the properties that
  * affect behaviour.
  */
-import { fieldAddition } from '../service/define-collections.ts'
+
 import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import { checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
@@ -20,7 +20,7 @@ import {
   type OfCollection,
   requireVersion3,
 } from '../service/call.ts'
-import { checkSchemaProperties } from '../service/define-collections.ts'
+import { checkSchemaProperties, fieldAddition } from '../service/define-collections.ts'
 import { change, type Method } from './method.ts'
 
 export type Altered = { readonly properties: readonly KeyValue[]; readonly delete_keys: readonly string[] }

@@ -96,10 +96,10 @@ class Committer {
     // The holder of a position or a reservation must not queue behind writes that wait for it.
     const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
     let attempts = 0
-    const attempt = async (guards: RetryGuards): Promise<Attempted<Ended>> => {
+    const attempt = async (guards: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> => {
       // Every attempt resolves the collections and checks the grants again.
       if (attempts++ > 0) resolved = await this.#resolve()
-      return resolved === null ? { refusal: 'outdated', shard: '' } : this.#attempt(resolved, guards)
+      return resolved === null ? { refusal: 'outdated', shard: '' } : this.#attempt(resolved, guards, isSlow)
     }
     try {
       return await conflicts.admit(footprints, () => conflicts.run(attempt, owner))
@@ -115,12 +115,13 @@ class Committer {
     return resolved
   }
 
-  async #attempt(resolved: Resolved, retry: RetryGuards): Promise<Attempted<Ended>> {
+  async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
     const { position, transaction } = this.#request
     if (footprintsOf(resolved).length > 0) await position?.earlierEnded
     if (!(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
-    const plan = new CommitPlan(isSerializable(this.#request))
+    const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
+    const plan = new CommitPlan(mayWatch || mustWatch(this.#request))
     const found = await plan.runAll(resolved.statements)
     const verdict = transaction?.isAborted && !found.isStale ? {} : found
     const omits = verdict.isStale
@@ -219,8 +220,8 @@ function footprintsOf(resolved: Resolved | null): readonly Footprint[] {
   return resolved?.statements.flatMap(({ mutation }) => mutation?.footprint ?? []) ?? []
 }
 
-/** A commit of only upserts and deletes guards just the rows that it writes. */
-function isSerializable({ transaction, rows }: CommitRequest): boolean {
+/** A commit of only upserts and deletes can fall back to guarding just the rows that it writes. */
+function mustWatch({ transaction, rows }: CommitRequest): boolean {
   return transaction !== undefined || rows.some(({ output }) => output !== undefined)
 }
 
@@ -270,7 +271,7 @@ function trackContention(
 function validate(call: Call, request: CommitRequest): void {
   const { clusterVersion } = call
   const { checks, commands, transaction } = request
-  if (isSerializable(request))
+  if (mustWatch(request))
     requireTransactions(call, transaction ? 'a transaction' : 'a commit that inserts or updates rows')
   if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
     throw storageError('clusterVersionTooLow', {

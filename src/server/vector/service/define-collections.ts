@@ -106,8 +106,15 @@ export async function addField(call: Call, target: OfCollection, field: Field): 
   await call.catalog.change({ ...fieldAddition(call, storableField(call, field)), ...nameOf(call, target) })
 }
 
-export function fieldAddition(call: Call, field: Field): { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true } {
-  return { kind: 'addField', field, ...(call.clusterVersion() >= FEATURE_VERSIONS.addedFields && { marksField: true }) }
+export function fieldAddition(
+  call: Call,
+  field: Field,
+): { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true } {
+  return {
+    kind: 'addField',
+    field,
+    ...(call.clusterVersion() >= FEATURE_VERSIONS.addedFields && { marksField: true }),
+  }
 }
 
 /** The collections of a database that the caller may see. */

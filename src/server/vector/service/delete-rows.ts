@@ -24,7 +24,7 @@ import { footprintOf } from './write-rows.ts'
 
 export type DeleteOptions = {
   readonly partitionName?: string
-  /** Listed keys without a row do not count. By default they do, as in Milvus. */
+  /** The delete and its count are exact. By default, as in Milvus, listed keys count even without a row. */
   readonly countsRows?: boolean
   /** The fields to return, including the primary key. */
   readonly returned?: readonly Field[] | undefined
@@ -65,7 +65,7 @@ export function deleteRows(
         effect: { result: rows.count, ...(returned !== undefined && { rows }) },
       }
     }
-    return { content, plan, ...common }
+    return { content, plan, preventsPhantoms: countsRows, ...common }
   }
 }
 

@@ -51,6 +51,8 @@ export type Mutation = {
     readonly firstKey: () => Promise<number>
     readonly withKeys: (first: number) => Rows
   }
+  /** As a single write, it also conflicts with a row that starts to match its filter. */
+  readonly preventsPhantoms?: boolean
   readonly returnsSequence?: boolean
   /** Reads through the draft, and stages nothing. */
   plan(draft: ShardDraft): Promise<ShardPlan>

@@ -6,14 +6,14 @@
  * every attempt with a new time. A plain `client-request-id` is a trace id, which applications reuse for different requests.
  */
 
-import { makeFiller } from '../../../milvus/spread-column.ts'
-import type { Collection } from '../../../vector/catalog/collections.ts'
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
 import { toWideJson } from '../../../base/wide-json.ts'
 import { sleep } from '../../../env/clock.ts'
 import { randomHex } from '../../../env/random.ts'
+import { makeFiller } from '../../../milvus/spread-column.ts'
 import { MilvusError } from '../../../milvus/status.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
 import { sliceRows } from '../../../vector/gather-rows.ts'
 import { encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
@@ -39,10 +39,12 @@ function stableContent({ schema, firstAddedField }: Collection, content: Request
   const { parameters, rows } = content
   if (rows === null || firstAddedField === undefined) return content
   const columns = new Map(rows.columns)
-  const encode = (column: Column): Uint8Array => encodeRows({ count: rows.count, columns: new Map([[0, column]]) })
+  const encode = (column: Column): Uint8Array =>
+    encodeRows({ count: rows.count, columns: new Map([[0, column]]) })
   for (const field of schema.fields) {
     const column = field.id >= firstAddedField ? columns.get(field.id) : undefined
-    if (column !== undefined && Buffer.compare(encode(column), encode(makeFiller(field, rows.count))) === 0) columns.delete(field.id)
+    if (column !== undefined && Buffer.compare(encode(column), encode(makeFiller(field, rows.count))) === 0)
+      columns.delete(field.id)
   }
   return { parameters, rows: { count: rows.count, columns } }
 }
@@ -58,7 +60,11 @@ export function requestIdOf({ requestId, metadata }: Call): string {
 }
 
 /** Null: the client sent no request id. */
-export async function explicitTag(call: Call, collection: Collection, content: RequestContent): Promise<RequestTag | null> {
+export async function explicitTag(
+  call: Call,
+  collection: Collection,
+  content: RequestContent,
+): Promise<RequestTag | null> {
   const id = requestIdOf(call)
   if (id === '') return null
   if (!call.writer.supportsGuards)
@@ -70,7 +76,11 @@ export async function explicitTag(call: Call, collection: Collection, content: R
 }
 
 /** Returns null if a retry of this request cannot be distinguished from a new request. */
-export async function inferredTag(call: Call, collection: Collection, content: RequestContent): Promise<RequestTag | null> {
+export async function inferredTag(
+  call: Call,
+  collection: Collection,
+  content: RequestContent,
+): Promise<RequestTag | null> {
   const { metadata, stream, writer, signal } = call
   const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
   if (stream === undefined || client === undefined || time === undefined || !writer.supportsGuards)
@@ -82,7 +92,10 @@ export async function inferredTag(call: Call, collection: Collection, content: R
   signal?.throwIfAborted()
   const connection = hashText(stream.connection).slice(0, CONNECTION_CHARS)
   const sender = [client, time, metadata('client-request-id') ?? '']
-  return { id: await digest(call, sender, stableContent(collection, content)), delivery: { connection, isRetry } }
+  return {
+    id: await digest(call, sender, stableContent(collection, content)),
+    delivery: { connection, isRetry },
+  }
 }
 
 async function digest(

@@ -161,10 +161,12 @@ export class ShardDraft {
     if (this.staged.isEmpty && !this.#isSerializable) return { rest: choice, own: [] }
     const { schema } = this.collection
     const { expression, values } = choice
-    const filter = parsed(() => compileFilter(expression, schema, values))
-    if (this.#isSerializable) this.#watchMatches(filter)
-    const named = keysNamedBy(expression, schema, values)
-    const keys = this.staged.keys(named && keysOf(schema, rowsOfKeys(schema, named)))
+    const compile = (): Filter => parsed(() => compileFilter(expression, schema, values))
+    const named = parsed(() => keysNamedBy(expression, schema, values))
+    const namedRows = named && rowsOfKeys(schema, named)
+    if (this.#isSerializable)
+      this.#watchMatches(namedRows ? [namedRows] : requiredValues(compile().condition, schema))
+    const keys = this.staged.isEmpty ? [] : this.staged.keys(namedRows && keysOf(schema, namedRows))
     if (keys.length === 0) return { rest: choice, own: [] }
     const unstaged = `${primaryKeyOf(schema).name} not in {${STAGED_TEMPLATE}}`
     const rest = {
@@ -172,11 +174,10 @@ export class ShardDraft {
       expression: expression === '' ? unstaged : `(${expression}) and ${unstaged}`,
       values: new Map([...values, [STAGED_TEMPLATE, keys]]),
     }
-    return { rest: keys.length === named?.length ? null : rest, own: this.staged.matching(keys, filter) }
+    return { rest: keys.length === named?.length ? null : rest, own: this.staged.matching(keys, compile()) }
   }
 
-  #watchMatches({ condition }: Filter): void {
-    const required = requiredValues(condition, this.collection.schema)
+  #watchMatches(required: readonly Rows[] | null): void {
     if (required === null) this.#watches = 'all'
     else for (const rows of required) this.watch(rows, [...rows.columns.keys()])
   }

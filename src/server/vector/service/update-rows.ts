@@ -59,7 +59,7 @@ export function updateRows(
       }
     }
     const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
-    return { content: { parameters, rows: changes }, plan, ...common }
+    return { content: { parameters, rows: changes }, plan, preventsPhantoms: true, ...common }
   }
 }
 

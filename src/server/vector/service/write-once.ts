@@ -4,7 +4,9 @@
  *
  * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
  */
+
 import { Buffer } from 'node:buffer'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
@@ -55,7 +57,9 @@ export async function writeOnce(
   const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
   const mutation = planner(call, collection)
   const { content, infersTag, footprint } = mutation
-  const found = (await explicitTag(call, collection, content)) ?? (infersTag ? await inferredTag(call, collection, content) : null)
+  const found =
+    (await explicitTag(call, collection, content)) ??
+    (infersTag ? await inferredTag(call, collection, content) : null)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   await declareGivenKeys(call, collection, mutation)
   const effects = await call.writer.conflicts.admit(footprint === null ? [] : [footprint], () =>
@@ -100,9 +104,10 @@ async function applyToShards(request: Write): Promise<readonly Applied[]> {
     call.writer.apply(
       some.map(({ write }) => write),
       (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
-      async (at) => {
+      async (at, isSlow) => {
         await call.catalog.read()
-        return Object.assign(some[at] as Part, await planShard(request, (some[at] as Part).number)).write
+        return Object.assign(some[at] as Part, await planShard(request, (some[at] as Part).number, isSlow))
+          .write
       },
     )
   const rejected = parts.filter(({ effect }) => effect === null)
@@ -115,16 +120,19 @@ async function applyToShards(request: Write): Promise<readonly Applied[]> {
   return parts.map(({ time, effect }) => ({ time, ...(effect as Effect) }))
 }
 
-async function planShard(request: Write, number: number): Promise<Planned> {
+async function planShard(request: Write, number: number, isSlow = false): Promise<Planned> {
   const { call, collection, mutation, tag } = request
-  const draft = new ShardDraft(call, collection, number, false)
+  const isSerializable =
+    mutation.preventsPhantoms === true && !isSlow && call.clusterVersion() >= FEATURE_VERSIONS.transactions
+  const draft = new ShardDraft(call, collection, number, isSerializable)
   const effect = await stage(draft, mutation).catch(asRejection)
   const write = await draft.toWrite()
-  if (write === null) return planShard(request, number)
+  if (write === null) return planShard(request, number, isSlow)
   const isRejected = effect instanceof Rejection
   const note = isRejected ? { rejection: effect } : tag && noteOf(effect)
   const guards = {
-    ...write.guards,
+    // A write that changes nothing takes effect at its read.
+    ...(isRejected || write.batches.length > 0 ? write.guards : { keyField: write.guards.keyField }),
     ...(tag !== null && { request: { ...tag, result: isRejected ? 0 : effect.result } }),
     ...(mutation.returnsSequence === true && { returnsSequence: true }),
     ...(note !== null && { note: formatNote(note) }),
