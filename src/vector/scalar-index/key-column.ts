@@ -14,7 +14,16 @@ export type KeyColumn = {
   readonly keyType: KeyType
 }
 
+/** Every read names columns, so those without a path are shared. */
+const wholeFields = new WeakMap<Field, KeyColumn>()
+
 export function keyColumn(field: Field, path: JsonPath): KeyColumn {
+  if (path.length > 0) return createColumn(field, path)
+  if (!wholeFields.has(field)) wholeFields.set(field, createColumn(field, path))
+  return wholeFields.get(field) as KeyColumn
+}
+
+function createColumn(field: Field, path: JsonPath): KeyColumn {
   const keys = path.map(({ key }) => Buffer.from(key).toString())
   const root = field.isDynamic && /^[a-z_]\w*$/i.test(keys[0] ?? '') ? keys.shift() : field.name
   const name = `${root}${keys.map((key) => `[${JSON.stringify(key)}]`).join('')}`

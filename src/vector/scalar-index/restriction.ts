@@ -36,7 +36,9 @@ const GROWTH_MAX = 8
 const FEW_RANGES = 4_096
 
 export function allOf(operands: readonly Restriction[]): Restriction {
-  return { kind: 'and', operands: operands.flatMap(conjunctsOf) }
+  const conjuncts: Restriction[] = []
+  for (const operand of operands) for (const conjunct of conjunctsOf(operand)) conjuncts.push(conjunct)
+  return conjuncts.length === 1 ? (conjuncts[0] as Restriction) : { kind: 'and', operands: conjuncts }
 }
 
 export function conjunctsOf(restriction: Restriction): readonly Restriction[] {

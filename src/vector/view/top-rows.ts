@@ -77,10 +77,12 @@ export class TopRows {
   #rank(number: number, rows: Uint32Array): void {
     const { order, limit, after, prefix } = this.#wanted
     const readers = orderReaders(this.#read.segments[number] as Segment, order, rows)
+    const [firstKey, firstAt] = [order[0] as OrderColumn, readers[0] as (at: number) => OrderValue]
     // Values tend to grow with the row number, so this direction finds the best rows first.
-    const isBackwards = order[0]?.isDescending === true
+    const isBackwards = firstKey.isDescending
     for (let step = 0; step < rows.length; step++) {
       const at = isBackwards ? rows.length - 1 - step : step
+      if (this.#last !== null && compareOrderValues(firstAt(at), this.#last[0] ?? null, firstKey) > 0) continue
       const position = readers.map((read) => read(at))
       if (this.#last !== null && this.#compare(position, this.#last) > 0) continue
       if (this.#compare(position, prefix) !== 0 || (after !== null && this.#compare(position, after) <= 0))
