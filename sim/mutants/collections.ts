@@ -214,6 +214,11 @@ const BUGS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'compound-index-searches-wrong-column',
+    source: 'a lookup in a compound index compares its ranges with the keys of another column',
+    edits: [edit('src/vector/scalar-index/search-run.ts', 'columns[column] as', 'columns.at(-1) as')],
+  },
+  {
     name: 'retried-write-is-applied-again',
     source: 'a shard recognises a retry and still appends its record batches',
     edits: [
