@@ -1,5 +1,4 @@
 /** Translates a condition on one field or JSON path into the ranges of index keys that contain its matches. */
-import { INT64_MAX, INT64_MIN } from '../filter/arithmetic.ts'
 import { literalStartOf, prefixOf } from '../filter/like-pattern.ts'
 import type { Condition } from '../filter/plan.ts'
 import { type JsonPath, readToken } from '../filter/read-json.ts'
@@ -80,14 +79,10 @@ function wholeRangesOf(condition: Condition, type: KeyType): KeyRanges | null {
       return { ranges: [{ low, high: low + TOP }], isExact: prefixOf(condition.pattern) !== null }
     }
     case 'doubleRange':
-      return { ranges: numberRange(condition.low, condition.high, prefix), isExact: !isJson }
     case 'longRange':
-      return {
-        ranges: (isJson ? jsonLongRange : numberRange)(condition.low, condition.high, prefix),
-        isExact: !isJson,
-      }
+      return { ranges: numberRange(condition.low, condition.high, prefix), isExact: !isJson }
     case 'wideMember':
-      return { ranges: memberRanges(condition, prefix, isJson), isExact: !isJson }
+      return { ranges: memberRanges(condition, prefix), isExact: !isJson }
     case 'contains':
     case 'jsonContains': {
       const keys = itemKeys(condition)
@@ -217,26 +212,8 @@ function numberRange(low: number | bigint, high: number | bigint, prefix: string
   return low <= high ? [{ low: prefix + numberKey(low), high: after(prefix + numberKey(high)) }] : []
 }
 
-/** JSON numbers have the keys of doubles, while the filter rounds them down and clamps them to 64 bits. */
-function jsonLongRange(low: bigint, high: bigint, prefix: string): KeyRange[] {
-  return numberRange(
-    low === INT64_MIN ? -Infinity : Number(low),
-    high === INT64_MAX ? Infinity : Number(high + 1n),
-    prefix,
-  )
-}
-
-function memberRanges({ form, set }: Of<'wideMember'>, prefix: string, isJson: boolean): KeyRange[] {
-  const values = wideValuesOf(set, form).sort()
-  const ranges: KeyRange[] = []
-  for (const value of values) {
-    const [range] =
-      isJson && typeof value === 'bigint'
-        ? jsonLongRange(value, value, prefix)
-        : numberRange(value, value, prefix)
-    if (range !== undefined) appendRange(ranges, range)
-  }
-  return ranges
+function memberRanges({ form, set }: Of<'wideMember'>, prefix: string): KeyRange[] {
+  return points([...wideValuesOf(set, form)].map((value) => prefix + numberKey(value)))
 }
 
 function itemKeys({ kind, members }: Of<'contains' | 'jsonContains'>): string[] {

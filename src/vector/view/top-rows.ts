@@ -82,7 +82,8 @@ export class TopRows {
     const isBackwards = firstKey.isDescending
     for (let step = 0; step < rows.length; step++) {
       const at = isBackwards ? rows.length - 1 - step : step
-      if (this.#last !== null && compareOrderValues(firstAt(at), this.#last[0] ?? null, firstKey) > 0) continue
+      if (this.#last !== null && compareOrderValues(firstAt(at), this.#last[0] ?? null, firstKey) > 0)
+        continue
       const position = readers.map((read) => read(at))
       if (this.#last !== null && this.#compare(position, this.#last) > 0) continue
       if (this.#compare(position, prefix) !== 0 || (after !== null && this.#compare(position, after) <= 0))
