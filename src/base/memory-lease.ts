@@ -6,8 +6,8 @@ export type MemoryCosts = { readonly request: number; readonly result: number }
 export const MEMORY_COSTS: Readonly<
   Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys', MemoryCosts>
 > = {
-  redis: { request: 12, result: 10 },
-  embedded: { request: 10, result: 10 },
+  redis: { request: 12, result: 8 },
+  embedded: { request: 10, result: 8 },
   grpc: { request: 12, result: 5 },
   rest: { request: 20, result: 24 },
   keys: { request: 0, result: 4 },
@@ -16,6 +16,8 @@ export const MEMORY_COSTS: Readonly<
 
 /** A request or result up to this size needs no lease, so that ordinary calls never wait. The reserve covers them. */
 export const UNLEASED_BYTES_MAX: number = 64 * 1024
+const UNLEASED_VALUES_MAX = 8_192
+const VALUE_BYTES = 160
 
 export interface MemoryLease {
   readonly costs: MemoryCosts
@@ -26,6 +28,8 @@ export interface MemoryLease {
   hold(part: unknown, bytes: number): Promise<void> | null
   /** Grants a part of unknown size a share of the spare memory, without waiting. Call `hold` once the size is known. */
   offer(part: unknown): number
+  /** The memory of all other parts. */
+  heldBeside(part: unknown): number
   /** Ends a part whose memory was allocated and is now garbage. */
   free(part: unknown): void
   /** Call when the reply is encoded or the caller has gone. */
@@ -41,6 +45,7 @@ export const UNLIMITED_LEASES: MemoryLeases = {
     costs,
     hold: () => null,
     offer: () => Number.POSITIVE_INFINITY,
+    heldBeside: () => 0,
     free: () => {},
     release: () => {},
   }),
@@ -49,4 +54,9 @@ export const UNLIMITED_LEASES: MemoryLeases = {
 /** Holds the memory for decoding and executing a request of this size. */
 export function holdRequest(lease: MemoryLease, bytes: number): Promise<void> | null {
   return bytes <= UNLEASED_BYTES_MAX ? null : lease.hold('request', bytes * lease.costs.request)
+}
+
+/** Holds the memory for the objects of a request with many small values, which their size does not predict. */
+export function holdValues(lease: MemoryLease, count: number): Promise<void> | null {
+  return count <= UNLEASED_VALUES_MAX ? null : lease.hold('values', count * VALUE_BYTES)
 }

@@ -36,10 +36,11 @@ export class CollectionCaller {
     { principal, origin, database, requestId: tag, signal, lease }: AuthenticatedCall,
     admit: RequestWindow,
     methods: readonly string[],
+    valueCount = 0,
   ) {
     const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
     this.#service = service
-    this.#context = { principal, origin, signal, requestId, lease }
+    this.#context = { principal, origin, signal, requestId, lease, valueCount }
     this.#database = database
     this.#admit = admit
     this.#methods = methods

@@ -13,6 +13,7 @@ import { CollectionCaller } from './collection-caller.ts'
 import type { AdminContext, OperationContext } from './context.ts'
 import { createRequestWindow, type RequestWindow } from './request-window.ts'
 import { OPERATIONS, type Operations } from './table.ts'
+import { countValues } from './value-size.ts'
 
 export type Caller = Pick<AdminContext, 'node' | 'toStoreUrl' | 'principal' | 'origin' | 'keys'>
 
@@ -28,7 +29,7 @@ export function createExecutor(caller: Caller): Executor {
   return async (name, args, options) => {
     const { privilege, bind, retry } = OPERATIONS[name]
     const methods = privilege === 'admin' ? [] : (privilege.methods ?? [])
-    const context = new Context(caller, options, admit, methods)
+    const context = new Context(caller, options, admit, methods, args)
     if (privilege !== 'admin') return invoke(bind(context), name, args)
     const { isAdmin } = principal.permissions
     if (!isAdmin || (retry !== 'read' && origin.address !== ''))
@@ -58,8 +59,16 @@ class Context implements OperationContext {
   readonly #node: RunningNode
   readonly #admit: RequestWindow
   readonly #methods: readonly string[]
+  readonly #args: readonly unknown[]
 
-  constructor(caller: Caller, options: CallOptions, admit: RequestWindow, methods: readonly string[]) {
+  constructor(
+    caller: Caller,
+    options: CallOptions,
+    admit: RequestWindow,
+    methods: readonly string[],
+    args: readonly unknown[],
+  ) {
+    this.#args = args
     this.principal = caller.principal
     this.origin = caller.origin
     this.database = options.database
@@ -78,7 +87,13 @@ class Context implements OperationContext {
 
   /** Built on demand, because key operations do not need it. */
   get collections(): CollectionCaller {
-    return new CollectionCaller(this.#node.collections, this, this.#admit, this.#methods)
+    return new CollectionCaller(
+      this.#node.collections,
+      this,
+      this.#admit,
+      this.#methods,
+      countValues(this.#args),
+    )
   }
 }
 

@@ -1,9 +1,12 @@
 /** Estimates the bytes of plain data, for backpressure and for the size of a page. */
+import { countFilterValues } from '../../vector/filter/limits.ts'
 
 /** The estimated overhead of each value, in bytes. */
 const VALUE_BYTES = 8
 /** Deeper values are not counted. */
 const DEPTH_MAX = 32
+/** A longer list of numbers holds IDs or the values of a filter. */
+const VECTOR_LENGTH_MAX = 32_768
 
 export function sizeOf(value: unknown, ancestors: object[] = []): number {
   if (typeof value === 'string') return VALUE_BYTES + value.length
@@ -17,4 +20,17 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
     bytes += typeof item === 'number' ? VALUE_BYTES : sizeOf(item, ancestors)
   ancestors.pop()
   return bytes
+}
+
+/** The number of values that become objects when a call executes. */
+export function countValues(value: unknown, ancestors: object[] = []): number {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return 1
+  if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return 1
+  const items: unknown[] = Array.isArray(value) ? value : Object.values(value)
+  if (Array.isArray(value) && typeof items[0] === 'number' && items.length <= VECTOR_LENGTH_MAX) return 1
+  let count = 1 + countFilterValues((value as { readonly filter?: unknown }).filter)
+  ancestors.push(value)
+  for (const item of items) count += countValues(item, ancestors)
+  ancestors.pop()
+  return count
 }

@@ -77,7 +77,14 @@ export class WorkingMemory implements MemoryLeases {
 
   open(costs: MemoryCosts): MemoryLease {
     const number = ++this.#lastNumber
-    const account = { number, parts: new Map(), bytes: 0, activeMs: 0, waitCount: 0, isReleased: false }
+    const account: Account = {
+      number,
+      parts: new Map(),
+      bytes: 0,
+      activeMs: 0,
+      waitCount: 0,
+      isReleased: false,
+    }
     return {
       costs,
       hold: (part, bytes) => this.#hold(account, part, bytes),
@@ -86,6 +93,7 @@ export class WorkingMemory implements MemoryLeases {
         this.#set(account, part, bytes)
         return bytes
       },
+      heldBeside: (part) => account.bytes - (account.parts.get(part) ?? 0),
       free: (part) => {
         this.#addGarbage(account.parts.get(part) ?? 0)
         this.#set(account, part, 0)

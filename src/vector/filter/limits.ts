@@ -18,3 +18,8 @@ export const LIST_ITEMS_MAX = 1_000_000
 export const TEMPLATE_REUSE_MAX = 4 * 1024 * 1024
 /** The maximum size of a `like` pattern. Matching one row takes up to the text's length times the pattern's length in steps. */
 export const PATTERN_BYTES_MAX = 1024
+
+/** Estimates the number of values and conditions in a filter without parsing it. */
+export function countFilterValues(expression: unknown): number {
+  return typeof expression === 'string' && expression.length <= FILTER_LENGTH_MAX ? expression.length / 4 : 0
+}

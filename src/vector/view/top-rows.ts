@@ -4,6 +4,7 @@ import { BLOCK_ROWS } from '../filter/blocks.ts'
 import type { Task } from '../task.ts'
 import { lowestKeys } from './key-order.ts'
 import type { OrderColumn, Position } from './order-position.ts'
+import { NeedsMemory } from './result-size.ts'
 import { compareOrderValues, type OrderValue, orderValuesOf } from './row-order.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
 import type { Segment } from './segment.ts'
@@ -21,6 +22,11 @@ export type WantedRows = {
 
 type Ranked = { readonly place: number; readonly position: Position }
 
+/** The heap size of a ranked row without its strings. */
+const RANKED_BYTES = 160
+/** Ranked rows are never copied, so they cost this share of a result of their size. */
+const RESULT_SHARE = 1 / 4
+
 export class TopRows {
   readonly #read: ShardRead
   readonly #wanted: WantedRows
@@ -28,6 +34,7 @@ export class TopRows {
   readonly #isKeyOrder: boolean
   #places: number[] = []
   #ranked: Ranked[] = []
+  #rankedBytes = 0
   /** No later row can be in the result. */
   #last: Position | null = null
 
@@ -89,8 +96,11 @@ export class TopRows {
       if (this.#compare(position, prefix) !== 0 || (after !== null && this.#compare(position, after) <= 0))
         continue
       this.#ranked.push({ place: placeOf(number, rows[at] as number), position })
+      this.#rankedBytes += bytesOf(position)
       if (this.#ranked.length >= 2 * limit) this.#trim()
     }
+    const bytes = this.#rankedBytes * RESULT_SHARE
+    if (bytes > (this.#read.choice.resultBytesMax ?? bytes)) throw new NeedsMemory(2 * bytes)
   }
 
   #trim(): void {
@@ -98,6 +108,7 @@ export class TopRows {
     this.#ranked = this.#ranked
       .sort((left, right) => this.#compare(left.position, right.position))
       .slice(0, limit)
+    this.#rankedBytes = this.#ranked.reduce((sum, { position }) => sum + bytesOf(position), 0)
     this.#last = this.#ranked[limit - 1]?.position ?? null
   }
 
@@ -110,6 +121,13 @@ export class TopRows {
     }
     return 0
   }
+}
+
+function bytesOf(position: Position): number {
+  return position.reduce<number>(
+    (sum, value) => sum + (typeof value === 'string' ? value.length : 0),
+    RANKED_BYTES,
+  )
 }
 
 /** For each ordering key, a function that returns the value of `rows[at]`. */

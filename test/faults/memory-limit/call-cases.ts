@@ -110,6 +110,15 @@ export const CASES: Readonly<Record<string, Case>> = {
     1_024,
     ({ db }, limit) => hasLength(db.collections.get('nested').query({ limit }), limit),
   ],
+  'library sort by documents': [
+    64,
+    DOCUMENTS,
+    (c, limit) =>
+      hasLength(
+        documents(c).query({ filter: `id < ${2 * limit}`, orderBy: { body: 'asc' }, fields: ['id'], limit }),
+        limit,
+      ),
+  ],
   'library scan': [
     4_096,
     4_096,
@@ -136,11 +145,17 @@ export const CASES: Readonly<Record<string, Case>> = {
     1_000_000,
     ({ db }, n) => db.collections.get('narrow').upsert(range(n).map((id) => ({ id, a: 1 }))),
   ],
-  'library delete by IDs': [16_384, 4_000_000, (c, n) => rows(c).delete(range(n, 1e6))],
+  'library delete by IDs': [16_384, 1_000_000, (c, n) => rows(c).delete(range(n, 1e6))],
   'library commit': [
     1_024,
     40_000,
     ({ db }, n) => db.atomic().set('key', n).upsertRows('released', copies(n)).commit(),
+  ],
+  'library transaction': [
+    128,
+    24_000,
+    (c, n) =>
+      c.db.transaction((tx) => tx.collection(rows(c)).update(range(n, 4_096 * c.number), { rank: 2 })),
   ],
   'library commit of keys': [
     4_096,
@@ -167,7 +182,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   'gRPC upsert': [1_024, 21_000, grpcUpsert],
   'gRPC delete by IDs': [
     16_384,
-    4_000_000,
+    500_000,
     ({ grpc }, n) =>
       grpc.call('Delete', { collection_name: 'rows', expr: `id in [${range(n, 1e6).join()}]` }),
   ],

@@ -31,6 +31,7 @@ const { values } = parseArgs({
   },
 })
 const root = mkdtempSync(join(tmpdir(), 'holdfast-calls-'))
+const nodesRoot = join(root, 'nodes')
 const filled = values.filled ?? join(root, 'filled')
 
 async function openCaller(cluster: LimitedCluster, number: number): Promise<Caller> {
@@ -133,7 +134,7 @@ async function withCluster(
   count: number,
   use: (cluster: LimitedCluster, callers: [Caller, ...Caller[]]) => Promise<void>,
 ): Promise<void> {
-  const cluster = new LimitedCluster(root, count, Number(values['limit-mib']))
+  const cluster = new LimitedCluster(nodesRoot, count, Number(values['limit-mib']))
   try {
     await cluster.start()
     const callers = await Promise.all(
@@ -151,21 +152,30 @@ async function withCluster(
 }
 
 try {
-  if (existsSync(filled)) cpSync(filled, join(root, 'n1'), { recursive: true })
-  else {
+  if (!existsSync(filled)) {
     await withCluster(1, (cluster, [caller]) => writeData(caller).then(() => fill(cluster, caller)))
     // A restart empties the caches, after which more rows fit.
     await withCluster(1, (cluster, [caller]) => fill(cluster, caller))
-    cpSync(join(root, 'n1'), filled, { recursive: true })
+    cpSync(join(nodesRoot, 'n1'), filled, { recursive: true })
   }
-  await withCluster(Number(values.nodes), async (cluster, callers) => {
-    for (const caller of callers.slice(0, cluster.nodes.length)) await untilIndexed(cluster, caller)
-    for (const [name, one] of Object.entries(CASES)) {
-      if (!new RegExp(values.only).test(name)) continue
-      console.log(name)
-      await runCase(cluster, callers, one)
-    }
-  })
+  const remaining = Object.keys(CASES).filter((name) => new RegExp(values.only).test(name))
+  const failed: unknown[] = []
+  while (remaining.length > 0) {
+    rmSync(nodesRoot, { recursive: true, force: true })
+    cpSync(filled, join(nodesRoot, 'n1'), { recursive: true })
+    await withCluster(Number(values.nodes), async (cluster, callers) => {
+      for (const caller of callers.slice(0, cluster.nodes.length)) await untilIndexed(cluster, caller)
+      for (const name of remaining.slice()) {
+        console.log(`${Math.round(performance.now() / 1_000)} s, ${name}`)
+        await runCase(cluster, callers, CASES[name] as Case)
+        remaining.shift()
+      }
+    }).catch((error: unknown) => {
+      console.log(`FAILED: ${String(error)}`)
+      failed.push(remaining.shift())
+    })
+  }
+  assert.deepEqual(failed, [])
   console.log('passed with no OOM kill')
 } finally {
   rmSync(root, { recursive: true, force: true })

@@ -10,6 +10,7 @@ import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */
 const GROWTH = 1.0625
+const SIZED: ReadonlySet<ViewRequest['kind']> = new Set(['query', 'keys', 'search', 'groups'])
 
 /** Afterwards `part` of the lease holds the memory of the reply. An allowance in `request` is a gateway's, and stays in effect. */
 export async function readLeased(
@@ -18,7 +19,7 @@ export async function readLeased(
   request: ViewRequest,
   ask: (request: ViewRequest) => Promise<ViewReply | null>,
 ): Promise<ViewReply | null> {
-  if (request.kind !== 'query' && request.kind !== 'keys' && request.kind !== 'search') return ask(request)
+  if (!SIZED.has(request.kind)) return ask(request)
   const { result: cost } = lease.costs
   const { resultBytesMax: outerMax = Number.MAX_SAFE_INTEGER } = request
   let allowedBytes = Math.max(UNLEASED_BYTES_MAX, lease.offer(part) / cost)

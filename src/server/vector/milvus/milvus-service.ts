@@ -15,6 +15,7 @@ import type { Logger } from '../../../env/logger.ts'
 import { refuseFields } from '../../../milvus/request-fields.ts'
 import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
 import type { RefusalKind } from '../../../vector/catalog/change.ts'
+import { countFilterValues } from '../../../vector/filter/limits.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { CallContext, Metadata } from '../service/call.ts'
 import { type CallerContext, type CollectionCalls, originOf } from '../service/collection-calls.ts'
@@ -88,7 +89,12 @@ export function createMilvusService(
         const login = logIn(access, metadata('authorization'), originOf(context.address))
         const principal = principalOf(login instanceof Promise ? await login : login)
         if (principal instanceof MilvusError) throw principal
-        return await execute(name, request, { principal, metadata, ...context })
+        return await execute(name, request, {
+          principal,
+          metadata,
+          valueCount: countValues(request),
+          ...context,
+        })
       } catch (error) {
         if (context.signal?.aborted === true && error === context.signal.reason) throw error
         if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
@@ -109,6 +115,11 @@ function logIn(access: Logins, authorization: string | undefined, origin: Origin
   const colon = token.indexOf(':')
   // A token without a colon is an API key, which must not reach the audit log as a user name.
   return access.authenticate(token.slice(0, Math.max(colon, 0)), token.slice(colon + 1), origin)
+}
+
+function countValues(request: unknown): number {
+  const { expr, dsl } = (request ?? {}) as { expr?: unknown; dsl?: unknown }
+  return countFilterValues(expr ?? dsl)
 }
 
 function methodNamed(name: string): Method<unknown> {

@@ -52,6 +52,8 @@ export type CallContext = {
   readonly requestId?: string | undefined
   /** The working memory of the call, which its port releases. If it is absent, the service opens a lease. */
   readonly lease?: MemoryLease | undefined
+  /** The number of values in the request, for `holdValues`. */
+  readonly valueCount?: number | undefined
   /** The gRPC stream of the call. Absent for calls from within the process. */
   readonly stream?:
     | {

@@ -9,6 +9,7 @@
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import {
+  holdValues,
   MEMORY_COSTS,
   type MemoryLease,
   type MemoryLeases,
@@ -68,7 +69,8 @@ export function createCollectionCalls(
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
     const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
-    const outcome = work(createCall(ready, access, lease, context))
+    const call = createCall(ready, access, lease, context)
+    const outcome = holdValues(lease, context.valueCount ?? 0)?.then(() => work(call)) ?? work(call)
     return lease === context.lease ? outcome : outcome.finally(() => lease.release())
   }
   return {

@@ -13,6 +13,7 @@ import { FilterError } from '../../../vector/filter/filter-error.ts'
 import { keysNamedBy } from '../../../vector/filter/named-keys.ts'
 import { compileFilter } from '../../../vector/filter/parse-filter.ts'
 import type { Condition, Filter } from '../../../vector/filter/plan.ts'
+import { rowsBytes } from '../../../vector/rows-codec.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../vector/schema.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { hashesOf, type Watches } from '../../../vector/shard/watches.ts'
@@ -27,6 +28,7 @@ import {
   type ViewRequest,
 } from '../collections/view-messages.ts'
 import type { Call } from './call.ts'
+import { holdWrite } from './leased-writes.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
@@ -47,6 +49,7 @@ export class ShardDraft {
   readonly assigned: Set<number> = new Set()
   readonly #isSerializable: boolean
   readonly #keyField: number
+  #stagedBytes = 0
   #start: Promise<{ readonly sequence: number; readonly isOutdated: Promise<boolean> }> | null = null
   #watches: Map<string, Set<number>> | 'all' = new Map()
 
@@ -64,9 +67,15 @@ export class ShardDraft {
   /** `assigned` defaults to all fields. */
   stage(change: RowChange, assigned?: readonly number[]): void {
     this.staged.add(change)
+    this.#stagedBytes += rowsBytes(change.rows)
     if (change.kind === 'upsert')
       for (const id of assigned ?? this.collection.schema.fields.map((field) => field.id))
         this.assigned.add(id)
+  }
+
+  /** Waits for the memory to write the staged changes and `moreBytes`. */
+  admit(moreBytes: number): Promise<void> | null {
+    return holdWrite(this.call.lease, this.shard, this.#stagedBytes + moreBytes)
   }
 
   /** The write conflicts with any later row that has the same values in `fields` as one of `rows`. */
@@ -133,6 +142,7 @@ export class ShardDraft {
   /** Null if a field was added that the draft does not know, so that it would erase values. */
   async toWrite(): Promise<ShardWrite | null> {
     const { collection, shard } = this
+    await this.admit(0)
     const start = await this.#start
     if (await start?.isOutdated) return null
     const { revision } = constraintsOf(collection)

@@ -48,6 +48,10 @@ export function updateRows(
     const { filter, common } = selectRows('an update', collection, given)
     const plan: Mutation['plan'] = async (draft) => {
       const stored = await readKept(draft, filter, changes)
+      checkSize(stored.count, rowsBytes(stored) + rowsBytes(changes) * stored.count)
+      // Without the headers of the columns, which the rows share.
+      const addedBytes = rowsBytes(changes) - rowsBytes(gatherRows(changes, new Uint32Array()))
+      await draft.admit(rowsBytes(stored) + addedBytes * stored.count)
       const change = changeRows(draft.collection, stored, changes, increments)
       return {
         change,
@@ -87,7 +91,6 @@ function changeRows(
   increments: readonly FieldIncrement[],
 ): RowChange {
   const { count } = stored
-  checkSize(count, rowsBytes(stored) + rowsBytes(changes) * count)
   const positions = Uint32Array.from({ length: count }, (_, row) => row)
   const columns = new Map(gatherRows(changes, new Uint32Array(count)).columns)
   for (const field of storedFields(collection, changes)) {

@@ -12,6 +12,8 @@ import type { Task } from '../../../../vector/task.ts'
 import type { ShardRead } from '../../../../vector/view/shard-read.ts'
 import type { ViewReply } from '../view-messages.ts'
 
+/** In the unit of `decodedBytes`. */
+const GROUP_BYTES = 32
 const GROUPS_MAX = 100_000
 const VALUE_CHARS_MAX = 8_000_000
 
@@ -41,6 +43,9 @@ export function* countGroups(
         return refusal(
           `is limited to ${GROUPS_MAX} distinct values with ${VALUE_CHARS_MAX} characters in total; count one range of values at a time`,
         )
+      // The size is unknown until the end, so ask for more than the groups take by now.
+      const bytes = chars + counts.size * GROUP_BYTES
+      if (bytes > (read.choice.resultBytesMax ?? bytes)) return { kind: 'needsMemory', bytes: 2 * bytes }
       yield
     }
   }

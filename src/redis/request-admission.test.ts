@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { storageError } from '../base/errors/errors.ts'
+import { type MemoryLeases, UNLIMITED_LEASES } from '../base/memory-lease.ts'
+import { RequestAdmission } from './request-admission.ts'
+import { createRespParser } from './resp-parser.ts'
+
+const KIB = 1024
+const encode = (words: string[]): string =>
+  `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`
+
+test('a refused request is discarded wherever its chunks end, and the next one is intact', async () => {
+  const fitting = ['set', 'key', 'f'.repeat(100 * KIB)]
+  const requests = [
+    ['set', 'key', 'v'.repeat(900 * KIB)],
+    fitting,
+    ['sadd', ...Array<string>(40_000).fill('member')],
+    ['ping'],
+  ]
+  const input = Buffer.from(requests.map(encode).join(''))
+  for (const chunkBytes of [1_021, 4_096, 65_536]) {
+    let openLeases = 0
+    const leases: MemoryLeases = {
+      open(costs) {
+        openLeases += 1
+        return {
+          ...UNLIMITED_LEASES.open(costs),
+          hold: (_, bytes) =>
+            bytes <= 128 * KIB * costs.request ? null : Promise.reject(storageError('memoryExhausted')),
+          release: () => void openLeases--,
+        }
+      },
+    }
+    const parser = createRespParser()
+    const admission = new RequestAdmission(leases, parser, { isOpen: false, heldBytes: 0 }, () => {})
+    const outcomes: unknown[] = []
+    for (let at = 0; at < input.length; at += chunkBytes) {
+      parser.append(input.subarray(at, at + chunkBytes))
+      for (let words = parser.next(); words !== null; words = parser.next()) {
+        outcomes.push(admission.start(0, false) === null ? words : `${words[0]} refused`)
+        admission.end(0)
+      }
+      admission.update()
+      if (admission.isWaiting) await setImmediate()
+      assert(parser.heldBytes <= 128 * KIB)
+    }
+    assert.deepEqual(outcomes, ['set refused', fitting, 'sadd refused', ['ping']])
+    assert.equal(openLeases, 0)
+  }
+})
