@@ -1,0 +1,207 @@
+/**
+ * Runs sign-ups, transfers and embedding jobs through `connect()` on three nodes, while the leader, a follower and then all nodes
+ * are killed. Fifty racing sign-ups must leave one user, transfers must keep their total, and no job may overwrite a newer edit or
+ * revive a deleted row. No call may fail: the deadlines outlast every outage.
+ *
+ *   node test/faults/transactions/drill.ts [--kills 6]
+ */
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseArgs } from 'node:util'
+import { connect, type Database, HoldfastError, increment } from '../../../src/index.ts'
+import { numberOption } from '../../../tools/number-option.ts'
+import { startCluster } from '../nemesis/real-cluster.ts'
+
+const SIGN_UPS = 50
+const ACCOUNT_COUNT = 10
+const OPENING_BALANCE = 100
+const DOCUMENT_COUNT = 4
+const DEADLINE = { deadlineMs: 120_000 }
+const USERS = { id: 'auto', schema: { email: 'string' }, unique: ['email'] } as const
+const ACCOUNTS = { schema: { balance: 'integer' } } as const
+const DOCUMENTS = { dimension: 2, metric: 'L2', schema: { edit: 'integer' } } as const
+
+const kills = numberOption(
+  '--kills',
+  parseArgs({ options: { kills: { type: 'string', default: '6' } } }).values.kills,
+)
+const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
+const below = (limit: number): number => Math.floor(Math.random() * limit)
+
+const counts = { races: 0, transfers: 0, audits: 0, edits: 0, jobs: 0, jobConflicts: 0 }
+const balances = range(ACCOUNT_COUNT).map(() => OPENING_BALANCE)
+/** The last acknowledged edit of each document that exists. */
+const edits = new Map<number, number>()
+const stopping = new AbortController()
+
+const cluster = await startCluster({ nodes: 3 })
+const hosts = cluster.endpoints.map(({ host, port }) => `${host}:${port}`)
+const handles = await Promise.all(
+  hosts.map((_, at) => connect(`holdfast://${[...hosts.slice(at), ...hosts.slice(0, at)].join()}`, DEADLINE)),
+)
+const handle = (number = below(handles.length)): Database => handles[number % handles.length] as Database
+const users = await handle().collections.create('users', USERS)
+const accounts = await handle().collections.create('accounts', ACCOUNTS)
+const guests = await handle().collections.create('guests', { id: 'auto', schema: USERS.schema })
+const documents = await handle().collections.create('documents', DOCUMENTS)
+const queue = handle(0).queues.get<number>('embed')
+
+/** Races alternate between a unique constraint, and a transaction that checks before it inserts. */
+async function raceSignUps(): Promise<void> {
+  const email = `user${counts.races}@example.com`
+  const isConstrained = counts.races % 2 === 0
+  const signUp = (db: Database): Promise<number[]> =>
+    isConstrained
+      ? db.collections
+          .get(users.name, USERS)
+          .insert([{ email }])
+          .catch((error: unknown) => {
+            if (error instanceof HoldfastError && error.code === 'uniqueViolation') return []
+            throw error
+          })
+      : db.transaction(async (tx) => {
+          const rows = tx.collection(guests)
+          return (await rows.count({ where: { email } })) === 0 ? rows.insert([{ email }]) : []
+        }, DEADLINE)
+  const winners = (await Promise.all(range(SIGN_UPS).map((at) => signUp(handle(at))))).flat()
+  assert.equal(winners.length, 1, `${winners.length} sign-ups of ${email} succeeded`)
+  const where = { email }
+  assert.deepEqual(await (isConstrained ? users.query({ where }) : guests.query({ where })), [
+    { id: winners[0], email },
+  ])
+  counts.races += 1
+}
+
+async function transfer(): Promise<void> {
+  const [from, amount] = [below(ACCOUNT_COUNT), 1 + below(60)]
+  const to = (from + 1 + below(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT
+  const isPaid = await handle().transaction(async (tx) => {
+    const rows = tx.collection(accounts)
+    const [payer] = await rows.get([from])
+    assert(payer !== undefined && payer.balance >= 0)
+    if (payer.balance < amount) return false
+    await rows.update([from], { balance: payer.balance - amount })
+    await rows.update([to], { balance: increment(amount) })
+    tx.command('INCR', 'transfers')
+    return true
+  }, DEADLINE)
+  if (!isPaid) return
+  balances[from] = (balances[from] as number) - amount
+  balances[to] = (balances[to] as number) + amount
+  counts.transfers += 1
+}
+
+/** Uses two reads, so that a transfer between them would change the total. */
+async function audit(): Promise<void> {
+  const rows = await handle().transaction(async (tx) => {
+    const table = tx.collection(accounts)
+    return [...(await table.get([0, 1, 2])), ...(await table.query({ where: { id: { gt: 2 } } }))]
+  }, DEADLINE)
+  assert.equal(
+    rows.reduce((sum, { balance }) => sum + balance, 0),
+    ACCOUNT_COUNT * OPENING_BALANCE,
+  )
+  counts.audits += 1
+}
+
+/** Each document has one editor, so it must read its own last write. */
+async function edit(id: number): Promise<void> {
+  assert.equal((await documents.get([id]))[0]?.edit, edits.get(id), `a job overwrote document ${id}`)
+  const number = ++counts.edits
+  if (below(5) === 0) {
+    await documents.delete([id])
+    edits.delete(id)
+  } else {
+    await handle()
+      .atomic()
+      .upsertRows(documents, [{ id, edit: number, vector: [0, 0] }])
+      .enqueue(queue, id)
+      .commit()
+    edits.set(id, number)
+  }
+}
+
+function startWorker(): void {
+  queue.work(
+    async (job) => {
+      await handle(0).transaction(async (tx) => {
+        if (tx.attempt > 1) counts.jobConflicts += 1
+        const [row] = await tx.collection(documents).get([job.data])
+        await sleep(below(100))
+        // The job writes back the whole row that it read, which would undo a newer edit.
+        if (row !== undefined && row.vector[0] === 0)
+          await tx.collection(documents).upsert([{ ...row, vector: [row.edit, 0] }])
+        tx.complete(job)
+      }, DEADLINE)
+      counts.jobs += 1
+    },
+    { concurrency: 8 },
+  )
+}
+
+async function repeat(pauseMsMax: number, step: () => Promise<void>): Promise<void> {
+  while (!stopping.signal.aborted) await step().then(() => sleep(below(pauseMsMax)))
+}
+
+async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+  for (const endMs = performance.now() + DEADLINE.deadlineMs; !(await condition()); await sleep(50))
+    assert(performance.now() < endMs, `timed out waiting for ${what}: ${JSON.stringify(counts)}`)
+}
+
+async function killNodes(): Promise<void> {
+  for (let kill = 0; ; kill++) {
+    const before = Object.values(counts)
+    await until(
+      'progress of every workload',
+      () =>
+        stopping.signal.aborted ||
+        Object.values(counts).every((count, at) => count > (before[at] as number) + 1),
+    )
+    if (kill === kills || stopping.signal.aborted) return stopping.abort()
+    const leader = await cluster.leader()
+    const followers = cluster.nodes.filter((node) => node !== leader)
+    const victims = [[leader], followers.slice(0, 1), cluster.nodes][kill % 3] ?? []
+    await Promise.all(victims.map((node) => node.kill()))
+    await Promise.all(victims.map((node) => node.start()))
+    await cluster.untilSettled()
+    console.error(`kill ${kill + 1} of ${kills}: ${JSON.stringify(counts)}`)
+  }
+}
+
+async function verify(): Promise<void> {
+  await until('the jobs', async () => {
+    const { waiting, delayed, active, failed } = await queue.stats()
+    assert.equal(failed, 0, 'a job failed')
+    return waiting + delayed + active === 0
+  })
+  assert.equal((await users.count()) + (await guests.count()), counts.races)
+  assert.deepEqual(
+    await accounts.get(range(ACCOUNT_COUNT)),
+    balances.map((balance, id) => ({ id, balance })),
+  )
+  assert.equal(Number(await handle().keys.get('transfers')), counts.transfers)
+  const expected = [...edits]
+    .sort(([left], [right]) => left - right)
+    .map(([id, last]) => ({ id, edit: last, vector: [last, 0] }))
+  assert.deepEqual(await documents.get(range(DOCUMENT_COUNT)), expected)
+}
+
+try {
+  await accounts.insert(balances.map((balance, id) => ({ id, balance })))
+  startWorker()
+  const tasks = [
+    killNodes(),
+    repeat(100, raceSignUps),
+    repeat(300, audit),
+    ...range(8).map(() => repeat(100, transfer)),
+    ...range(DOCUMENT_COUNT).map((id) => repeat(400, () => edit(id))),
+  ]
+  // Every task ends before the cleanup, so that none restarts a node afterwards.
+  for (const result of await Promise.allSettled(tasks.map((task) => task.finally(() => stopping.abort()))))
+    if (result.status === 'rejected') throw result.reason
+  await verify()
+  console.log(`No anomaly through ${kills} kills: ${JSON.stringify(counts)}`)
+} finally {
+  await Promise.all(handles.map((db) => db.close()))
+  await cluster.destroy()
+}
