@@ -24,6 +24,7 @@ export const SIMULATION_NAMES = [
   'commits',
   'ingestion',
   'rows',
+  'transactions',
   'library',
   'cluster',
 ] as const
@@ -73,6 +74,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return
     case 'ingestion':
     case 'rows':
+    case 'transactions':
       await runLibrary(seed, name)
       return
     case 'library':

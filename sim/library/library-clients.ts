@@ -11,6 +11,8 @@ import { NameChanges } from './name-changes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
 import { RowCallers } from './row-callers.ts'
+import { SignUps } from './sign-ups.ts'
+import { Transactions } from './transactions.ts'
 
 /** The time within which a healed cluster must end all calls and jobs. */
 export const LIBRARY_VERIFY_MS = 90_000
@@ -18,10 +20,17 @@ export const LIBRARY_VERIFY_MS = 90_000
 /** The number of checked results, by workload. */
 export type LibraryCounts = Readonly<Record<string, number>>
 
+/** Slows the transactions down when they share a run with the other workloads. */
+const SHARED_PACE = 8
+
 /** The workloads that also run alone, where a seed costs less. */
 const FOCUSED = {
   ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
+  transactions: (world: LibraryWorld) => ({
+    transactions: new Transactions(world),
+    signUps: new SignUps(world),
+  }),
 }
 export type Focus = keyof typeof FOCUSED
 
@@ -45,6 +54,8 @@ export class LibraryClients {
             ingestion: new IngestionWorkers(world),
             ...(world.hasLanguages === true && { languages: new Languages(world) }),
             ...(world.changesNames && { names: new NameChanges(world) }),
+            ...(world.hasOrderedSessions &&
+              FOCUSED.transactions({ ...world, pace: world.pace + SHARED_PACE })),
             drains: this.#drains,
           }
   }

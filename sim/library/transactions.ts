@@ -1,0 +1,181 @@
+/**
+ * Random transactions and atomic commits on a few rows of two collections, and on two keys (checkers/transaction-oracle.ts).
+ * They start in bursts from several applications, so that they conflict at any pace.
+ */
+import assert from 'node:assert/strict'
+import type { Database, Transaction as Handle } from '../../src/api/api.ts'
+import { HoldfastError } from '../../src/api/holdfast-error.ts'
+import { increment } from '../../src/api/increment.ts'
+import { sleep } from '../../src/env/clock.ts'
+import {
+  checkTransactions,
+  isRead,
+  type RowStatement,
+  SERIAL_STEP,
+  type Statement,
+  type Transaction,
+} from '../checkers/transaction-oracle.ts'
+import type { SimRandom } from '../world/random.ts'
+import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
+
+const TAG = 'transactions'
+const ORDER = `{${TAG}}order`
+const KEYS = [`{${TAG}}0`, `{${TAG}}1`]
+const TABLES = ['members_0', 'members_1']
+/** `serial` comes first, as checkers/collection-rows.ts expects. */
+const MEMBERS = {
+  hashTag: TAG,
+  schema: { serial: 'integer', team: 'integer', email: 'string?' },
+  unique: ['email'],
+} as const
+const APPLICATIONS = 4
+const BURST = 6
+const PAUSE_MS_MAX = 200
+const ROLLBACK = new Error('the callback threw on purpose')
+
+export class Transactions implements LibraryWorkload {
+  readonly #applications: readonly Application[]
+  readonly #history: Transaction[] = []
+  readonly #done: Promise<void>
+  #started = 0
+  #time = 0
+  #serial = 0
+
+  constructor(world: LibraryWorld) {
+    world.onKey(ORDER)
+    this.#applications = Array.from(
+      { length: APPLICATIONS },
+      (_, at) => new Application(world, `transactor-${at}`),
+    )
+    const first = this.#applications[0] as Application
+    const created = first.db.then(async ({ collections }) => {
+      for (const name of TABLES) await first.retry(() => collections.create(name, MEMBERS))
+    })
+    const burst = (): Promise<unknown> =>
+      Promise.all(Array.from({ length: BURST }, () => this.#run(first.random.pick(this.#applications))))
+    this.#done = created.then(() => first.repeat(PAUSE_MS_MAX, burst))
+  }
+
+  async verify(): Promise<number> {
+    await this.#done
+    const reader = this.#applications[0] as Application
+    const db = await reader.db
+    const read = async () => ({
+      order: (await reader.readList(ORDER)).map(Number),
+      tables: await Promise.all(
+        TABLES.map((name) => db.collections.get(name, MEMBERS).query({ limit: 100 })),
+      ),
+      keys: await Promise.all(KEYS.map(async (key) => Number(await db.keys.get(key)))),
+    })
+    for (;;) {
+      const { order, ...stored } = await reader.retry(read)
+      // A transaction with an unknown outcome may have committed between the reads.
+      if ((await reader.readList(ORDER)).length > order.length) continue
+      checkTransactions(this.#history, order, stored)
+      await Promise.all(this.#applications.map((application) => application.close()))
+      return order.length
+    }
+  }
+
+  async #run({ db: connecting, random, clock }: Application): Promise<void> {
+    const db = await connecting
+    const [number, startedAt] = [this.#started++, ++this.#time]
+    const statements = Array.from({ length: random.pick([1, 1, 2, 2, 3, 4]) }, () => this.#draw(random))
+    const [first] = statements as [Statement]
+    // After repeated slow conflicts, a commit that only deletes by filter may miss a new match (docs/guide/atomic.md).
+    const mayMissRows = first.kind === 'delete' && 'team' in first.where
+    const isAtomic =
+      statements.length === 1 && !mayMissRows && 'table' in first && !isRead(first) && random.chance(0.5)
+    const isReadOnly = statements.every(isRead) && random.chance(0.5)
+    const [throws, thinkMs] = [random.chance(0.08), random.pick([0, 0, 0, 20])]
+    let results: unknown[] | null = null
+    const callback = async (tx: Handle): Promise<void> => {
+      const seen: unknown[] = []
+      for (const statement of statements) seen.push(await execute(tx, statement))
+      if (thinkMs > 0) await sleep(clock, random.next() * thinkMs)
+      if (!isReadOnly) tx.command('rpush', ORDER, number)
+      results = seen
+      if (throws) throw ROLLBACK
+    }
+    const ended = isAtomic
+      ? commit(db, first, number)
+      : db.transaction(callback, { deadlineMs: random.pick([1_000, 20_000]) })
+    const outcome = await ended.then(
+      () => (isReadOnly ? 'observed' : 'committed'),
+      (error: unknown) => (error === ROLLBACK ? 'observed' : rejectionOf(error)),
+    )
+    this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
+  }
+
+  #draw(random: SimRandom): Statement {
+    const kind = random.pick([
+      'query',
+      'query',
+      'query',
+      'count',
+      'insert',
+      'insert',
+      'insert',
+      'update',
+      'update',
+      'delete',
+      'getKey',
+      'incrementKey',
+    ] as const)
+    if (kind === 'getKey' || kind === 'incrementKey') return { kind, key: random.below(KEYS.length) }
+    const [table, id, team, email] = [
+      random.pick([0, 0, 0, 1]),
+      random.below(5),
+      random.below(3),
+      random.pick([null, null, 'a', 'b']),
+    ]
+    if (kind === 'insert')
+      return {
+        kind,
+        table,
+        row: { id, serial: ++this.#serial, team, email },
+        onConflict: random.pick(['replace', 'replace', 'ignore', 'error'] as const),
+      }
+    const where = random.pick([{ id }, { id }, { team }, { team: { gte: team } }])
+    return kind === 'update'
+      ? { kind, table, where, changes: random.pick([{}, { team: random.below(3) }, { email }]) }
+      : { kind, table, where }
+  }
+}
+
+export function rejectionOf(error: unknown): 'uniqueViolation' | 'refused' | 'unknown' {
+  const code = error instanceof HoldfastError ? error.code : null
+  if (code === 'uniqueViolation') return code
+  return code === 'transactionConflict' ? 'refused' : failureOf(error)
+}
+
+async function execute(tx: Handle, statement: Statement): Promise<unknown> {
+  if ('key' in statement) {
+    const key = KEYS[statement.key] as string
+    return Number(await (statement.kind === 'getKey' ? tx.keys.get(key) : tx.keys.increment(key)))
+  }
+  const rows = tx.collection(TABLES[statement.table] as string)
+  if (statement.kind === 'insert') return rows.insert([statement.row], { onConflict: statement.onConflict })
+  const { where } = statement
+  const selection = 'id' in where ? [where.id] : { where }
+  if (statement.kind === 'update')
+    return rows.update(selection, { ...statement.changes, serial: increment(SERIAL_STEP) })
+  if (statement.kind === 'delete') return rows.delete(selection)
+  if (statement.kind === 'count') return rows.count({ where })
+  return 'id' in where ? rows.get([where.id]) : rows.query({ where })
+}
+
+async function commit(db: Database, statement: RowStatement, number: number): Promise<void> {
+  const name = TABLES[statement.table] as string
+  const atomic = db.atomic().command('rpush', ORDER, number)
+  if (statement.kind === 'insert')
+    atomic.insertRows(name, [statement.row], { onConflict: statement.onConflict })
+  else if (statement.kind === 'update')
+    atomic.updateRows(
+      name,
+      { where: statement.where },
+      { ...statement.changes, serial: increment(SERIAL_STEP) },
+    )
+  else atomic.deleteRows(name, { where: statement.where })
+  assert((await atomic.commit()).ok)
+}
