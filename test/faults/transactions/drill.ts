@@ -6,6 +6,7 @@
  *   node test/faults/transactions/drill.ts [--kills 6]
  */
 import assert from 'node:assert/strict'
+import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connect, type Database, HoldfastError, increment } from '../../../src/index.ts'
@@ -26,7 +27,6 @@ const kills = numberOption(
   parseArgs({ options: { kills: { type: 'string', default: '6' } } }).values.kills,
 )
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
-const below = (limit: number): number => Math.floor(Math.random() * limit)
 
 const counts = { races: 0, transfers: 0, audits: 0, edits: 0, jobs: 0, jobConflicts: 0 }
 const balances = range(ACCOUNT_COUNT).map(() => OPENING_BALANCE)
@@ -39,7 +39,7 @@ const hosts = cluster.endpoints.map(({ host, port }) => `${host}:${port}`)
 const handles = await Promise.all(
   hosts.map((_, at) => connect(`holdfast://${[...hosts.slice(at), ...hosts.slice(0, at)].join()}`, DEADLINE)),
 )
-const handle = (number = below(handles.length)): Database => handles[number % handles.length] as Database
+const handle = (number = randomInt(handles.length)): Database => handles[number % handles.length] as Database
 const users = await handle().collections.create('users', USERS)
 const accounts = await handle().collections.create('accounts', ACCOUNTS)
 const guests = await handle().collections.create('guests', { id: 'auto', schema: USERS.schema })
@@ -73,8 +73,8 @@ async function raceSignUps(): Promise<void> {
 }
 
 async function transfer(): Promise<void> {
-  const [from, amount] = [below(ACCOUNT_COUNT), 1 + below(60)]
-  const to = (from + 1 + below(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT
+  const [from, amount] = [randomInt(ACCOUNT_COUNT), 1 + randomInt(60)]
+  const to = (from + 1 + randomInt(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT
   const isPaid = await handle().transaction(async (tx) => {
     const rows = tx.collection(accounts)
     const [payer] = await rows.get([from])
@@ -108,7 +108,7 @@ async function audit(): Promise<void> {
 async function edit(id: number): Promise<void> {
   assert.equal((await documents.get([id]))[0]?.edit, edits.get(id), `a job overwrote document ${id}`)
   const number = ++counts.edits
-  if (below(5) === 0) {
+  if (randomInt(5) === 0) {
     await documents.delete([id])
     edits.delete(id)
   } else {
@@ -127,7 +127,7 @@ function startWorker(): void {
       await handle(0).transaction(async (tx) => {
         if (tx.attempt > 1) counts.jobConflicts += 1
         const [row] = await tx.collection(documents).get([job.data])
-        await sleep(below(100))
+        await sleep(randomInt(100))
         // The job writes back the whole row that it read, which would undo a newer edit.
         if (row !== undefined && row.vector[0] === 0)
           await tx.collection(documents).upsert([{ ...row, vector: [row.edit, 0] }])
@@ -140,7 +140,7 @@ function startWorker(): void {
 }
 
 async function repeat(pauseMsMax: number, step: () => Promise<void>): Promise<void> {
-  while (!stopping.signal.aborted) await step().then(() => sleep(below(pauseMsMax)))
+  while (!stopping.signal.aborted) await step().then(() => sleep(randomInt(pauseMsMax)))
 }
 
 async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
