@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { StateHash } from '../../base/hash64.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { META_PARTITION, META_PREFIX } from '../../base/machine.ts'
 import { StateMemory } from './state-memory.ts'
 import { StoredHash } from './stored-hash.ts'
 
@@ -77,4 +78,14 @@ test('the largest write sums the steps of one entry, but not several entries', (
   write('c')
   assert.equal(memory.takeLargestWriteBytes(), 2 * one)
   assert.equal(memory.takeLargestWriteBytes(), 0)
+})
+
+test('deleted metadata leaves nothing in the cache', () => {
+  const memory = new StateMemory({ applied: FRESH, hash: new StoredHash() }, 1024 * 1024)
+  const record = { partition: META_PARTITION, key: `${META_PREFIX}batch` }
+  for (const write of [{ ...record, before: null, value: 'rows' }, { ...record, before: 'rows', value: null }]) {
+    memory.write([write], false, null)
+    memory.endBatch(memory.beginBatch(FRESH))
+    assert.equal(memory.get(record.key), write.value ?? undefined)
+  }
 })

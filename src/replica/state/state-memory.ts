@@ -233,11 +233,11 @@ export class StateMemory {
    * Call once the engine has the batch. Adds the batch's metadata to the value cache: nearly every command rewrites
    * metadata, so it is cached only once per batch. Data records were already cached when they were written, while their
    * index slot was in the CPU cache. Large metadata records are not cached: they are written once and read only by scans,
-   * and would evict hot values.
+   * and would evict hot values. Nor are deletions, because the keys of compacted record batches are never used again.
    */
   endBatch({ layer }: Batch): void {
     layer.meta.forEach((key, value, hash) => {
-      if (value !== null && value.length > CACHED_META_BYTES_MAX) this.#cache.delete(key)
+      if (value === null || value.length > CACHED_META_BYTES_MAX) this.#cache.delete(key)
       else this.#cache.set(key, value, hash)
     })
     this.#overlay.endFlush()

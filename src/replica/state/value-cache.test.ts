@@ -154,3 +154,16 @@ test('the absence of a key is cached until the cache is cleared', () => {
   assert.equal(cache.get('k'), undefined)
   assert.equal(cache.bytes, 0)
 })
+
+test('the size follows the live values, however many were deleted, and none of them is evicted', () => {
+  const cache = new ValueCache(64 * KIB * KIB)
+  const valueOf = (number: number): string => String(number).padEnd(KIB + (number % 50))
+  const isKept = (number: number): boolean => number % 100 === 0
+  for (let number = 0; number < 20_000; number++) {
+    cache.set(`batch${number}`, valueOf(number))
+    if (!isKept(number)) cache.delete(`batch${number - 500}`)
+  }
+  assert(cache.bytes < 3 * KIB * KIB, `${cache.bytes} bytes`)
+  for (let number = 0; number < 20_000; number++)
+    assert.equal(cache.get(`batch${number}`), isKept(number) || number >= 19_500 ? valueOf(number) : undefined)
+})

@@ -5,7 +5,8 @@
  *
  * Segments are filled in order. At the limit, the oldest is recycled: records that were used since they were written
  * move to its front, up to half the segment, and the rest are evicted. Overwritten and deleted records remain as dead
- * bytes until then. A value of the same length is overwritten in place; any other is appended. A long value counts as
+ * bytes, and a segment that is mostly dead is reused before the cache grows.
+ * A value of the same length is overwritten in place; any other is appended. A long value counts as
  * its own segment and stays a string.
  *
  * record (8-byte aligned) = u32 key length | USED, u32 value length or ABSENT, key, value
@@ -39,6 +40,8 @@ const SHARED_DIVISOR = 4
 const KEPT_DIVISOR = 4
 /** The maximum number of bytes that one call of `limit` releases. */
 const RELEASE_BYTES_MAX = 2 * SEGMENT_BYTES_MAX
+/** A segment is reused once this share of it is dead. Its live records then fit into the half that recycling keeps. */
+const DEAD_SHARE_MIN = 5 / 8
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
 const LENGTH_MASK = 0x7fff_ffff
@@ -54,6 +57,7 @@ type Segment = {
   readonly buffer: Buffer
   readonly words: Uint32Array
   end: number
+  deadBytes: number
 }
 type LongValue = {
   readonly number: number
@@ -73,6 +77,7 @@ export class ValueCache {
   #freeNumbers: number[] = []
   /** Oldest first. */
   readonly #order = new Set<Segment | LongValue>()
+  readonly #mostlyDead = new Set<Segment>()
   #current: Segment | null = null
   #segmentsBytes = 0
   /** The key and result of the last lookup, which are kept because a write command reads the same key several times. */
@@ -148,6 +153,7 @@ export class ValueCache {
     this.#segments = [null]
     this.#freeNumbers = []
     this.#order.clear()
+    this.#mostlyDead.clear()
     this.#current = null
     this.#segmentsBytes = 0
   }
@@ -228,24 +234,29 @@ export class ValueCache {
     return locationOf(number, 0)
   }
 
-  /** Allocates a segment if the limit allows, and otherwise recycles the oldest. Returns null if not even one fits. */
+  /** Reuses a mostly dead segment, or else allocates one, or at the limit recycles the oldest. Null if not even one fits. */
   #nextSegment(): Segment | null {
+    const [mostlyDead] = this.#mostlyDead
+    if (mostlyDead !== undefined) return this.#recycle(mostlyDead, true)
     const takes = this.#segmentBytes + SEGMENT_OVERHEAD_BYTES
     while (this.bytes + takes > this.#limitBytes || !this.#hasNumber) {
       const oldest = this.#takeOldest()
       if (oldest === null) return null
-      if (oldest.kind === 'shared') {
-        this.#order.add(oldest)
-        this.#moveUsed(oldest, oldest)
-        this.#current = oldest
-        return oldest
-      }
+      if (oldest.kind === 'shared') return this.#recycle(oldest, false)
       this.#passOver(oldest)
     }
     const buffer = Buffer.allocUnsafeSlow(this.#segmentBytes)
     const words = new Uint32Array(buffer.buffer, buffer.byteOffset, this.#segmentBytes >>> 2)
-    const segment: Segment = { number: this.#takeNumber(), kind: 'shared', buffer, words, end: 0 }
+    const segment: Segment = { number: this.#takeNumber(), kind: 'shared', buffer, words, end: 0, deadBytes: 0 }
     this.#admit(segment)
+    this.#current = segment
+    return segment
+  }
+
+  #recycle(segment: Segment, keepsUnused: boolean): Segment {
+    this.#order.delete(segment)
+    this.#order.add(segment)
+    this.#moveUsed(segment, segment, keepsUnused)
     this.#current = segment
     return segment
   }
@@ -290,19 +301,20 @@ export class ValueCache {
    * Moves the used records to another segment while they fit, or to the front of the same segment, up to half of it.
    * Evicts the rest.
    */
-  #moveUsed(segment: Segment, target: Segment | null): void {
+  #moveUsed(segment: Segment, target: Segment | null, keepsUnused = false): void {
+    this.#mostlyDead.delete(segment)
+    segment.deadBytes = 0
     const { words, buffer, number, end } = segment
     if (target === segment) segment.end = 0
     const endMax = target === segment ? this.#segmentBytes / 2 : this.#segmentBytes
     for (let at = 0; at < end; ) {
       const head = words[at >>> 2] as number
-      const length = words[(at >>> 2) + 1] as number
       const keyEnd = at + HEADER_BYTES + (head & LENGTH_MASK)
-      const next = at + alignedBytes((head & LENGTH_MASK) + (length === ABSENT ? 0 : length))
+      const next = at + recordBytesAt(segment, at)
       const key = buffer.latin1Slice(at + HEADER_BYTES, keyEnd)
       const hash = hashOf(key)
       if (this.#index.find(hash, key) === locationOf(number, at)) {
-        if (head >= USED && target !== null && target.end + next - at <= endMax) {
+        if ((keepsUnused || head >= USED) && target !== null && target.end + next - at <= endMax) {
           // Update the index before the bytes move, because it compares the key at the old location.
           this.#index.move(hash, key, locationOf(target.number, target.end))
           words[at >>> 2] = head & LENGTH_MASK
@@ -317,7 +329,11 @@ export class ValueCache {
   /** Frees a record that was removed from the index. In a shared segment, its bytes stay dead until recycling. */
   #drop(location: number): void {
     const segment = this.#segmentAt(location)
-    if (segment.kind === 'shared') return
+    if (segment.kind === 'shared') {
+      segment.deadBytes += recordBytesAt(segment, placeIn(location))
+      if (segment.deadBytes >= DEAD_SHARE_MIN * this.#segmentBytes) this.#mostlyDead.add(segment)
+      return
+    }
     this.#order.delete(segment)
     this.#release(segment)
   }
@@ -376,6 +392,11 @@ function lengthWord(value: ByteString | null): number {
 
 function recordBytes(keyLength: number, value: ByteString | null): number {
   return alignedBytes(keyLength + (value === null ? 0 : value.length))
+}
+
+function recordBytesAt({ words }: Segment, at: number): number {
+  const length = words[(at >>> 2) + 1] as number
+  return alignedBytes(((words[at >>> 2] as number) & LENGTH_MASK) + (length === ABSENT ? 0 : length))
 }
 
 function alignedBytes(contentBytes: number): number {
