@@ -82,6 +82,16 @@ test('while the local view is loading, a node that has finished loading serves t
   assert.equal(scheduler.nowMs, 0)
 })
 
+test('a node that builds its text index serves other reads, and text reads only if no other node can', async () => {
+  const text = { ...COUNT, choice: { ...COUNT.choice, expression: 'text_match(text, "word")' } }
+  const here = { reaches: NEXT, laterMs: 0, isIndexing: true }
+  for (const [request, isIndexing, servedBy] of [[COUNT, false, 0], [text, false, 1], [text, true, 0]] as const) {
+    const { scheduler, nodes } = createWorld([here, { ...here, isIndexing }])
+    const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, request, true))
+    assert.deepEqual(reply, { kind: 'count', count: servedBy })
+  }
+})
+
 test('an internal error on another node is reported at once, without a retry', async () => {
   const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, fails: 'out of luck' }])
   const reply = driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
@@ -138,6 +148,7 @@ type Here = {
   readonly fails?: string
   readonly searchMs?: number
   readonly isLoading?: boolean
+  readonly isIndexing?: boolean
 }
 
 /** Each node replies with its own number. A null node has no view of the shard. */
@@ -212,8 +223,9 @@ function createNode(
   }
 }
 
-function feedOf(clock: ReturnType<typeof createSimClock>, { reaches, laterMs, isLoading }: Here): unknown {
+function feedOf(clock: ReturnType<typeof createSimClock>, { reaches, laterMs, isLoading, isIndexing }: Here): unknown {
   return {
+    isIndexing,
     isLoaded: isLoading !== true,
     isCloseTo: () => isLoading !== true,
     hasReached: (next: number) => isLoading !== true && next <= reaches,
