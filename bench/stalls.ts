@@ -37,7 +37,10 @@ const results: Row[] = []
 
 /** Word frequencies follow Zipf's law. */
 function randomText(): string {
-  return Array.from({ length: Number(values.words) }, () => vocabulary[Math.floor(VOCABULARY ** random.next())]).join(' ')
+  return Array.from(
+    { length: Number(values.words) },
+    () => vocabulary[Math.floor(VOCABULARY ** random.next())],
+  ).join(' ')
 }
 
 async function forEachBatch(write: (ids: string[]) => Promise<unknown>): Promise<void> {
@@ -48,7 +51,11 @@ async function forEachBatch(write: (ids: string[]) => Promise<unknown>): Promise
 async function openTables() {
   const db = await open({ dataDir })
   const openedMs = performance.now()
-  const texts = await db.collections.create('texts', { id: 'string', analyzer: 'english', schema: { views: 'integer' } })
+  const texts = await db.collections.create('texts', {
+    id: 'string',
+    analyzer: 'english',
+    schema: { views: 'integer' },
+  })
   const other = await db.collections.create('other', { schema: { name: 'string' } })
   const record = (what: string, target: string): void => {
     results.push([`${what} after open()`, target, `${Math.round(performance.now() - openedMs)} ms`])
@@ -70,7 +77,11 @@ async function probe(during: string, target: string, work: Promise<unknown>): Pr
   }
   await Promise.all([read(), work.finally(() => done.abort())])
   const { median, max } = summarize(delays)
-  results.push([`slowest get of the other table, ${during}`, target, `${max.toFixed(1)} ms (median ${median.toFixed(1)} ms of ${delays.length})`])
+  results.push([
+    `slowest get of the other table, ${during}`,
+    target,
+    `${max.toFixed(1)} ms (median ${median.toFixed(1)} ms of ${delays.length})`,
+  ])
 }
 
 let tables = await openTables()

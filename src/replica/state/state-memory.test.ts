@@ -83,7 +83,10 @@ test('the largest write sums the steps of one entry, but not several entries', (
 test('deleted metadata leaves nothing in the cache', () => {
   const memory = new StateMemory({ applied: FRESH, hash: new StoredHash() }, 1024 * 1024)
   const record = { partition: META_PARTITION, key: `${META_PREFIX}batch` }
-  for (const write of [{ ...record, before: null, value: 'rows' }, { ...record, before: 'rows', value: null }]) {
+  for (const write of [
+    { ...record, before: null, value: 'rows' },
+    { ...record, before: 'rows', value: null },
+  ]) {
     memory.write([write], false, null)
     memory.endBatch(memory.beginBatch(FRESH))
     assert.equal(memory.get(record.key), write.value ?? undefined)

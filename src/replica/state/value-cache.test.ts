@@ -165,5 +165,8 @@ test('the size follows the live values, however many were deleted, and none of t
   }
   assert(cache.bytes < 3 * KIB * KIB, `${cache.bytes} bytes`)
   for (let number = 0; number < 20_000; number++)
-    assert.equal(cache.get(`batch${number}`), isKept(number) || number >= 19_500 ? valueOf(number) : undefined)
+    assert.equal(
+      cache.get(`batch${number}`),
+      isKept(number) || number >= 19_500 ? valueOf(number) : undefined,
+    )
 })

@@ -247,7 +247,14 @@ export class ValueCache {
     }
     const buffer = Buffer.allocUnsafeSlow(this.#segmentBytes)
     const words = new Uint32Array(buffer.buffer, buffer.byteOffset, this.#segmentBytes >>> 2)
-    const segment: Segment = { number: this.#takeNumber(), kind: 'shared', buffer, words, end: 0, deadBytes: 0 }
+    const segment: Segment = {
+      number: this.#takeNumber(),
+      kind: 'shared',
+      buffer,
+      words,
+      end: 0,
+      deadBytes: 0,
+    }
     this.#admit(segment)
     this.#current = segment
     return segment

@@ -46,8 +46,8 @@ const STEP_BYTES = 8 * 1024
 const STEP_ITEMS = 16_384
 /** Copying a term costs about as much as copying this many postings. */
 const TERM_COST = 16
-/** The assumed size of an index per byte of text, until it has analyzed `SAMPLE_BYTES`. */
-const BYTES_PER_TEXT_BYTE = 2
+/** The assumed size of an index per byte of text, until it has analyzed `SAMPLE_BYTES`. A higher guess could refuse rows that fit. */
+const BYTES_PER_TEXT_BYTE = 1 / 2
 const SAMPLE_BYTES = 1024 * 1024
 
 /** The flags of a document. */

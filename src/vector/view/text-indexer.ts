@@ -14,6 +14,9 @@ import type { Segment, SegmentSnapshot } from './segment.ts'
 /** The indexes may grow by this much between two memory checks. */
 const GRANT_BYTES = 8 * 1024 * 1024
 
+/** The error loses its class between threads, so callers compare its message. */
+export const TEXT_INDEX_SHORTAGE = 'the text index does not fit into memory'
+
 export class TextIndexTooLarge extends Error {
   override readonly name = 'TextIndexTooLarge'
 }
@@ -73,10 +76,7 @@ export class TextIndexer {
 
   #advance(segment: Segment, index: InvertedIndex): void {
     if (this.#grantedBytes <= 0) {
-      if (!this.#hasMemoryFor(GRANT_BYTES, 'textIndex'))
-        throw new TextIndexTooLarge(
-          'the text index does not fit into memory: delete rows, release other collections or add memory, and retry',
-        )
+      if (!this.#hasMemoryFor(GRANT_BYTES, 'textIndex')) throw new TextIndexTooLarge(TEXT_INDEX_SHORTAGE)
       this.#grantedBytes = GRANT_BYTES
     }
     const { memoryBytes, analyzedCount } = index

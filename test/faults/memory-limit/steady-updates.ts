@@ -2,7 +2,7 @@
  * Updates a table of 2 MB many times, and checks that the resident memory and the data directory level off: the last fifth of the run
  * may use little more than the second fifth. Then checks every row after a restart.
  *
- *   node test/faults/memory-limit/steady-updates.ts [--updates 500000] [--rows-per-call 1]
+ *   node test/faults/memory-limit/steady-updates.ts [--updates 500000] [--callers 50] [--rows-per-call 1]
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
@@ -15,18 +15,26 @@ import { open } from '../../../src/index.ts'
 
 const MIB = 2 ** 20
 const ROWS = 2_000
-const CALLERS = 50
 const PERIODS = 5
 /** V8's young generations and the allocator's arenas keep growing for a while, up to their limits. */
 const RSS_GROWTH_MIB_MAX = 48
 /** One WAL segment and one engine flush. */
 const DISK_GROWTH_MIB_MAX = 48
-const TABLE = { dimension: 16, analyzer: 'standard', schema: { round: 'integer' }, indexes: ['round'] } as const
+const TABLE = {
+  dimension: 16,
+  analyzer: 'standard',
+  schema: { round: 'integer' },
+  indexes: ['round'],
+} as const
 
 type Usage = { readonly rssMib: number; readonly diskMib: number }
 
 const { values } = parseArgs({
-  options: { updates: { type: 'string', default: '500000' }, 'rows-per-call': { type: 'string', default: '1' } },
+  options: {
+    updates: { type: 'string', default: '500000' },
+    callers: { type: 'string', default: '50' },
+    'rows-per-call': { type: 'string', default: '1' },
+  },
 })
 const roundsPerPeriod = Math.ceil(Number(values.updates) / ROWS / PERIODS)
 const random = createSimRandom(1)
@@ -61,12 +69,13 @@ try {
     while (samples.length < roundsPerPeriod) {
       round += 1
       const ids = rows.map(({ id }) => id)
-      await Promise.all(Array.from({ length: CALLERS }, () => updateAll(ids)))
+      await Promise.all(Array.from({ length: Number(values.callers) }, () => updateAll(ids)))
       const [hit] = await table.search(`row${round % ROWS}`, { filter: `round == ${round}` })
       assert.equal(hit?.id, round % ROWS)
       samples.push(measure())
     }
-    const median = (name: keyof Usage): number => Math.round(summarize(samples.map((one) => one[name])).median)
+    const median = (name: keyof Usage): number =>
+      Math.round(summarize(samples.map((one) => one[name])).median)
     periods.push({ rssMib: median('rssMib'), diskMib: median('diskMib') })
     console.log(`${round * ROWS} updates: median RSS ${median('rssMib')} MiB, disk ${median('diskMib')} MiB`)
   }

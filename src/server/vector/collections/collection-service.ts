@@ -81,6 +81,7 @@ export class CollectionService {
       clock,
       router: () => routers()?.keys ?? null,
       catalog: sources.clusterCatalog,
+      delayOf: (shard) => this.feeds.feedOf(shard)?.pace.delay() ?? null,
     })
     this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
     const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites

@@ -238,6 +238,7 @@ function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): Collectio
       ...router,
       groupOf: (shard) => makeGroupId(1 + parseShardId(shard).number),
       send: () => assert.fail('a commit across groups'),
+      throttle: async () => {},
     },
     supportsGuards: () => hasGuards,
     supportsCommits: () => hasGuards,

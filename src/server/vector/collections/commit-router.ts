@@ -40,7 +40,7 @@ export type CommitOutcome =
   | { readonly kind: 'split' }
 
 export async function sendCommit(
-  router: Pick<ShardRouter, 'send'>,
+  router: Pick<ShardRouter, 'send' | 'throttle'>,
   { checks, shards, commands: all, tag, position, omits }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
@@ -61,7 +61,11 @@ export async function sendCommit(
   const sent = await (position === undefined
     ? router.send([...slots.add(slot)], command, false)
     : sendAt(position, command, commands))
-  if (sent.kind === 'reply') return interpret(sent.reply)
+  if (sent.kind === 'reply') {
+    const outcome = interpret(sent.reply)
+    if (outcome.kind === 'committed') await router.throttle(command)
+    return outcome
+  }
   const { session } = sent.command as AtomicCommand
   if (session === null) return { kind: 'split' }
   // The commit may have been applied before its slots moved to different groups. Send an empty command under the same session

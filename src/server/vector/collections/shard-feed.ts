@@ -37,6 +37,7 @@ import {
 } from '../../../vector/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../../vector/shard/snapshot-steps.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { CompactionPace } from './compaction/compaction-pace.ts'
 import { SmallRecordCounter } from './compaction/small-record-counter.ts'
 import { LoadBudget, residentBytes, rowBytesMin } from './load-budget.ts'
 import type { LoadQueue } from './load-queue.ts'
@@ -77,6 +78,7 @@ export class ShardFeed {
   readonly group: AnyGroup
   /** Counts small records, to decide when to merge them. */
   readonly loose: SmallRecordCounter = new SmallRecordCounter()
+  readonly pace: CompactionPace
   readonly #world: FeedWorld
   readonly #prefix: ByteString
   /** The shard is incomplete on this replica until its head has reached this sequence. */
@@ -122,6 +124,7 @@ export class ShardFeed {
   ) {
     this.#restoredNext = restoredNext
     this.#world = world
+    this.pace = new CompactionPace(world.clock)
     this.shard = shard
     this.group = group
     this.#definition = definition
@@ -442,6 +445,7 @@ export class ShardFeed {
       else if (!this.#late.has(sequence)) {
         this.#late.set(sequence, value)
         if (isInsertion(value)) this.#receivedBytes += value.length
+        this.pace.onAppended(value.length)
         isNew = true
       }
     }

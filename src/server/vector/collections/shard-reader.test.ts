@@ -85,7 +85,11 @@ test('while the local view is loading, a node that has finished loading serves t
 test('a node that builds its text index serves other reads, and text reads only if no other node can', async () => {
   const text = { ...COUNT, choice: { ...COUNT.choice, expression: 'text_match(text, "word")' } }
   const here = { reaches: NEXT, laterMs: 0, isIndexing: true }
-  for (const [request, isIndexing, servedBy] of [[COUNT, false, 0], [text, false, 1], [text, true, 0]] as const) {
+  for (const [request, isIndexing, servedBy] of [
+    [COUNT, false, 0],
+    [text, false, 1],
+    [text, true, 0],
+  ] as const) {
     const { scheduler, nodes } = createWorld([here, { ...here, isIndexing }])
     const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, request, true))
     assert.deepEqual(reply, { kind: 'count', count: servedBy })
@@ -223,7 +227,10 @@ function createNode(
   }
 }
 
-function feedOf(clock: ReturnType<typeof createSimClock>, { reaches, laterMs, isLoading, isIndexing }: Here): unknown {
+function feedOf(
+  clock: ReturnType<typeof createSimClock>,
+  { reaches, laterMs, isLoading, isIndexing }: Here,
+): unknown {
   return {
     isIndexing,
     isLoaded: isLoading !== true,

@@ -11,6 +11,7 @@ import type { ReplicaId } from '../../../base/ids.ts'
 import { sleep } from '../../../env/clock.ts'
 import { expiredBefore } from '../../../vector/catalog/row-life.ts'
 import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { TEXT_INDEX_SHORTAGE } from '../../../vector/view/text-indexer.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
 import type { ShardFeed } from './shard-feed.ts'
@@ -192,6 +193,11 @@ export class ShardReader {
       this.#slowScans.record(this.#sources.collectionNameOf(shard), plan)
       return result
     }
+    if (reply.kind === 'refused' && reply.message === TEXT_INDEX_SHORTAGE)
+      throw storageError('memoryExhausted', {
+        message: reply.message,
+        hint: 'Other reads continue. Delete rows, release a collection or add memory, and retry.',
+      })
     if (reply.kind !== 'failed') return reply
     if (feed.isLoaded) feed.begin()
     return null

@@ -15,6 +15,7 @@ import { isError, type Reply } from '../../../kv/reply.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { isOutOfScope, peerOfRefusal } from '../../../kv/slots/out-of-scope.ts'
 import { ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { shardsGainingRows } from '../../machines.ts'
 import type { GroupRouter } from '../../routing/group-router.ts'
 import { failureError } from '../../routing/operation.ts'
 
@@ -29,6 +30,8 @@ export type ShardRouterWorld = {
   /** Null until the node is serving. */
   readonly router: () => GroupRouter<KvCommand, Reply> | null
   readonly catalog: () => Catalog | null
+  /** See `CompactionPace.delay`. */
+  readonly delayOf?: (shard: ByteString) => Promise<void> | null
 }
 
 /** `split`: the slots are in several groups. The caller must resend `command` if it now has a session tag. */
@@ -58,7 +61,13 @@ export class ShardRouter {
     const command: KvCommand = { kind: 'shard', shard, args, session: null }
     const sent = await this.#route([slotOf(shard)], command, isWrite, false)
     assert(sent.kind === 'reply', 'one slot has one owner')
+    if (isWrite) await this.throttle(command)
     return bytesOf(sent.reply)
+  }
+
+  /** Call before replying to a write. Waits while the compaction of a shard that got rows is too far behind. */
+  async throttle(command: KvCommand): Promise<void> {
+    for (const shard of new Set(shardsGainingRows(command))) await this.#world.delayOf?.(shard)
   }
 
   /** Sends a write to the group that owns all the slots. `isTagged`: it may have been sent before, under its session tag. */

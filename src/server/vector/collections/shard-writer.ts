@@ -29,7 +29,7 @@ const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
 export type ShardWriterSources = {
   readonly clock: Clock
   readonly random: Random
-  readonly router: Pick<ShardRouter, 'ask' | 'send' | 'groupOf'>
+  readonly router: Pick<ShardRouter, 'ask' | 'send' | 'throttle' | 'groupOf'>
   /** Whether the cluster version allows guarded writes. */
   readonly supportsGuards: () => boolean
   /** Whether the cluster version allows atomic commits. */

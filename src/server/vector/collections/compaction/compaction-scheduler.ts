@@ -146,8 +146,12 @@ export class CompactionScheduler {
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
       loose.take()
-      if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, status)
+      const live = { records: status.rowCount, bytes: status.liveBytes }
+      if (await feed.pace.during(live, () => new ShardCompaction(this.#world, feed, true).run(0)))
+        this.#swept.set(feed, status)
     } else if (loose.count >= LOOSE_RECORDS_MIN)
-      await new ShardCompaction(this.#world, feed, false).run(Math.max(loose.take(), pinnedBelow))
+      await feed.pace.during(null, () =>
+        new ShardCompaction(this.#world, feed, false).run(Math.max(loose.take(), pinnedBelow)),
+      )
   }
 }

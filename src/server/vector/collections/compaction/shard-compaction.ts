@@ -1,6 +1,6 @@
 /**
  * Compacts the records of a shard (docs/internals/formats/collections.md, "Compaction") up to where the shard ended when the
- * compaction began. Each run of records is one log entry, followed by a pause for client requests.
+ * compaction began. Each run of records is one log entry, followed by a pause for client requests unless writes outpace it.
  *
  * Each page is read from a new engine snapshot, because one long snapshot would keep every replaced record on disk. Only merges
  * change existing records, and the merge count in each entry detects those of another leader.
@@ -36,10 +36,11 @@ import { surveyRun } from '../../../../vector/shard/survey-run.ts'
 import type { CollectionViews } from '../collection-views.ts'
 import { isServed, type ShardFeed } from '../shard-feed.ts'
 import type { ShardRouter } from '../shard-router.ts'
+import { RUN_BYTES } from './compaction-pace.ts'
 
-/** The maximum size of one run, which is one log entry. */
-const RUN_BYTES_MAX = 1024 * 1024
-const PAGE = { limit: 256, bytesMax: 4 * RUN_BYTES_MAX }
+/** The size of one run while writes outpace the compaction. */
+const HURRIED_RUN_BYTES = 4 * RUN_BYTES
+const PAGE = { limit: 8 * RUN_RECORDS_MAX, bytesMax: HURRIED_RUN_BYTES }
 /** The pause after a run, as a multiple of the time that it took. */
 const PAUSE_FACTOR = 3
 const PAUSE_MS_MIN = 2
@@ -93,10 +94,17 @@ export class ShardCompaction {
     this.#merges = parseMerges(merges?.value ?? null).count
     if (!(await this.#feed.reached(horizon, REACH_MS))) return false
     const readPage: ReadPage = (range) => this.#read((state) => state.page(range))
-    for await (const run of runsOf(readPage, this.#prefix, first, horizon)) {
+    const { pace } = this.#feed
+    const runBytesMax = (): number => (pace.isOutpaced && !disk.isAnyDiskFull ? HURRIED_RUN_BYTES : RUN_BYTES)
+    for await (const run of runsOf(readPage, this.#prefix, first, horizon, runBytesMax)) {
       while (disk.isReclaiming && !isStopped()) await pause(RECLAIM_POLL_MS)
       const beganMs = clock.monotonicMs()
       if (run === null || !(await this.#merge(run))) return false
+      pace.onCompacted({
+        records: run.length,
+        bytes: run.reduce((sum, { record }) => sum + record.length, 0),
+      })
+      if (pace.isOutpaced) continue
       const factor = disk.isAnyDiskFull ? 0 : PAUSE_FACTOR
       await pause(Math.max(PAUSE_MS_MIN, factor * (clock.monotonicMs() - beganMs)))
     }
@@ -158,6 +166,7 @@ async function* runsOf(
   prefix: ByteString,
   first: number,
   horizon: number,
+  runBytesMax: () => number,
 ): AsyncGenerator<readonly SequencedRecord[] | null> {
   let run: SequencedRecord[] = []
   let bytes = 0
@@ -169,7 +178,7 @@ async function* runsOf(
     isMore = !isLast
     for (const { key, value } of records) {
       const sequence = sequenceOfBatch(key.slice(prefix.length)) as number
-      if (run.length === RUN_RECORDS_MAX || (run.length > 0 && bytes + value.length > RUN_BYTES_MAX)) {
+      if (run.length === RUN_RECORDS_MAX || (run.length > 0 && bytes + value.length > runBytesMax())) {
         yield run
         run = []
         bytes = 0

@@ -48,9 +48,10 @@ export function footprintOf(
   const total = { ...NOTHING, heldBytes: view.memoryBytes }
   for (const [number, segment] of view.segments.entries()) {
     total.heldBytes -= segment.spareBytes
-    total.copyBytes = Math.max(total.copyBytes, segment.scalarBytes)
+    const textBytes = [...segment.indexes.values()].reduce((sum, { unbuiltBytes }) => sum + unbuiltBytes, 0)
+    total.unbuiltBytes += textBytes
+    total.copyBytes = Math.max(total.copyBytes, segment.scalarBytes + textBytes)
     for (const index of view.scalarIndexes) total.unbuiltBytes += index.buildBytesOf(segment)
-    for (const { unbuiltBytes } of segment.indexes.values()) total.unbuiltBytes += unbuiltBytes
     for (const graph of graphs) {
       const { field, metric, settings } = graph
       const { count } = segment
