@@ -106,6 +106,18 @@ test('large values and bytes', async (t) => {
   await checkMilvusClients(t, node, db)
 })
 
+test('a row that no import could write is refused', async (t) => {
+  await using db = await open({ dataDir: await temporaryDirectory(t) })
+  const rows = await db.collections.create('rows', { schema: { a: 'bytes', b: 'bytes?', c: 'bytes?' } })
+  const value = new Uint8Array(16 * 1024 * 1024)
+  await rows.insert([{ id: 1, a: value }])
+  await assert.rejects(rows.update([1], { b: value, c: value }), {
+    code: 'parameterTooLarge',
+    message: /60 MiB/,
+  })
+  assert.equal(await rows.count({ filter: 'b is null' }), 1)
+})
+
 async function checkMilvusClients(t: TestContext, node: MilvusNode, db: Database): Promise<void> {
   const client = await connectMilvus(t, node)
   await t.test('reach Milvus clients, with bytes in base64', async () => {

@@ -156,6 +156,9 @@ try {
   assert.equal(count, ids.length)
   assert.match(node.log, /file is corrupt/)
   report('corrupted the files and read every document')
+  await client.rows.update([0], { body: noise })
+  assert((await client.rows.get([0]))[0]?.body === noise, 'the largest document differs')
+  report('wrote and read a document of 16 MiB')
   assert.equal(cgroup.oomKills(), 0)
   console.log('passed with no OOM kill')
 } catch (error) {

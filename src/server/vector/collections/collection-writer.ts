@@ -23,6 +23,7 @@ import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { spreadRows } from '../../../vector/spread.ts'
 import type { ConflictLoop } from './conflict-loop.ts'
+import { checkRowSizes } from './row-size.ts'
 import { type ShardResult, type ShardWrite, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
 
 /** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
@@ -227,6 +228,7 @@ function batchesOfPartitions(
   all: Rows,
   partition: number | readonly number[],
 ): readonly RecordBatch[] {
+  checkRowSizes(collection.schema, all)
   const rows = withoutEmpty(all)
   const key = collection.schema.fields.find(({ isPartitionKey }) => isPartitionKey)
   if (key === undefined) {
