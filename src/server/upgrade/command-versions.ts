@@ -14,14 +14,8 @@ import { kvCommands } from '../../kv/command-table.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
 import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
-import {
-  type Field,
-  hasAnalyzer,
-  hasAnalyzerRevision,
-  hasLargeValues,
-  isUnicodeName,
-  SHORT_STRING_BYTES_MAX,
-} from '../../vector/schema.ts'
+import { collectionVersion, fieldsVersion } from '../../vector/catalog/required-version.ts'
+import { SHORT_STRING_BYTES_MAX } from '../../vector/schema.ts'
 import type { ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
 
@@ -129,9 +123,7 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   readCollections: 1,
   changeSnapshots: ({ change }) => {
     if (change.kind === 'restore' && change.slot !== undefined) return FEATURE_VERSIONS.hashTags
-    return change.kind === 'publish'
-      ? Math.max(2, fieldsVersion(change.descriptor.collection.schema.fields))
-      : 2
+    return change.kind === 'publish' ? Math.max(2, collectionVersion(change.descriptor.collection)) : 2
   },
   changeAccess: FEATURE_VERSIONS.access,
   readAccess: FEATURE_VERSIONS.access,
@@ -149,16 +141,6 @@ export function dataCommandVersion(command: KvCommand): number {
 
 export function controlCommandVersion(command: ControlCommand): number {
   return lookUp(CONTROL_COMMANDS, command)
-}
-
-function fieldsVersion(fields: readonly Field[]): number {
-  if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
-    return FEATURE_VERSIONS.correctedAnalyzers
-  if (hasLargeValues(fields)) return FEATURE_VERSIONS.largeValues
-  if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? ''))))
-    return FEATURE_VERSIONS.unicodeNames
-  if (hasAnalyzerRevision(fields)) return FEATURE_VERSIONS.languages
-  return hasAnalyzer(fields) ? FEATURE_VERSIONS.fullText : 1
 }
 
 function redisVersion(args: readonly ByteString[]): number {

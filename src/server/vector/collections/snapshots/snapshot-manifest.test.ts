@@ -45,7 +45,7 @@ test('an invalid collection never reaches the catalog', async () => {
     { schema: { fields: [] } },
     withField(null),
     withField(makeField(100, 'duplicate', DataType.bool)),
-    withField(makeField(200, 'unknown', 99 as DataType)),
+    withField(makeField(200, 'unknown', 255 as DataType)),
     withField(makeField(200, 'items', DataType.array)),
     withField(makeField(200, 'wide', DataType.floatVector, { dimension: 2 ** 32 })),
     withField(makeField(200, 'number', DataType.int64, { defaultValue: 'text' })),
@@ -64,7 +64,7 @@ test('an invalid collection never reaches the catalog', async () => {
     )
 })
 
-test('only a manifest with an analyzer revision has format 2', async () => {
+test('a manifest has the lowest format that holds its definition', async () => {
   const field = makeField(200, 'words', DataType.varChar, {
     analyzerParams: '{"type":"german"}',
     analyzerRevision: 2,
@@ -73,5 +73,12 @@ test('only a manifest with an analyzer revision has format 2', async () => {
   assert.deepEqual(await read(manifest), manifest)
   assert(encodeSnapshotManifest(manifest, null).includes('"format":2'))
   assert(encodeSnapshotManifest(snapshotManifest(COLLECTION), null).includes('"format":1'))
-  await assert.rejects(read({ ...manifest, format: 3 }), { name: 'newerFormat' })
+  for (const change of [
+    withField({ ...field, analyzerRevision: 3 }),
+    { constraints: { revision: 1, unique: [] } },
+  ])
+    assert(
+      encodeSnapshotManifest(snapshotManifest({ ...COLLECTION, ...change }), null).includes('"format":3'),
+    )
+  await assert.rejects(read({ ...manifest, format: 4 }), { name: 'newerFormat' })
 })

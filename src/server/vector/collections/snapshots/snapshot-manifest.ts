@@ -7,6 +7,7 @@
 import type { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../../base/checksum.ts'
 import { StorageError, storageError } from '../../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { FORMAT_VERSIONS } from '../../../../base/format-versions.ts'
 import {
   integerBetween,
@@ -24,6 +25,7 @@ import type { BackupKey } from '../../../../storage/objects/backup-key.ts'
 import { frameManifest, isSignedWith, unframeManifest } from '../../../../storage/objects/manifest-frame.ts'
 import type { Run } from '../../../../storage/objects/run-records.ts'
 import { objectsUnder } from '../../../../storage/objects/store-prefix.ts'
+import { collectionVersion } from '../../../../vector/catalog/required-version.ts'
 import { isValidCollection } from '../../../../vector/catalog/valid-collection.ts'
 import { hasAnalyzerRevision } from '../../../../vector/schema.ts'
 import type { PinnedHead } from '../../../../vector/shard/snapshot-steps.ts'
@@ -92,10 +94,14 @@ export function runsOf({ shards }: Pick<CollectionSnapshotManifest, 'shards'>): 
 
 export function encodeSnapshotManifest(manifest: CollectionSnapshotManifest, key: BackupKey | null): Buffer {
   const { collection } = manifest.descriptor
-  // A reader of format 1 would ignore an analyzer revision, and produce other terms.
-  const format =
-    isValidCollection(collection) && hasAnalyzerRevision(collection.schema.fields) ? MANIFEST_FORMAT : 1
+  const format = isValidCollection(collection) ? formatOf(collection) : 1
   return frameManifest(toWideJson({ format, rowFormat: ROW_FORMAT, ...manifest }), key)
+}
+
+/** The lowest format whose readers ignore no part of the definition, such as an analyzer revision or a constraint. */
+function formatOf(collection: CollectionSnapshotManifest['descriptor']['collection']): number {
+  if (collectionVersion(collection) >= FEATURE_VERSIONS.transactions) return MANIFEST_FORMAT
+  return hasAnalyzerRevision(collection.schema.fields) ? 2 : 1
 }
 
 /** The last export attempt that wrote a manifest. For readers that have only the snapshot's URL. */

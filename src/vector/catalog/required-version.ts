@@ -1,0 +1,21 @@
+/** The lowest cluster version whose nodes all understand a collection's definition. */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { type Field, hasAnalyzer, hasAnalyzerRevision, hasLargeValues, isUnicodeName } from '../schema.ts'
+import type { Collection } from './collections.ts'
+
+export function collectionVersion({
+  schema,
+  constraints,
+}: Pick<Collection, 'schema' | 'constraints'>): number {
+  return Math.max(fieldsVersion(schema.fields), constraints === undefined ? 1 : FEATURE_VERSIONS.transactions)
+}
+
+export function fieldsVersion(fields: readonly Field[]): number {
+  if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
+    return FEATURE_VERSIONS.correctedAnalyzers
+  if (hasLargeValues(fields)) return FEATURE_VERSIONS.largeValues
+  if (fields.some(({ name, bm25 }) => isUnicodeName(name + (bm25?.name ?? ''))))
+    return FEATURE_VERSIONS.unicodeNames
+  if (hasAnalyzerRevision(fields)) return FEATURE_VERSIONS.languages
+  return hasAnalyzer(fields) ? FEATURE_VERSIONS.fullText : 1
+}
