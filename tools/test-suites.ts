@@ -114,6 +114,19 @@ const SLOW_UNIT_TESTS = [
 /** The embedded library, and a node process with a Redis client. */
 const SMOKE_TESTS = ['test/integration/half-closed-client.test.ts', 'test/integration/library.test.ts']
 
+/** Long tests that run only before a release: those of operator tools, of peripheral protocol features, and the widest sweeps. */
+const RELEASE_TESTS = [
+  /^test\/integration\/(cli-|users-|client-|milvus-(examples|rbac|rest|snapshots|tools))/,
+  /^test\/integration\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
+  /^test\/integration\/(inherited-snapshots|large-commands|limits|limits-under-load|open-files|overload|point-in-time)\./,
+  /^sim\/(snapshots\/|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
+]
+
+/** Whether CI runs the check or the test file for every change. */
+export function isCore(name: string): boolean {
+  return !RELEASE_TESTS.some((pattern) => pattern.test(name))
+}
+
 /** Throws if a list names a file that does not exist. */
 export function findTestSuites(run: 'quick' | 'long'): TestSuites {
   const patterns = [

@@ -2,6 +2,7 @@
  * `npm test`: the type check, and the quick tests of test-suites.ts. Changes no source file.
  *
  *   --long         the other static checks and the long tests instead (`npm run test:long`)
+ *   --part PART    with --long: `core`, the checks and tests that CI runs for every change, or `rest`
  *   --static       all static checks and no tests (`npm run lint`)
  *   --only REGEXP  only the checks and test files whose names match
  *   --timings      also print the duration of each job
@@ -9,6 +10,7 @@
  * Every step runs even if another fails, and a job that checked nothing fails. The last line is `N passed, N failed`.
  * It counts tests; a static check that fails, or a test process that crashes, adds one failure.
  */
+import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { statSync } from 'node:fs'
@@ -18,7 +20,7 @@ import { parseArgs } from 'node:util'
 import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
 import { runJobs } from './job-scheduler.ts'
 import { PROJECT_ROOT } from './source-files.ts'
-import { findTestSuites, usesVirtualTime } from './test-suites.ts'
+import { findTestSuites, isCore, usesVirtualTime } from './test-suites.ts'
 import { parseTestSummary } from './test-summary.ts'
 
 type Outcome = {
@@ -51,11 +53,14 @@ const { values: flags } = parseArgs({
   options: {
     long: { type: 'boolean' },
     static: { type: 'boolean' },
+    part: { type: 'string' },
     only: { type: 'string' },
     timings: { type: 'boolean' },
   },
 })
-const isSelected = (name: string): boolean => new RegExp(flags.only ?? '').test(name)
+assert([undefined, 'core', 'rest'].includes(flags.part), '--part must be core or rest')
+const isSelected = (name: string): boolean =>
+  new RegExp(flags.only ?? '').test(name) && flags.part !== (isCore(name) ? 'rest' : 'core')
 
 function planJobs(): readonly Job[] {
   const checks = staticChecks().filter(({ step }) => isSelected(step))
