@@ -2,10 +2,12 @@
  * Admits the memory of a shard's reply. Only the view knows the size, so a read carries an allowance. The view answers a larger
  * read with its size instead of building it, and the read is repeated once that memory is granted.
  */
+
 import { storageError } from '../../../base/errors/errors.ts'
 import { type MemoryLease, UNLEASED_BYTES_MAX } from '../../../base/memory-lease.ts'
 import { TOO_LARGE } from '../../../env/memory.ts'
 import { decodedBytes } from '../../../vector/view/result-size.ts'
+import { GROUP_BYTES } from './view/count-groups.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */
@@ -31,6 +33,9 @@ export async function readLeased(
       if (reply?.kind === 'refused' && reply.message.includes(TOO_LARGE))
         throw storageError('memoryExhausted', { message: reply.message })
       if (reply?.kind === 'rows' || reply?.kind === 'hits') usedBytes = decodedBytes(reply.rows)
+      if (reply?.kind === 'groups')
+        for (const [value] of reply.groups)
+          usedBytes += GROUP_BYTES + (typeof value === 'string' ? value.length : 0)
       if (reply?.kind !== 'needsMemory' || reply.bytes > outerMax) return reply
       allowedBytes = Math.max(allowedBytes, reply.bytes) * GROWTH
       await lease.hold(part, 0)

@@ -13,7 +13,7 @@ import type { ShardRead } from '../../../../vector/view/shard-read.ts'
 import type { ViewReply } from '../view-messages.ts'
 
 /** In the unit of `decodedBytes`. */
-const GROUP_BYTES = 32
+export const GROUP_BYTES = 32
 const GROUPS_MAX = 100_000
 const VALUE_CHARS_MAX = 8_000_000
 
