@@ -2,7 +2,9 @@
  * Random transactions and atomic commits on a few rows of two collections, and on two keys (checkers/transaction-oracle.ts).
  * They start in bursts from several applications, so that they conflict at any pace.
  */
+
 import assert from 'node:assert/strict'
+import { inspect } from 'node:util'
 import type { Database, Transaction as Handle } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import { increment } from '../../src/api/increment.ts'
@@ -146,6 +148,11 @@ export class Transactions implements LibraryWorkload {
 export function rejectionOf(error: unknown): 'uniqueViolation' | 'refused' | 'unknown' {
   const code = error instanceof HoldfastError ? error.code : null
   if (code === 'uniqueViolation') return code
+  if (code === 'outcomeUnknown')
+    assert(
+      !inspect(error, { depth: null }).includes('must be unique'),
+      'a recorded uniqueViolation was reported as outcomeUnknown',
+    )
   return code === 'transactionConflict' ? 'refused' : failureOf(error)
 }
 

@@ -32,4 +32,7 @@ export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe'; readon
 /** `unavailable`: not executed, and a retry may succeed. `unknown`: perhaps executed. `rejected`: a retry would fail too. */
 export type FailureVerdict = 'unavailable' | 'unknown' | 'rejected'
 
-export type Outcome = readonly [verdict: 'answered', result: unknown] | readonly [FailureVerdict, ErrorFields]
+/** `isFinal`: the group has recorded the rejection under the request ID, so no other attempt was or will be applied. */
+export type Outcome =
+  | readonly [verdict: 'answered', result: unknown]
+  | readonly [FailureVerdict, ErrorFields & { readonly isFinal?: true }]

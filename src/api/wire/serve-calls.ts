@@ -3,6 +3,7 @@
  *
  * Failure model: every error, including malformed input, becomes the outcome of its call and leaves the connection usable.
  */
+
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
@@ -14,6 +15,7 @@ import type { TableEntry } from '../../redis/command-table.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import type { RunningNode } from '../../server/node-options.ts'
+import { Rejection } from '../../server/vector/service/mutation.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { fieldsOf } from '../operations/error-fields.ts'
@@ -54,7 +56,10 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
         else throw unknownOperation(operation)
         return encodeOutcome(['answered', result])
       } catch (error) {
-        return encodeOutcome([verdictOf(error), fieldsOf(error)])
+        return encodeOutcome([
+          verdictOf(error),
+          { ...fieldsOf(error), ...(error instanceof Rejection && { isFinal: true }) },
+        ])
       }
     }
   }

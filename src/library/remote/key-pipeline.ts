@@ -204,6 +204,7 @@ export class KeyPipeline {
     const [kind, result]: Outcome =
       isOperation && !isRespError(reply) ? decodeOutcome(reply) : ['answered', reply]
     const entry = this.#takeSent()
+    if (kind === 'rejected' && result.isFinal) entry.mayHaveExecuted = false
     if (kind !== 'answered') this.#fail(entry, kind, new HoldfastError(result))
     else if (!isRespError(result)) this.#succeed(entry, result)
     else {

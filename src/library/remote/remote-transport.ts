@@ -272,7 +272,9 @@ export class RemoteTransport implements Transport {
 }
 
 function classifyOutcome(result: PromiseSettledResult<Outcome>): Verdict {
-  return result.status === 'fulfilled' ? result.value[0] : classifyError(result.reason)
+  if (result.status === 'rejected') return classifyError(result.reason)
+  const [verdict, fields] = result.value
+  return verdict === 'rejected' && fields.isFinal ? 'answered' : verdict
 }
 
 function classifyError(error: unknown): Verdict {
