@@ -4,13 +4,14 @@
 export type MemoryCosts = { readonly request: number; readonly result: number }
 
 export const MEMORY_COSTS: Readonly<
-  Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys', MemoryCosts>
+  Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys' | 'load', MemoryCosts>
 > = {
   redis: { request: 12, result: 8 },
   embedded: { request: 10, result: 8 },
   grpc: { request: 12, result: 5 },
   rest: { request: 20, result: 24 },
-  keys: { request: 0, result: 4 },
+  keys: { request: 0, result: 5 },
+  load: { request: 2, result: 0 },
   peer: { request: 0, result: 7 },
 }
 

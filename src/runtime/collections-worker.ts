@@ -224,16 +224,15 @@ function* ask(question: Question, read: Read, prepared: Prepared | undefined): T
   const number = typeof question === 'number' ? question : question.number
   try {
     const value = yield* host.read(read, prepared)
-    if ('rows' in value) countGarbage(rowsBytes(value.rows))
+    if ('rows' in value) countGarbage(rowsBytes(value.rows), 4)
     answers.push(typeof question === 'number' && slots.writeReply(number, value) ? number : { number, value })
   } catch (error) {
     answers.push({ number, value: null, error })
   }
 }
 
-/** Gathering and sending a result copies it up to four times. */
-function countGarbage(bytes: number): void {
-  if (bytes > UNLEASED_BYTES_MAX) setImmediate(() => garbage.add(4 * bytes))
+function countGarbage(bytes: number, copies: number): void {
+  if (bytes > UNLEASED_BYTES_MAX) setImmediate(() => garbage.add(copies * bytes))
 }
 
 function sendAnswersIfDue(): void {
@@ -248,6 +247,11 @@ function sendAnswers(): void {
 }
 
 function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
+  if ('batches' in message)
+    countGarbage(
+      message.batches.reduce((sum, { length }) => sum + length, 0),
+      2,
+    )
   if ('shard' in message) guard.onChanged()
   switch (message.call) {
     case 'open':

@@ -22,12 +22,15 @@ const AMPLE_BYTES = 512 * MIB
 const STEP_BYTES = 2 * MIB
 const STEP_GROWTH = 4
 const STEP_RECORDS_MAX = 1_024
+const EXPECTED_DECAY = 0.9
 const RUNNING_STEPS_MAX = 2
 /** The memory per byte of a reply that a long read collects. */
 const COLLECTED_COST = 2
 
 /** Opens the leases of one replica's reads, and limits their concurrent steps. */
 export class ReadMemory {
+  /** The size of the largest recent record. Large values tend to be read together, so a step leases this much in advance. */
+  expectedBytes = 0
   readonly #leases: MemoryLeases
   readonly #waiting = new Queue<() => void>()
   #runningSteps = 0
@@ -118,24 +121,35 @@ export class ReadLease {
     return records
   }
 
-  /** A step that must wait for memory drops its records, and reads them again in its turn. */
+  /** A step never waits for memory while it has records or a turn. It drops them, and starts again once the memory is granted. */
   async #step<Found>(
     part: ByteString,
     read: () => Promise<readonly Found[]>,
     sizeOf: (found: Found) => number,
+    hasWaited = false,
   ): Promise<readonly Found[]> {
-    const outcome = await this.#memory.inTurn(async () => {
+    const memory = this.#memory
+    const outcome = await memory.inTurn(async () => {
+      const expected =
+        hasWaited || memory.expectedBytes <= STEP_BYTES ? null : this.#hold(part, memory.expectedBytes)
+      // Only its actual size may get a read refused.
+      if (expected !== null) return { wait: Promise.allSettled([expected]) }
       const found = await read()
       const sizes = found.map(sizeOf)
-      const fitting = Math.ceil(STEP_BYTES / Math.max(1, ...sizes))
+      const largest = Math.max(1, ...sizes)
+      memory.expectedBytes = Math.max(largest, memory.expectedBytes * EXPECTED_DECAY)
       const grown = Math.max(this.#stepRecords, found.length * STEP_GROWTH)
-      this.#stepRecords = Math.min(grown, fitting, STEP_RECORDS_MAX)
+      this.#stepRecords = Math.min(grown, Math.ceil(STEP_BYTES / largest), STEP_RECORDS_MAX)
       const bytes = sizes.reduce((sum, size) => sum + size, 0)
-      if (bytes <= UNLEASED_BYTES_MAX) return { found }
-      this.#parts.add(part)
-      const wait = this.#lease.hold(part, bytes * this.#lease.costs.result)
+      const wait = this.#hold(part, bytes)
       return wait === null ? { found } : { wait }
     })
-    return outcome.found ?? outcome.wait.then(read)
+    return outcome.found ?? outcome.wait.then(() => this.#step(part, read, sizeOf, true))
+  }
+
+  #hold(part: ByteString, bytes: number): Promise<void> | null {
+    if (bytes <= UNLEASED_BYTES_MAX) return this.#parts.delete(part) ? this.#lease.hold(part, 0) : null
+    this.#parts.add(part)
+    return this.#lease.hold(part, bytes * this.#lease.costs.result)
   }
 }

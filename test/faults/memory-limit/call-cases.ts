@@ -43,8 +43,8 @@ const VECTOR = vectorOf(0)
 const VECTOR_JSON = JSON.stringify([...VECTOR])
 const copies = (count: number) => range(count).map((id) => ({ id, vector: VECTOR, rank: id }))
 
-/** Writes everything but the vector rows. `released` is not subject to the budget, so large writes to it reach the WAL. */
-export async function writeData({ db, grpc }: Caller): Promise<void> {
+/** `released` is not subject to the budget, so large writes to it reach the WAL. */
+export async function createCollections({ db, grpc }: Caller): Promise<void> {
   const vectors = {
     dimension: DIMENSION,
     metric: 'L2',
@@ -55,10 +55,14 @@ export async function writeData({ db, grpc }: Caller): Promise<void> {
   await db.collections.create('narrow', {})
   for (const collection_name of ['released', 'narrow'])
     await grpc.call('ReleaseCollection', { collection_name })
-  const [nested, texts] = [
-    await db.collections.create('nested', {}),
-    await db.collections.create('documents', {}),
-  ]
+  for (const name of ['nested', 'documents']) await db.collections.create(name, {})
+}
+
+/** Matches the cases that read the data of `writeLargeValues`. */
+export const READS_LARGE_VALUES: RegExp = /documents|JSON|large value|GET|LRANGE|KEYS/
+
+export async function writeLargeValues({ db }: Caller): Promise<void> {
+  const [nested, texts] = [db.collections.get('nested'), db.collections.get('documents')]
   for (let first = 0; first < 1_024; first += 16)
     await nested.insert(range(16, first).map((id) => ({ id, list: NESTED })))
   // The many small rows hide the large ones from an average.
@@ -152,7 +156,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     ({ db }, n) => db.atomic().set('key', n).upsertRows('released', copies(n)).commit(),
   ],
   'library transaction': [
-    128,
+    1,
     24_000,
     (c, n) =>
       c.db.transaction((tx) => tx.collection(rows(c)).update(range(n, 4_096 * c.number), { rank: 2 })),

@@ -3,9 +3,10 @@
  * Eight callers then send the largest size that was answered, and the largest permitted size. Fails if a node exits, if a call of
  * ordinary size is refused, or on an error that does not name a limit.
  *
- *   node test/faults/memory-limit/calls.ts [--nodes 1] [--limit-mib 512] [--filled DIRECTORY] [--only REGEXP] [--callers 8]
+ *   node test/faults/memory-limit/calls.ts [--nodes 1] [--limit-mib 512] [--filled DIRECTORY] [--only REGEXP] [--callers 8] [--rows-only]
  *
- * `--filled` keeps the filled data directory for later runs, each of which works on a copy.
+ * `--filled` keeps the filled data directory for later runs, each of which works on a copy. `--rows-only` omits a gigabyte of
+ * keys and documents, and the calls that read them.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -16,7 +17,15 @@ import { parseArgs, promisify } from 'node:util'
 import { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
 import { readEndpointsJson } from '../../integration/holdfast-process.ts'
 import { MAIN } from '../../support/cli-main.ts'
-import { CASES, type Caller, type Case, fillRows, writeData } from './call-cases.ts'
+import {
+  CASES,
+  type Caller,
+  type Case,
+  createCollections,
+  fillRows,
+  READS_LARGE_VALUES,
+  writeLargeValues,
+} from './call-cases.ts'
 import { LimitedCluster, MIB } from './limited-cluster.ts'
 
 const REFUSAL = /memoryExhausted|parameterTooLarge|result size limit/
@@ -25,6 +34,7 @@ const { values } = parseArgs({
   options: {
     nodes: { type: 'string', default: '1' },
     'limit-mib': { type: 'string', default: '512' },
+    'rows-only': { type: 'boolean', default: false },
     filled: { type: 'string' },
     only: { type: 'string', default: '' },
     callers: { type: 'string', default: '8' },
@@ -76,7 +86,8 @@ async function isAnswered(call: Promise<unknown>): Promise<boolean> {
   }
 }
 
-async function untilIndexed(cluster: LimitedCluster, { grpc }: Caller): Promise<void> {
+async function untilIndexed(cluster: LimitedCluster, { db, grpc }: Caller): Promise<void> {
+  for (const name of ['nested', 'documents']) await db.collections.get(name).count()
   const request = { collection_name: 'rows' }
   await cluster.until('the rows are loaded and indexed', async () => {
     const { progress } = await grpc.retry<{ progress: string }>('GetLoadingProgress', request)
@@ -153,12 +164,18 @@ async function withCluster(
 
 try {
   if (!existsSync(filled)) {
-    await withCluster(1, (cluster, [caller]) => writeData(caller).then(() => fill(cluster, caller)))
+    await withCluster(1, async (cluster, [caller]) => {
+      await createCollections(caller)
+      if (!values['rows-only']) await writeLargeValues(caller)
+      await fill(cluster, caller)
+    })
     // A restart empties the caches, after which more rows fit.
     await withCluster(1, (cluster, [caller]) => fill(cluster, caller))
     cpSync(join(nodesRoot, 'n1'), filled, { recursive: true })
   }
-  const remaining = Object.keys(CASES).filter((name) => new RegExp(values.only).test(name))
+  const remaining = Object.keys(CASES).filter(
+    (name) => new RegExp(values.only).test(name) && !(values['rows-only'] && READS_LARGE_VALUES.test(name)),
+  )
   const failed: unknown[] = []
   while (remaining.length > 0) {
     rmSync(nodesRoot, { recursive: true, force: true })

@@ -102,6 +102,7 @@ export class CollectionService {
       groupHere,
       clusterCatalog: sources.clusterCatalog,
       memory: sources.memory,
+      workingMemory: sources.workingMemory,
     })
     this.#storedCounts = this.#createStoredCounts(sources)
     this.reader = this.#createReader(sources, supportsGuards)

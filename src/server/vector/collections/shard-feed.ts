@@ -14,6 +14,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { StorageError } from '../../../base/errors/errors.ts'
 import type { Write } from '../../../base/machine.ts'
+import { holdRequest, MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { type Memory, reserveBytesFor } from '../../../env/memory.ts'
@@ -63,6 +64,7 @@ export type FeedWorld = {
   readonly views: CollectionViews
   readonly loads: LoadQueue
   readonly memory: () => Memory
+  readonly workingMemory?: MemoryLeases
 }
 
 type Sequenced = { readonly sequence: number; readonly value: ByteString }
@@ -347,7 +349,14 @@ export class ShardFeed {
         Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * records.length) / (bytes + 1))),
       )
       next = (batches.at(-1)?.sequence ?? next - 1) + 1
-      yield { batches, bytes }
+      // Take turns with large calls, and have the garbage of earlier pages collected. After a refusal, `#ensureMemory` decides.
+      const lease = (this.#world.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.load)
+      try {
+        await Promise.allSettled([holdRequest(lease, bytes)])
+        yield { batches, bytes }
+      } finally {
+        lease.release()
+      }
       taken = this.#world.views.settled()
       isMore = !isLast
     }
