@@ -74,10 +74,14 @@ export default {
       'a new folder of src needs a row in the table of layers',
       {
         path: '^src/',
-        pathNot: `^src/((${Object.keys(may).join('|')})/|(index|connect)[.]ts$)`,
+        pathNot: `^src/((${Object.keys(may).join('|')}|adapters)/|(index|connect)[.]ts$)`,
       },
       {},
     ),
+    ban('adapters-on-public-api', 'an adapter uses only what an application can', from('adapters'), {
+      path: '^src/',
+      pathNot: '^src/(adapters/|connect[.]ts$)',
+    }),
     ban(
       'api-without-milvus',
       'the library calls the collection service, and knows no Milvus message or method',
@@ -107,7 +111,7 @@ export default {
     ban(
       'few-dependencies',
       'packages are for the edges',
-      from('(?!dashboard/|milvus/|env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
+      from('(?!adapters/|dashboard/|milvus/|env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
       {
         dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer'],
         // The stemmer is a pure function, and its results are never replicated.
@@ -137,7 +141,7 @@ export default {
     ban(
       'resolves',
       'the import leads nowhere',
-      { pathNot: '^test/compatibility/redis-libraries/.*[.]mjs$|^tools/api-reference/.*[.]js$' },
+      { pathNot: '^test/compatibility/(adapters|redis-libraries)/.*[.]mjs$|^tools/api-reference/.*[.]js$' },
       { couldNotResolve: true },
     ),
   ],

@@ -1,0 +1,154 @@
+/** The row operations of the Better Auth adapter, on a database or inside one of its transactions. Each write is atomic. */
+import { randomUUID } from 'node:crypto'
+import type { CleanedWhere } from 'better-auth/adapters'
+import type {
+  Collection,
+  Database,
+  Id,
+  OrderBy,
+  Row,
+  Transaction,
+  TransactionCollection,
+  TypedOptions,
+  Where,
+} from '../connect.ts'
+import { type AuthTable, isSingleRow, toWhere } from './auth-tables.ts'
+
+/** The maximum of `offset` plus `limit` in one query. */
+const WINDOW_MAX = 16_384
+
+export type AuthStore = {
+  readonly db: Database
+  readonly tables: ReadonlyMap<string, AuthTable>
+  readonly create: (name: string, options: TypedOptions) => Promise<Collection>
+}
+type Find = { where: Where; limit: number; offset?: number; orderBy?: OrderBy; fields?: string[] }
+
+export class AuthRows {
+  readonly #store: AuthStore
+  readonly #tx: Transaction | undefined
+
+  constructor(store: AuthStore, tx?: Transaction) {
+    this.#store = store
+    this.#tx = tx
+  }
+
+  async insert(name: string, data: Row): Promise<Row | undefined> {
+    const isSerial = this.#table(name).options.id === 'auto'
+    const id = data['id'] as Id | undefined
+    if (isSerial && id !== undefined) return this.#atomically((rows) => rows.#insertSerial(name, id, data))
+    const row = isSerial ? data : { ...data, id: id ?? randomUUID() }
+    const collection = await this.#collection(name)
+    return (await collection.insert([row], { onConflict: 'error', returning: true }).catch(rethrowForAuth))[0]
+  }
+
+  async find(name: string, options: Find): Promise<Row[]> {
+    const { limit, offset = 0, ...query } = options
+    if (limit === 0) return []
+    const collection = await this.#collection(name)
+    if (offset + limit <= WINDOW_MAX) return collection.query(options)
+    const keys = await collection.query({ ...query, fields: ['id'] })
+    const ids = keys.slice(offset, offset + limit).map(({ id }) => id as Id)
+    return collection.query({ ...query, where: { and: [query.where, { id: { in: ids } }] } })
+  }
+
+  async count(name: string, where: Where): Promise<number> {
+    return (await this.#collection(name)).count({ where })
+  }
+
+  async updateMany(name: string, where: Where, changes: Row): Promise<number> {
+    if (Object.keys(changes).length === 0) return this.count(name, where)
+    return (await this.#collection(name)).update({ where }, changes).catch(rethrowForAuth)
+  }
+
+  updateOne(name: string, clauses: readonly CleanedWhere[], changes: Row): Promise<Row | null> {
+    // Callers may pass a whole row back, with its own ID.
+    const { id, ...fields } = changes
+    return this.#withOne(name, clauses, async (rows, where) => {
+      const collection = await rows.#collection(name)
+      if (id !== undefined && (await rows.count(name, { and: [where], id: { ne: id as Id } })) > 0)
+        throw new Error(`cannot change the ID of a row in ${name}`)
+      if (Object.keys(fields).length === 0) return collection.query({ where })
+      return collection.update({ where }, fields, { returning: true }).catch(rethrowForAuth)
+    })
+  }
+
+  async deleteMany(name: string, where: Where): Promise<number> {
+    if (this.#referencesTo(name).length > 0) return (await this.#deleteReturning(name, where)).length
+    return (await (await this.#collection(name)).delete({ where })) ?? 0
+  }
+
+  deleteOne(name: string, clauses: readonly CleanedWhere[]): Promise<Row | null> {
+    return this.#withOne(name, clauses, (rows, where) => rows.#deleteReturning(name, where))
+  }
+
+  /** Applies the `onDelete` rules in the same transaction, so that no credential outlives its user. */
+  #deleteReturning(name: string, where: Where): Promise<Row[]> {
+    return this.#atomically(async (rows) => {
+      const deleted = await (await rows.#collection(name)).delete({ where }, { returning: true })
+      if (deleted.length === 0) return deleted
+      for (const { child, field, target, onDelete } of this.#referencesTo(name)) {
+        const referring = { [field]: { in: deleted.flatMap((row) => (row[target] as Id | null) ?? []) } }
+        if (onDelete === 'cascade') await rows.deleteMany(child, referring)
+        else if (onDelete === 'set null') await rows.updateMany(child, referring, { [field]: null })
+        else if ((await rows.count(child, referring)) > 0)
+          throw new Error(`cannot delete from ${name}: ${child}.${field} refers to the row`)
+      }
+      return deleted
+    })
+  }
+
+  /** With generated keys, only `upsert` accepts an ID. */
+  async #insertSerial(name: string, id: Id, row: Row): Promise<Row | undefined> {
+    const collection = await this.#collection(name)
+    if ((await collection.get([id])).length > 0) throw duplicateError(`${name} already has the ID ${id}`)
+    return (await collection.upsert([row], { returning: true }))[0]
+  }
+
+  /** Runs the write on the first matching row only. */
+  async #withOne(
+    name: string,
+    clauses: readonly CleanedWhere[],
+    write: (rows: AuthRows, where: Where) => Promise<Row[]>,
+  ): Promise<Row | null> {
+    const where = toWhere(clauses)
+    if (isSingleRow(this.#table(name), clauses)) return (await write(this, where))[0] ?? null
+    return this.#atomically(async (rows) => {
+      const [first] = await rows.find(name, { where, limit: 1, fields: ['id'] })
+      return (first && (await write(rows, { id: first['id'] as Id }))[0]) ?? null
+    })
+  }
+
+  #atomically<Result>(work: (rows: AuthRows) => Promise<Result>): Promise<Result> {
+    if (this.#tx !== undefined) return work(this)
+    return this.#store.db.transaction((tx) => work(new AuthRows(this.#store, tx))).catch(rethrowForAuth)
+  }
+
+  #referencesTo(name: string): (AuthTable['references'][number] & { child: string })[] {
+    return [...this.#store.tables].flatMap(([child, { references }]) =>
+      references.filter(({ table }) => table === name).map((reference) => ({ ...reference, child })),
+    )
+  }
+
+  #table(name: string): AuthTable {
+    const table = this.#store.tables.get(name)
+    if (table === undefined) throw new Error(`the Better Auth schema has no model named ${name}`)
+    return table
+  }
+
+  async #collection(name: string): Promise<TransactionCollection<Collection>> {
+    const collection = await this.#store.create(name, this.#table(name).options)
+    return this.#tx?.collection(collection) ?? collection
+  }
+}
+
+/** Better Auth recovers from a lost race only if it recognizes the error's code. */
+export function rethrowForAuth(error: unknown): never {
+  const isDuplicate = error instanceof Error && 'code' in error && error.code === 'uniqueViolation'
+  throw isDuplicate ? duplicateError(error.message, { cause: error }) : error
+}
+
+/** 23505 is the SQLSTATE of a unique violation. */
+function duplicateError(message: string, options?: ErrorOptions): Error {
+  return Object.assign(new Error(message, options), { code: '23505' })
+}

@@ -1,0 +1,97 @@
+/** Translates the models and conditions of Better Auth to collection options and `where`. */
+import type { AdapterFactoryCustomizeAdapterCreator, CleanedWhere } from 'better-auth/adapters'
+import type { FieldType, TypedOptions, Where } from '../connect.ts'
+
+export type AuthContext = Parameters<AdapterFactoryCustomizeAdapterCreator>[0]
+type AuthModel = AuthContext['schema'][string]
+
+/** `field` holds the value of `target` in a row of `table`. */
+type Reference = Readonly<Record<'field' | 'table' | 'target' | 'onDelete', string>>
+export type AuthTable = { readonly options: TypedOptions; readonly references: readonly Reference[] }
+
+const OPERATORS: Readonly<Record<string, string>> = {
+  not_in: 'notIn',
+  starts_with: 'startsWith',
+  ends_with: 'endsWith',
+}
+const RANGES = ['lt', 'lte', 'gt', 'gte']
+
+/** The tables by collection name. */
+export function describeTables(context: AuthContext, hashTag: string): Map<string, AuthTable> {
+  return new Map(
+    Object.entries(context.schema).map(([key, model]) => [
+      model.modelName,
+      describeTable(context, key, model, hashTag),
+    ]),
+  )
+}
+
+function describeTable(context: AuthContext, key: string, model: AuthModel, hashTag: string): AuthTable {
+  const isSerial = context.options.advanced?.database?.generateId === 'serial'
+  const nameOf = (field: string): string => model.fields[field]?.fieldName ?? field
+  const schema: Record<string, FieldType> = {}
+  const references: Reference[] = []
+  const indexes = [...(model.indexes ?? [])]
+  // Every social sign-in looks up this field, although Better Auth declares no index on it.
+  if (key === 'account') indexes.push({ fields: ['accountId'] })
+  // Better Auth deletes the expired verifications whenever it reads one.
+  if (key === 'verification') indexes.push({ fields: ['expiresAt'] })
+  for (const [field, { type, references: to, unique, index }] of Object.entries(model.fields)) {
+    if (field === 'id') continue
+    const declared = Array.isArray(type) ? 'string' : type
+    const serial = declared.endsWith('[]') ? 'integer[]' : 'integer'
+    // Only an optional field can be added to an existing collection, as a new plugin requires.
+    schema[nameOf(field)] = `${isSerial && to?.field === 'id' ? serial : declared}?`
+    if (unique || index || to) indexes.push({ fields: [field], unique })
+    if (to === undefined || declared.endsWith('[]')) continue
+    const parent = context.schema[to.model]
+    references.push({
+      field: nameOf(field),
+      table: parent?.modelName ?? to.model,
+      target: parent?.fields[to.field]?.fieldName ?? to.field,
+      onDelete: to.onDelete ?? 'cascade',
+    })
+  }
+  const listed = (isUnique: boolean): (string | string[])[] =>
+    indexes
+      .filter(({ unique = false }) => unique === isUnique)
+      .map(({ fields }) => (fields.length === 1 ? nameOf(fields[0]) : fields.map(nameOf)))
+  return {
+    options: {
+      id: isSerial ? 'auto' : 'string',
+      schema,
+      hashTag,
+      unique: listed(true),
+      indexes: listed(false),
+    },
+    references,
+  }
+}
+
+/** A row must satisfy every AND clause and, if there are OR clauses, one of those. */
+export function toWhere(clauses: readonly CleanedWhere[] = []): Where {
+  if (clauses.length === 0) return { id: { ne: null } }
+  const { AND = [], OR } = Object.groupBy(clauses, ({ connector = 'AND' }) => connector)
+  return { and: AND.map(toCondition), ...(OR && { or: OR.map(toCondition) }) }
+}
+
+function toCondition({ field, operator = 'eq', value, mode }: CleanedWhere): Where {
+  // With serial IDs, Better Auth converts a malformed ID to NaN, which equals no value.
+  if (Number.isNaN(value)) return { [field]: { [operator === 'ne' ? 'notIn' : 'in']: [] } }
+  const items = [value].flat().filter((item) => !Number.isNaN(item))
+  const ignoreCase = mode === 'insensitive' && !RANGES.includes(operator) && typeof items[0] === 'string'
+  const operand = Array.isArray(value) || operator === 'not_in' ? items : value
+  return { [field]: { [OPERATORS[operator] ?? operator]: operand, ignoreCase } }
+}
+
+/** Whether the clauses can match at most one row. */
+export function isSingleRow({ options }: AuthTable, clauses: readonly CleanedWhere[]): boolean {
+  return clauses.some(
+    ({ field, operator, value, connector, mode }) =>
+      (field === 'id' || options.unique?.includes(field)) &&
+      operator === 'eq' &&
+      value !== null &&
+      connector === 'AND' &&
+      mode === 'sensitive',
+  )
+}

@@ -1,0 +1,69 @@
+/** `holdfast/better-auth`: a database adapter for Better Auth, with one collection for each model. See docs/guide/adapters.md. */
+import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
+import { type Database, increment, type Row, type Transaction } from '../connect.ts'
+import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
+import { type AuthContext, describeTables, toWhere } from './auth-tables.ts'
+import { createOnce } from './create-once.ts'
+
+export type HoldfastAdapterOptions = {
+  /** Keeps the collections in one group, as transactions require. It cannot be changed later. Default: `auth`. */
+  readonly hashTag?: string
+}
+
+/** The `database` option of `betterAuth()`. It creates each collection, and adds new fields and indexes, on first use. */
+export function holdfastAdapter(
+  db: Database,
+  { hashTag = 'auth' }: HoldfastAdapterOptions = {},
+): DBAdapterInstance {
+  // The schemas are known only at run time, so the rows are untyped.
+  const create = createOnce(db) as unknown as AuthStore['create']
+  const adapterIn =
+    (tx?: Transaction): DBAdapterInstance =>
+    (options) =>
+      createAdapterFactory({
+        config: {
+          adapterId: 'holdfast',
+          adapterName: 'Holdfast',
+          supportsJSON: true,
+          supportsArrays: true,
+          transaction:
+            tx === undefined &&
+            ((callback) =>
+              db.transaction((next) => callback(adapterIn(next)(options))).catch(rethrowForAuth)),
+        },
+        adapter: (context) =>
+          methodsOf(context, new AuthRows({ db, create, tables: describeTables(context, hashTag) }, tx)),
+      })(options)
+  return adapterIn()
+}
+
+/** Better Auth lets each caller choose the type of a row, hence the casts. */
+function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter {
+  const findMany: CustomAdapter['findMany'] = ({ model, modelKey, where, limit, offset, select, sortBy }) => {
+    const nameOf = (field: string): string => getFieldName({ model: modelKey ?? model, field })
+    return rows.find(model, {
+      where: toWhere(where),
+      limit,
+      offset: offset ?? 0,
+      ...(sortBy && { orderBy: { [nameOf(sortBy.field)]: sortBy.direction } }),
+      ...(select !== undefined && select.length > 0 && { fields: select.map(nameOf) }),
+    }) as Promise<never>
+  }
+  return {
+    findMany,
+    findOne: async (query) => (await findMany<never>({ ...query, limit: 1 }))[0] ?? null,
+    count: ({ model, where }) => rows.count(model, toWhere(where)),
+    create: ({ model, data }) => rows.insert(model, data) as Promise<never>,
+    update: ({ model, where, update }) => rows.updateOne(model, where, update as Row) as Promise<never>,
+    updateMany: ({ model, where, update }) => rows.updateMany(model, toWhere(where), update),
+    incrementOne: ({ model, where, increment: deltas, set }) => {
+      const increments = Object.entries(deltas).map(([field, delta]) => [field, increment(delta)] as const)
+      return rows.updateOne(model, where, { ...set, ...Object.fromEntries(increments) }) as Promise<never>
+    },
+    delete: async ({ model, where }) => {
+      if (where.length > 0) await rows.deleteMany(model, toWhere(where))
+    },
+    deleteMany: ({ model, where }) => rows.deleteMany(model, toWhere(where)),
+    consumeOne: ({ model, where }) => rows.deleteOne(model, where) as Promise<never>,
+  }
+}

@@ -1,0 +1,120 @@
+/** Better Auth in two application instances: races, plugins and large tables, which its own suite does not cover. */
+import { betterAuth } from 'better-auth'
+import { admin, deviceAuthorization, jwt, organization, twoFactor, username } from 'better-auth/plugins'
+import { expect, test } from 'vitest'
+import { holdfastAdapter } from '../../../src/adapters/better-auth.ts'
+import { startDatabase } from './database.mjs'
+
+const RACERS = 20
+const handles = await startDatabase()
+const [db] = handles
+
+function authOn(handle, plugins = []) {
+  return betterAuth({
+    database: holdfastAdapter(handle),
+    baseURL: 'http://localhost',
+    secret: 'a secret of at least thirty-two characters',
+    // A slow hash would spread the sign-ups out.
+    emailAndPassword: {
+      enabled: true,
+      password: { hash: async (text) => text, verify: async ({ hash, password }) => hash === password },
+    },
+    rateLimit: { storage: 'database' },
+    plugins,
+  })
+}
+const instances = handles.map((handle) => authOn(handle))
+const adapters = await Promise.all(instances.map(async (auth) => (await auth.$context).adapter))
+const [adapter] = adapters
+
+const race = (run) => Promise.all(Array.from({ length: RACERS }, (_, at) => run(at % 2, at)))
+const request = (email) => ({ body: { email, name: email, password: 'long enough' }, asResponse: true })
+const count = (name, where = {}) => db.collections.get(name).count({ where })
+
+test('of racing sign-ups with one email, one succeeds and the others get a client error', async () => {
+  for (let round = 1; round <= 5; round++) {
+    const responses = await race((side) =>
+      instances[side].api.signUpEmail(request(`race${round}@example.com`)),
+    )
+    expect(responses.map(({ status }) => status).sort((left, right) => left - right)).toEqual([
+      200,
+      ...Array(RACERS - 1).fill(422),
+    ])
+    for (const name of ['user', 'account', 'session']) expect(await count(name)).toBe(round)
+  }
+})
+
+test('racing sign-ups with different emails all succeed', async () => {
+  const responses = await race((side, at) =>
+    instances[side].api.signUpEmail(request(`user${at}@example.com`)),
+  )
+  expect(responses.map(({ status }) => status)).toEqual(Array(RACERS).fill(200))
+})
+
+test('a duplicate has the code that Better Auth recognizes', async () => {
+  const create = (target) =>
+    target.create({ model: 'user', data: { name: 'twice', email: 'twice@example.com' } })
+  await create(adapter)
+  await expect(create(adapter)).rejects.toMatchObject({ code: '23505' })
+  await expect(adapter.transaction(create)).rejects.toMatchObject({ code: '23505' })
+})
+
+test('racers consume each token once, and never pass the guard of a counter', async () => {
+  for (const value of ['a', 'b'])
+    await adapter.create({
+      model: 'verification',
+      data: { identifier: 'token', value, expiresAt: new Date() },
+    })
+  const tokens = await race((side) =>
+    adapters[side].consumeOne({ model: 'verification', where: [{ field: 'identifier', value: 'token' }] }),
+  )
+  expect(
+    tokens.flatMap((token) => token?.value ?? []).sort((left, right) => left.localeCompare(right)),
+  ).toEqual(['a', 'b'])
+
+  await adapter.create({ model: 'rateLimit', data: { key: 'client', count: 0 } })
+  const where = [
+    { field: 'key', value: 'client' },
+    { field: 'count', operator: 'lt', value: 3 },
+  ]
+  const rows = await race((side) =>
+    adapters[side].incrementOne({ model: 'rateLimit', where, increment: { count: 1 } }),
+  )
+  expect(rows.flatMap((row) => row?.count ?? []).sort((left, right) => left - right)).toEqual([1, 2, 3])
+})
+
+test('plugins extend existing collections, and deleting a user deletes the rows that refer to it', async () => {
+  const { user } = await (await instances[0].api.signUpEmail(request('owner@example.com'))).json()
+  const auth = authOn(db, [
+    admin(),
+    deviceAuthorization(),
+    jwt(),
+    organization({ teams: { enabled: true } }),
+    twoFactor(),
+    username(),
+  ])
+  const { adapter: extended, tables } = await auth.$context
+  for (const model of Object.keys(tables)) await extended.count({ model })
+  const signedIn = await auth.api.signInEmail(request(user.email))
+  const headers = { cookie: signedIn.headers.get('set-cookie').split(';')[0] }
+  await auth.api.createOrganization({ headers, body: { name: 'Support', slug: 'support' } })
+  await auth.api.enableTwoFactor({ headers, body: { password: 'long enough' } })
+  const owned = () =>
+    Promise.all(['account', 'session', 'member', 'twoFactor'].map((name) => count(name, { userId: user.id })))
+  expect(await owned()).toEqual([1, 2, 1, 1])
+  await extended.delete({ model: 'user', where: [{ field: 'id', value: user.id }] })
+  expect(await owned()).toEqual([0, 0, 0, 0])
+})
+
+test('lists page beyond the window of one query', async () => {
+  await adapter.count({ model: 'user' })
+  const emails = Array.from({ length: 17_000 }, (_, at) => `${99_999 - at}@example.org`)
+  await db.collections.get('user').insert(emails.map((email) => ({ id: email, name: 'bulk', email })))
+  const list = {
+    model: 'user',
+    where: [{ field: 'name', value: 'bulk' }],
+    sortBy: { field: 'email', direction: 'desc' },
+  }
+  const page = await adapter.findMany({ ...list, offset: 16_900, limit: 3 })
+  expect(page.map(({ email }) => email)).toEqual(emails.slice(16_900, 16_903))
+})

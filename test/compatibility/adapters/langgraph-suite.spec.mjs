@@ -1,0 +1,17 @@
+/** All of @langchain/langgraph-checkpoint-validation, including its optional tests of delta channels. */
+import { deltaChannelHistoryTests, validate } from '@langchain/langgraph-checkpoint-validation'
+import { HoldfastSaver } from '../../../src/adapters/langgraph.ts'
+import { startDatabase } from './database.mjs'
+
+const [db] = await startDatabase()
+
+const initializer = {
+  checkpointerName: 'holdfast',
+  createCheckpointer: () => new HoldfastSaver(db),
+  destroyCheckpointer: async () => {
+    for (const name of await db.collections.list())
+      await db.collections.get(name).delete({ where: { id: { ne: null } } })
+  },
+}
+validate(initializer)
+deltaChannelHistoryTests(initializer)
