@@ -1,137 +1,159 @@
 /**
- * A searchable store of Markdown documents. The same code runs on an embedded database and on a cluster.
+ * The documents of all users, and the pipeline that makes them searchable.
  *
- * A document has a metadata key, a row for each chunk, and a queued job for each new version. One atomic commit writes all
- * three, so a crash never leaves a document half replaced or without its job.
+ * A document has a row, a key with its original text, and a row and a job for each chunk. One transaction writes all of them,
+ * so a crash never leaves a document half replaced or without its jobs.
  */
-import { createHash } from 'node:crypto'
-import type { Database, Queue, QueueWorker, TypedCollection } from 'holdfast'
+import { randomUUID } from 'node:crypto'
+import {
+  type Database,
+  increment,
+  type Job,
+  type Queue,
+  type QueueWorker,
+  type RowOf,
+  type Transaction,
+  type TypedCollection,
+} from 'holdfast'
+import { splitChunks } from './chunks.ts'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
   /** How well the passage answers the question; higher is better. */
   readonly score: (question: string, passage: string) => Promise<number>
 }
-export type Metadata = { readonly version: number; readonly digest: string; readonly chunks: number }
-export type Job = { readonly document: string; readonly version: number }
-/** What the worker derives from a version of a document. */
-export type Links = { readonly version: number; readonly related: string[] }
 
-/** The hash tag keeps the collection in one group with the keys `{rag}:…`, however the cluster grows. */
+/** The hash tag keeps the collections in one group with the keys `{rag}:…`, however the cluster grows. */
+const DOCUMENTS = {
+  id: 'string',
+  hashTag: 'rag',
+  schema: { owner: 'string', name: 'string', status: 'string', chunks: 'integer', embedded: 'integer' },
+  unique: [['owner', 'name']],
+} as const
 export const CHUNKS = {
   id: 'string',
-  dimension: 384,
-  analyzer: 'english',
   hashTag: 'rag',
-  schema: { document: 'string', version: 'integer' },
-  indexes: ['document'],
+  dimension: 384,
+  optionalVector: true,
+  analyzer: 'english',
+  schema: { owner: 'string', name: 'string' },
+  indexes: [['owner', 'name']],
 } as const
-export const JOBS = '{rag}:link-jobs'
-export const FINISHED_JOBS = '{rag}:finished-jobs'
-export const metadataKey = (document: string): string => `{rag}:document:${document}`
-export const linksKey = (document: string): string => `{rag}:links:${document}`
+const originalKey = (document: string): string => `{rag}:original:${document}`
 
-/** Embedding models are trained on short texts, so a long section is split between paragraphs. */
-const CHUNK_CHARS = 1_000
+const CHUNKS_MAX = 10_000
 /** Scoring a passage is more accurate than comparing vectors, but too slow for more than a few. */
 const CANDIDATES = 32
-const RELATED_MAX = 3
+/** After a crash, another worker takes over a job within this time. */
+const LEASE_MS = 10_000
 
-type Passage = { readonly document: string; readonly text: string; readonly score: number }
+export type Document = RowOf<typeof DOCUMENTS>
+/** The final job of a document has no chunk. */
+type Step = { readonly document: string; readonly chunk?: string }
+type Passage = { readonly name: string; readonly text: string; readonly score: number }
+
+/** An error whose message is meant for the user. */
+export class InvalidInput extends Error {}
 
 export class KnowledgeBase {
-  readonly jobs: Queue<Job>
+  readonly jobs: Queue<Step>
   readonly #db: Database
+  readonly #documents: TypedCollection<typeof DOCUMENTS>
   readonly #chunks: TypedCollection<typeof CHUNKS>
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
-    return new KnowledgeBase(db, await db.collections.create('chunks', CHUNKS), models)
+    await db.collections.create('rag_documents', DOCUMENTS)
+    await db.collections.create('rag_chunks', CHUNKS)
+    return new KnowledgeBase(db, models)
   }
 
-  constructor(db: Database, chunks: TypedCollection<typeof CHUNKS>, models: Models) {
-    this.jobs = db.queues.get<Job>(JOBS)
+  constructor(db: Database, models: Models) {
+    this.jobs = db.queues.get<Step>('{rag}:embed')
     this.#db = db
-    this.#chunks = chunks
+    this.#documents = db.collections.get('rag_documents', DOCUMENTS)
+    this.#chunks = db.collections.get('rag_chunks', CHUNKS)
     this.#models = models
   }
 
-  /** Stores the text as the document's next version, and returns that version. Null if the text is unchanged. */
-  async ingest(document: string, markdown: string): Promise<number | null> {
-    const key = metadataKey(document)
-    const digest = createHash('sha256').update(markdown).digest('hex')
-    for (;;) {
-      // The revision comes first: if the value changes between the two reads, the check fails.
-      const revision = await this.#db.keys.revision(key)
-      const stored = await this.#db.keys.getJson<Metadata>(key)
-      if (stored?.digest === digest) return null
-      const version = (stored?.version ?? 0) + 1
-      const rows = []
-      for (const [at, text] of splitChunks(markdown).entries())
-        rows.push({ id: `${document}#${at}`, document, version, text, vector: await this.#models.embed(text) })
-      const { ok } = await this.#db
-        .atomic()
-        .check(key, revision)
-        .deleteRows(this.#chunks, { filter: 'document == {document}', values: { document } })
-        .upsertRows(this.#chunks, rows)
-        .setJson(key, { version, digest, chunks: rows.length } satisfies Metadata)
-        .enqueue(this.jobs, { document, version }, { orderKey: document })
-        .commit()
-      if (ok) return version
-    }
+  /** Replaces the owner's document of this name, so an upload is safe to repeat. Resolves with the new document's ID. */
+  async upload(owner: string, name: string, original: string): Promise<string> {
+    const id = randomUUID()
+    const rows = splitChunks(original).map((text, at) => ({ id: `${id}#${at}`, owner, name, text }))
+    if (rows.length === 0) throw new InvalidInput('The file has no text.')
+    if (rows.length > CHUNKS_MAX) throw new InvalidInput(`The file has more than ${CHUNKS_MAX} passages.`)
+    const steps = rows.map((row) => ({ document: id, chunk: row.id }))
+    await this.#db.transaction(async (tx) => {
+      await this.#delete(tx, owner, name)
+      await tx
+        .collection(this.#documents)
+        .insert([{ id, owner, name, status: 'embedding', chunks: rows.length, embedded: 0 }])
+      await tx.collection(this.#chunks).insert(rows)
+      await tx.keys.set(originalKey(id), original)
+      // Groups take turns, so one user's large upload does not delay the others.
+      tx.enqueueBatch(this.jobs, steps, { final: { document: id }, group: owner, maxAttempts: 5 })
+    })
+    return id
   }
 
-  /**
-   * Starts a worker that links each document to related ones. The `orderKey` keeps the versions of a document in order.
-   *
-   * The result and the completion of the job are one commit, so each job takes effect once, even if workers crash.
-   */
-  startWorker(onLinked: (job: Job) => void): QueueWorker {
-    return this.jobs.work(async (job) => {
-      const { document, version } = job.data
-      const links: Links = { version, related: await this.#findRelated(document) }
-      await this.#db.atomic().setJson(linksKey(document), links).command('INCR', FINISHED_JOBS).complete(job).commit()
-      onLinked(job.data)
+  delete(owner: string, name: string): Promise<void> {
+    return this.#db.transaction((tx) => this.#delete(tx, owner, name))
+  }
+
+  list(owner: string): Promise<Document[]> {
+    return this.#documents.query({ where: { owner }, orderBy: { name: 'asc' } })
+  }
+
+  original(owner: string, name: string): Promise<string | null> {
+    return this.#db.transaction(async (tx) => {
+      const [document] = await tx
+        .collection(this.#documents)
+        .query({ where: { owner, name }, fields: ['id'] })
+      return document === undefined ? null : tx.keys.get(originalKey(document.id))
     })
   }
 
-  async pendingJobs(): Promise<number> {
-    const { waiting, delayed, active } = await this.jobs.stats()
-    return waiting + delayed + active
-  }
-
   /** Finds candidates by meaning and by keyword, and returns those that answer the question best. */
-  async search(question: string, limit: number): Promise<Passage[]> {
+  async search(owner: string, question: string, limit: number): Promise<Passage[]> {
     const queries = [await this.#models.embed(question), question]
-    const hits = await this.#chunks.hybridSearch(queries, { limit: CANDIDATES, fields: ['document', 'text'] })
+    const hits = await this.#chunks.hybridSearch(queries, {
+      where: { owner },
+      limit: CANDIDATES,
+      fields: ['name', 'text'],
+    })
     const passages: Passage[] = []
     for (const { row } of hits) passages.push({ ...row, score: await this.#models.score(question, row.text) })
     return passages.sort((left, right) => right.score - left.score).slice(0, limit)
   }
 
-  async relatedTo(document: string): Promise<string[]> {
-    return (await this.#db.keys.getJson<Links>(linksKey(document)))?.related ?? []
+  startWorker(): QueueWorker {
+    return this.jobs.work((job) => this.#runStep(job), { leaseMs: LEASE_MS })
   }
 
-  async #findRelated(document: string): Promise<string[]> {
-    const [first] = await this.#chunks.get([`${document}#0`], { fields: ['vector'] })
-    if (first === undefined) return []
-    const others = { filter: 'document != {document}', values: { document } }
-    const hits = await this.#chunks.search(first.vector, { ...others, fields: ['document'] })
-    return [...new Set(hits.map(({ row }) => row.document))].slice(0, RELATED_MAX)
-  }
-}
-
-/** Each chunk starts with the heading of its section. Link targets would only add noise. */
-export function splitChunks(markdown: string): string[] {
-  const text = markdown.replace(/\[([^\]]*)\]\([^)]*\)/g, '$1')
-  return text.split(/\n(?=##+ )/).flatMap((section) => {
-    const [heading, ...paragraphs] = section.trim().split('\n\n')
-    const bodies: string[] = []
-    for (const paragraph of paragraphs) {
-      const fits = bodies.length > 0 && `${bodies.at(-1)}${paragraph}`.length <= CHUNK_CHARS
-      bodies.push(fits ? `${bodies.pop()}\n\n${paragraph}` : paragraph)
+  /**
+   * The result and the completion of a job are one commit, so each job takes effect once, even if workers crash. If the
+   * document has been replaced or deleted, its IDs match no row and the job changes nothing.
+   */
+  async #runStep(job: Job<Step>): Promise<void> {
+    const { document, chunk } = job.data
+    const commit = this.#db.atomic()
+    if (chunk === undefined) {
+      const status = job.batch?.completed === job.batch?.total ? 'ready' : 'failed'
+      commit.updateRows(this.#documents, [document], { status })
+    } else {
+      const [row] = await this.#chunks.get([chunk], { fields: ['text'] })
+      if (row === undefined) return
+      commit.updateRows(this.#chunks, [chunk], { vector: await this.#models.embed(row.text) })
+      commit.updateRows(this.#documents, [document], { embedded: increment(1) })
     }
-    return bodies.map((body) => `${heading}\n\n${body}`)
-  })
+    await commit.complete(job).commit()
+  }
+
+  async #delete(tx: Transaction, owner: string, name: string): Promise<void> {
+    const where = { owner, name }
+    const [document] = await tx.collection(this.#documents).delete({ where }, { returning: ['id'] })
+    if (document === undefined) return
+    await tx.collection(this.#chunks).delete({ where })
+    await tx.keys.delete(originalKey(document.id))
+  }
 }

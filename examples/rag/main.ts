@@ -1,49 +1,48 @@
 /**
- * Answers questions from a directory of Markdown files, by default Holdfast's operations manual. It ingests new and changed files,
- * runs their jobs, and prints the best passages for each question. The first run downloads two small models from Hugging Face.
+ * A web application in which users upload documents and search them. See docs/guide/example.md.
  *
- *   npm ci --prefix examples/rag/models
- *   node examples/rag/main.ts [--url holdfast://HOST:PORT,…] [--data-dir DIR] [--documents DIR] [QUESTION …]
+ *   npm run example -- [--port PORT] [--data-dir DIR | --url holdfast://HOST:PORT,…]
  */
-import { readdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { parseArgs } from 'node:util'
+import { getRequestListener } from '@hono/node-server'
 import { connect, open } from 'holdfast'
-import * as models from './models/models.js'
 import { KnowledgeBase } from './knowledge-base.ts'
+import * as models from './models/models.js'
+import { createRoutes } from './routes.ts'
 
-const SAMPLE_QUESTION = 'One of my servers died. How do I swap in a new one?'
-const POLL_MS = 50
-
-const { values: flags, positionals } = parseArgs({
-  allowPositionals: true,
+const { values: flags } = parseArgs({
   options: {
     url: { type: 'string' },
     'data-dir': { type: 'string', default: './holdfast-data' },
-    documents: { type: 'string', default: join(import.meta.dirname, '../../docs/operations') },
+    port: { type: 'string', default: '3000' },
   },
 })
 
 // The only line that differs between one process and a cluster.
 const db = await (flags.url === undefined ? open({ dataDir: flags['data-dir'] }) : connect(flags.url))
-try {
-  const base = await KnowledgeBase.create(db, models)
-  for (const file of await readdir(flags.documents, { recursive: true })) {
-    if (!file.endsWith('.md')) continue
-    const version = await base.ingest(file, await readFile(join(flags.documents, file), 'utf8'))
-    if (version !== null) console.error(`Ingested ${file}, version ${version}`)
-  }
-  // On a cluster, any number of other processes can run workers.
-  base.startWorker(({ document }) => console.error(`Linked ${document}`))
-  while ((await base.pendingJobs()) > 0) await sleep(POLL_MS)
-  for (const question of positionals.length > 0 ? positionals : [SAMPLE_QUESTION]) {
-    console.log(`Question: ${question}\n`)
-    for (const { document, text } of await base.search(question, 3)) {
-      const related = await base.relatedTo(document)
-      console.log(`[${document}; see also ${related.join(', ')}]\n${text}\n`)
-    }
-  }
-} finally {
-  await db.close()
-}
+const base = await KnowledgeBase.create(db, models)
+base.startWorker()
+
+// All instances must sign cookies with one secret, also after a restart.
+const secret =
+  process.env['BETTER_AUTH_SECRET'] ??
+  (await db.transaction(async ({ keys }) => {
+    const stored = (await keys.get('{rag}:secret')) ?? randomBytes(32).toString('hex')
+    await keys.set('{rag}:secret', stored)
+    return stored
+  }))
+
+const server = createServer().listen(Number(flags.port), '127.0.0.1')
+await once(server, 'listening')
+const origin = process.env['BETTER_AUTH_URL'] ?? `http://localhost:${(server.address() as AddressInfo).port}`
+const listener = getRequestListener(createRoutes(db, base, origin, secret).fetch)
+server.on('request', (request, response) => void listener(request, response))
+console.log(`Open ${origin}`)
+
+await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')])
+server.close().closeAllConnections()
+await db.close()

@@ -36,7 +36,7 @@ export function clientOnly(): Promise<Shell> {
   return fromGit
 }
 
-function shellIn(project: string, version: string): Shell {
+export function shellIn(project: string, version: string): Shell {
   return {
     cwd: join(scratch, project),
     nodeBin: version === PINNED ? CHECKOUT.nodeBin : join(HOSTS, `node-${version}/bin`),
@@ -49,7 +49,7 @@ function installHosts(): Promise<unknown> {
 }
 
 /** Only Node.js is on the PATH, so a build script that needs a POSIX utility fails, as it would on Windows. */
-async function pack(): Promise<string> {
+export async function pack(): Promise<string> {
   const npm = (await run(CHECKOUT, 'sh', '-c', 'command -v npm')).stdout.trim()
   const variables = { PATH: join(scratch, 'bin'), npm_config_script_shell: '/bin/sh' }
   mkdirSync(variables.PATH)

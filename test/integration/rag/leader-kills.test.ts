@@ -3,32 +3,32 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  CHUNKS,
-  FINISHED_JOBS,
-  JOBS,
-  KnowledgeBase,
-  type Links,
-  linksKey,
-  type Metadata,
-  metadataKey,
-  splitChunks,
-} from '../../../examples/rag/knowledge-base.ts'
+import { splitChunks } from '../../../examples/rag/chunks.ts'
+import { CHUNKS, KnowledgeBase } from '../../../examples/rag/knowledge-base.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 
+const OWNER = 'sales'
 const KILLS = 5
 const DOCUMENTS = ['a', 'b', 'c', 'd']
 /** The number of application instances. Each has a connection, two writers and a worker. */
 const APPLICATIONS = 2
 const VERSIONS_PER_KILL = 20
+const JOBS_AHEAD = 5
 
-/** The text of each acknowledged version, by `document version`. */
+/** The text of each acknowledged version, by its ID. */
 type Texts = Map<string, string>
 
 async function embed(text: string): Promise<Float32Array> {
   const bytes = createHash('shake256', { outputLength: CHUNKS.dimension }).update(text).digest()
   return Float32Array.from(bytes, (byte) => byte - 127.5)
+}
+
+const MODELS = { embed, score: async () => 0 }
+
+async function pendingJobs({ jobs }: KnowledgeBase): Promise<number> {
+  const { waiting, delayed, active } = await jobs.stats()
+  return waiting + delayed + active
 }
 
 function textOf(serial: number): string {
@@ -42,27 +42,22 @@ test('the key, rows and jobs of every document stay consistent through five lead
   const handles = await Promise.all(Array.from({ length: APPLICATIONS }, () => connect(url)))
   t.after(() => Promise.all(handles.map((db) => db.close())))
   const texts: Texts = new Map()
-  const jobs: string[] = []
   let [serial, isWriting, hasWritten] = [0, true, false]
   const write = async (base: KnowledgeBase): Promise<void> => {
     while (isWriting) {
       // Writers often pick the same document, so some commits conflict.
       const [document, text] = [DOCUMENTS[(++serial >> 1) % DOCUMENTS.length] as string, textOf(serial)]
-      const name = `${document} ${await base.ingest(document, text)}`
-      assert(!texts.has(name) && !name.endsWith('null'), `${name} was committed twice`)
-      texts.set(name, text)
+      texts.set(await base.upload(OWNER, document, text), text)
       // Lets the workers keep up.
-      while (isWriting && texts.size - jobs.length > VERSIONS_PER_KILL) await sleep(10)
+      while (isWriting && (await pendingJobs(base)) > JOBS_AHEAD) await sleep(10)
     }
   }
   const work = async (base: KnowledgeBase): Promise<void> => {
-    const worker = base.startWorker((job) => jobs.push(`${job.document} ${job.version}`))
-    for (let isDone = false; !isDone; await sleep(10)) isDone = hasWritten && (await base.pendingJobs()) === 0
+    const worker = base.startWorker()
+    for (let isDone = false; !isDone; await sleep(10)) isDone = hasWritten && (await pendingJobs(base)) === 0
     await worker.stop()
   }
-  const bases = await Promise.all(
-    handles.map((db) => KnowledgeBase.create(db, { embed, score: async () => 0 })),
-  )
+  const bases = await Promise.all(handles.map((db) => KnowledgeBase.create(db, MODELS)))
   const writing = Promise.all([...bases, ...bases].map(write)).finally(() => {
     hasWritten = true
   })
@@ -83,8 +78,7 @@ test('the key, rows and jobs of every document stay consistent through five lead
   }
   await Promise.all([running, killLeaders().finally(() => (isWriting = false))])
 
-  t.diagnostic(`${texts.size} versions and ${jobs.length} jobs`)
-  assert.deepEqual(jobs.toSorted(), [...texts.keys()].toSorted(), 'each version has one job')
+  t.diagnostic(`${texts.size} versions`)
   for (const { host, port } of cluster.endpoints) {
     const db = await connect(`holdfast://${host}:${port}`)
     handles.push(db)
@@ -92,24 +86,30 @@ test('the key, rows and jobs of every document stay consistent through five lead
   }
 })
 
-async function verify({ keys, collections, queues }: Database, texts: Texts): Promise<void> {
-  let versions = 0
-  for (const document of DOCUMENTS) {
-    const { version, digest, chunks } = (await keys.getJson<Metadata>(metadataKey(document))) ?? assert.fail()
-    const text = texts.get(`${document} ${version}`) ?? assert.fail(`version ${version} was not acknowledged`)
-    const filter = { filter: 'document == {document}', values: { document } }
-    const rows = await collections.get('chunks', CHUNKS).query({ ...filter, fields: ['version', 'text'] })
-    assert.deepEqual(
-      rows,
-      splitChunks(text).map((chunk, at) => ({ id: `${document}#${at}`, version, text: chunk })),
-    )
-    assert.deepEqual([digest, chunks], [createHash('sha256').update(text).digest('hex'), rows.length])
-    assert.equal((await keys.getJson<Links>(linksKey(document)))?.version, version)
-    versions += version
-  }
-  const { completed, waiting, delayed, active, failed } = await queues.get(JOBS).stats()
+async function verify(db: Database, texts: Texts): Promise<void> {
+  const base = new KnowledgeBase(db, MODELS)
+  const documents = await base.list(OWNER)
   assert.deepEqual(
-    [versions, completed, Number(await keys.get(FINISHED_JOBS)), waiting + delayed + active + failed],
-    [texts.size, texts.size, texts.size, 0],
+    documents.map(({ name }) => name),
+    DOCUMENTS,
   )
+  for (const { id, name, status, chunks, embedded } of documents) {
+    const text = texts.get(id) ?? assert.fail(`version ${id} was not acknowledged`)
+    const rows = await db.collections
+      .get('rag_chunks', CHUNKS)
+      .query({ where: { name }, fields: ['text', 'vector'] })
+    const expected = splitChunks(text).map(async (chunk, at) => ({
+      id: `${id}#${at}`,
+      text: chunk,
+      vector: [...(await embed(chunk))],
+    }))
+    assert.deepEqual(rows, await Promise.all(expected))
+    assert.deepEqual(
+      [await base.original(OWNER, name), status, chunks, embedded],
+      [text, 'ready', rows.length, rows.length],
+    )
+  }
+  const jobs = [...texts.values()].reduce((sum, text) => sum + splitChunks(text).length + 1, 0)
+  const { completed, failed } = await base.jobs.stats()
+  assert.deepEqual([completed, failed, await pendingJobs(base)], [jobs, 0, 0], 'each version has one batch')
 }

@@ -1,16 +1,26 @@
 /**
- * The example application as a user runs it, with the real models. The corpus and the questions are model-written, and the
- * expected sections model-labelled. Both are frozen: never edit either to make the test pass.
+ * The example application as docs/guide/example.md installs it from the tarball, in Chromium, with the real models. The corpus
+ * and the questions are model-written, and the expected sections model-labelled. Both are frozen: never edit either to make the
+ * test pass.
  */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
-import { test } from 'node:test'
-import { fileURLToPath } from 'node:url'
-import { promisify } from 'node:util'
-import { readEndpointsJson, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, before, type TestContext, test } from 'node:test'
+import type { Page } from 'playwright-core'
+import { splitChunks } from '../../../examples/rag/chunks.ts'
+import type { Document } from '../../../examples/rag/knowledge-base.ts'
+import { startCluster } from '../../faults/nemesis/real-cluster.ts'
+import { openPage, shows } from '../dashboard/browser.ts'
+import { startHoldfast } from '../holdfast-process.ts'
+import { readManualProgram } from '../library-manual.ts'
+import { createProject, ROOT, run, writeSource } from '../package/consumer-project.ts'
+import { PINNED, pack, scratch, shellIn } from '../package/installations.ts'
 
-const EXAMPLE = fileURLToPath(new URL('../../../examples/rag/main.ts', import.meta.url))
-const CORPUS = fileURLToPath(new URL('corpus', import.meta.url))
+const SHELL = shellIn('example', PINNED)
+const CORPUS = readdirSync(join(import.meta.dirname, 'corpus')).map((name) =>
+  fileOf(name, readFileSync(join(import.meta.dirname, 'corpus', name))),
+)
 
 /** The number of questions that may miss their section. */
 const MISSES_MAX = 1
@@ -27,31 +37,151 @@ const QUESTIONS: readonly (readonly [string, RegExp])[] = [
   ['AUTOLYSE', /Autolyse/],
 ]
 
-function run(...args: string[]): Promise<{ stdout: string; stderr: string }> {
-  return promisify(execFile)(process.execPath, [
-    '--conditions=holdfast-source',
-    EXAMPLE,
-    '--documents',
-    CORPUS,
-    ...args,
-  ])
+type Upload = { name: string; mimeType: string; buffer: Buffer }
+
+function fileOf(name: string, content: string | Buffer): Upload {
+  return { name, mimeType: 'text/markdown', buffer: Buffer.from(content) }
 }
 
-test('the three printed passages answer the questions, embedded and through a server', async (t) => {
-  const directory = await temporaryDirectory(t)
-  const embedded = await run('--data-dir', directory, ...QUESTIONS.map(([question]) => question))
-  assert.match(embedded.stderr, /Ingested bread\.md, version 1.*Linked bread\.md/s)
-  const answers = embedded.stdout.split(/^Question: /m).slice(1)
-  const headings = answers.map((text) =>
-    [...text.matchAll(/^\[.+; see also .+\]\n(.*)/gm)].map((match) => match[1]),
-  )
-  const missed = QUESTIONS.filter(([, expected], at) => !expected.test(headings[at]?.join() ?? ''))
-  t.diagnostic(`missed: ${JSON.stringify(missed.map(([question]) => question))}`)
-  assert(missed.length <= MISSES_MAX, JSON.stringify(headings))
+async function startApplication(t: TestContext, ...flags: string[]) {
+  const started = startHoldfast(t, flags, { main: 'rag/main.ts', cwd: SHELL.cwd })
+  const origin = (await started.waitForOutput(/^Open .*\n/)).slice('Open '.length).trim()
+  return { ...started, origin }
+}
 
-  await startNodeProcess(t, directory)
-  const { host, port } = (await readEndpointsJson(directory)).redis
-  const remote = await run('--url', `holdfast://${host}:${port}`, QUESTIONS[0]?.[0] ?? '')
-  assert.doesNotMatch(remote.stderr, /Ingested|Linked/, 'the documents are unchanged')
-  assert.equal(remote.stdout, `Question: ${answers[0]}`)
+async function enter(page: Page, action: 'Sign in' | 'Sign up', email: string): Promise<void> {
+  await page.getByLabel('Email').fill(email)
+  await page.getByLabel('Password').fill('a long passphrase')
+  await page.getByRole('button', { name: action }).click()
+  await shows(page.locator('header'), email)
+}
+
+/** The first line of each passage. */
+async function search(page: Page, question: string): Promise<string[]> {
+  await page.getByLabel('Question').fill(question)
+  await page.getByRole('button', { name: 'Search' }).click()
+  await page.getByText('Searching…').waitFor({ state: 'hidden' })
+  return (await page.locator('article p').allTextContents()).map((text) => text.split('\n')[0] ?? '')
+}
+
+/** Waits for the pipeline. Each original must be whole, and each chunk embedded once. */
+async function verify(page: Page, files: readonly Upload[]): Promise<void> {
+  for (const { name } of files) await shows(page.getByRole('listitem').filter({ hasText: name }), 'Ready')
+  const url = `${page.url()}api/documents`
+  const documents = (await (await page.request.get(url)).json()) as Document[]
+  assert.equal(documents.length, files.length)
+  for (const { name, buffer } of files) {
+    assert.equal(
+      documents.find((each) => each.name === name)?.embedded,
+      splitChunks(buffer.toString()).length,
+    )
+    assert.deepEqual(await (await page.request.get(`${url}/${encodeURIComponent(name)}`)).body(), buffer)
+  }
+}
+
+async function screenshot(page: Page, name: string): Promise<void> {
+  const directory = process.env['SCREENSHOTS']
+  if (directory !== undefined) await page.screenshot({ path: join(directory, `example-${name}.png`) })
+}
+
+before(async () => {
+  await createProject(SHELL, await pack())
+  const guide = readFileSync(join(ROOT, 'docs/guide/example.md'), 'utf8')
+  await run(
+    SHELL,
+    'sh',
+    '-ec',
+    /^npm install .*\ncp .*$/m.exec(guide)?.[0] ?? assert.fail('the guide has no installation'),
+  )
+})
+after(() => rmSync(scratch, { recursive: true, force: true }))
+
+test('a user uploads through kill -9, loses nothing, and alone finds the answers', async (t) => {
+  const first = await startApplication(t, '--port', '0')
+  const { page, violations } = await openPage(t, first.origin, {})
+  await page.goto(first.origin)
+  await enter(page, 'Sign up', 'sales@example.com')
+  const ledger = Array.from({ length: 150 }, (_, at) => `## Invoice ${at}\n\nPaid in full.\n`).join('\n')
+  const long = fileOf('<b>ledger 100% ü?.md', ledger)
+  await page.getByLabel('Upload').setInputFiles(long)
+  await shows(page.getByRole('listitem'), /Embedded [1-9]\d* of 150/)
+
+  // Two of these files are acknowledged, and the third is on its way.
+  const third = page.waitForRequest(`**/${CORPUS[2]?.name}`).then(() => first.kill('SIGKILL'))
+  await Promise.all([page.getByLabel('Upload').setInputFiles(CORPUS), third, first.exited])
+  await page.getByText('The server is not responding').waitFor()
+  await shows(page.getByRole('status'), 'Uploading')
+  await screenshot(page, 'killed')
+  const second = await startApplication(t, '--port', new URL(first.origin).port)
+  await verify(page, [...CORPUS, long])
+
+  const missed: string[] = []
+  for (const [question, expected] of QUESTIONS)
+    if (!expected.test((await search(page, question)).join())) missed.push(question)
+  t.diagnostic(`missed: ${JSON.stringify(missed)}`)
+  assert(missed.length <= MISSES_MAX)
+  await screenshot(page, 'search')
+  await page.getByRole('listitem').filter({ hasText: 'bread.md' }).getByRole('button').click()
+  await page.getByRole('listitem').filter({ hasText: 'bread.md' }).waitFor({ state: 'detached' })
+  assert.doesNotMatch((await search(page, 'AUTOLYSE')).join(), /Autolyse/)
+
+  const status = async (): Promise<number> =>
+    (await page.request.get(`${first.origin}/api/documents/garden.md`)).status()
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await page.getByLabel('Email').waitFor()
+  assert.equal(await status(), 401)
+  await enter(page, 'Sign up', 'support@example.com')
+  assert.deepEqual([await search(page, 'Aphids'), await status()], [[], 404])
+  await page
+    .getByLabel('Upload')
+    .setInputFiles([
+      fileOf('empty.md', ' '),
+      fileOf('photo.md', Buffer.of(0xff, 0xd8)),
+      fileOf('huge.md', 'x'.repeat(6 << 20)),
+    ])
+  await shows(page.getByRole('alert'), /has no text.*not UTF-8.*larger than 5 MiB/s)
+  assert.deepEqual(violations, [])
+  second.kill('SIGTERM')
+  assert.equal((await second.exited).code, 0, second.err())
+})
+
+test('the same application runs on three nodes, through the loss of their leader', async (t) => {
+  const cluster = await startCluster({ nodes: 3 })
+  t.after(() => cluster.destroy())
+  const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
+  const { origin } = await startApplication(t, '--port', '0', '--url', url)
+  const { page, violations } = await openPage(t, origin, {
+    viewport: { width: 390, height: 1_200 },
+    colorScheme: 'dark',
+  })
+  await page.goto(origin)
+  await enter(page, 'Sign up', 'sales@example.com')
+  const leader = await cluster.leader()
+  const third = page.waitForRequest(`**/${CORPUS[2]?.name}`).then(() => leader.kill())
+  await Promise.all([page.getByLabel('Upload').setInputFiles(CORPUS), third])
+  await verify(page, CORPUS)
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await enter(page, 'Sign in', 'sales@example.com')
+  assert.match((await search(page, 'AUTOLYSE')).join(), /Autolyse/)
+  await screenshot(page, 'phone')
+  assert.deepEqual(violations, [])
+})
+
+test('the examples of docs/guide/adapters.md compile and run', async () => {
+  await run(
+    SHELL,
+    'npm',
+    'install',
+    '--ignore-scripts',
+    '@langchain/langgraph@1.7.5',
+    '@langchain/core@1.5.1',
+  )
+  await writeSource(SHELL, 'adapters.ts', readManualProgram('adapters.md'))
+  const flags = '--strict --module nodenext --target es2024 --types node --skipLibCheck'.split(' ')
+  await run(SHELL, join(ROOT, 'node_modules/.bin/tsc'), ...flags, 'adapters.ts')
+  await run(
+    { ...SHELL, variables: { LANGSMITH_TRACING: 'false', BETTER_AUTH_TELEMETRY: '0' } },
+    'node',
+    'adapters.js',
+  )
 })
