@@ -1,4 +1,5 @@
 /** `holdfast/better-auth`: a database adapter for Better Auth, with one collection for each model. See docs/guide/adapters.md. */
+import { tryGetCurrentAuthEndpointContext } from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
@@ -27,14 +28,40 @@ export function holdfastAdapter(
           supportsJSON: true,
           supportsArrays: true,
           transaction:
-            tx === undefined &&
-            ((callback) =>
-              db.transaction((next) => callback(adapterIn(next)(options))).catch(rethrowForAuth)),
+            tx === undefined && ((callback) => transact(db, (next) => callback(adapterIn(next)(options)))),
         },
         adapter: (context) =>
           methodsOf(context, new AuthRows({ db, create, tables: describeTables(context, hashTag) }, tx)),
       })(options)
   return adapterIn()
+}
+
+/**
+ * Better Auth sets the session cookie inside the transaction of a sign-up. An attempt that does not commit must take it back,
+ * or the loser of a race would receive a signed cookie for a user that does not exist.
+ */
+async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<Result>): Promise<Result> {
+  const { responseHeaders: headers, context } = tryGetCurrentAuthEndpointContext() ?? {}
+  const [cookies, session] = [headers?.getSetCookie() ?? [], context?.newSession ?? null]
+  const restoreResponse = (): void => {
+    headers?.delete('set-cookie')
+    for (const cookie of cookies) headers?.append('set-cookie', cookie)
+    context?.setNewSession(session)
+  }
+  let hasReturned = false
+  try {
+    return await db.transaction(async (tx) => {
+      if (tx.attempt > 1) restoreResponse()
+      hasReturned = false
+      const result = await run(tx)
+      hasReturned = true
+      return result
+    })
+  } catch (error) {
+    // A callback that throws has chosen its own response, such as a redirect that clears a cookie.
+    if (hasReturned) restoreResponse()
+    return rethrowForAuth(error)
+  }
 }
 
 /** Better Auth lets each caller choose the type of a row, hence the casts. */

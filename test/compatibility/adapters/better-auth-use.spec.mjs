@@ -40,6 +40,8 @@ test('of racing sign-ups with one email, one succeeds and the others get a clien
       200,
       ...Array(RACERS - 1).fill(422),
     ])
+    // After a double click, the cookie of a discarded attempt would replace the valid one.
+    for (const { ok, headers } of responses) expect(headers.getSetCookie()).toHaveLength(ok ? 1 : 0)
     for (const name of ['user', 'account', 'session']) expect(await count(name)).toBe(round)
   }
 })

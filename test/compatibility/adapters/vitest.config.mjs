@@ -1,7 +1,7 @@
 /** Runs every file twice: through `open()` and through `connect()`. The outside suites require Vitest. */
 export default {
   // The adapters must use the same copies of their peers as the tests.
-  resolve: { dedupe: ['better-auth', '@langchain/langgraph-checkpoint'] },
+  resolve: { dedupe: ['better-auth', '@better-auth/core', '@langchain/langgraph-checkpoint'] },
   test: {
     globals: true,
     silent: 'passed-only',
