@@ -12,8 +12,8 @@ import { isDenseVector, vectorBytes } from '../../../vector/schema.ts'
 import { longBytesIn, mayHaveLongValues } from '../../../vector/view/segment-column.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
-/** The minimum pause after a failed load, as a multiple of its duration. */
-const PAUSE_FACTOR = 3
+/** The pause after a failed load is its duration times the number of earlier failures, up to this. */
+const PAUSE_FACTOR_MAX = 3
 /** A load that ran out of memory midway is also retried after this time, because it may have competed with other loads. */
 const RETRY_MS = 60_000
 /** What stays in memory of a vector in a file: its checksum, its index label and the key index entry of its row. */
@@ -26,6 +26,7 @@ export class LoadBudget {
   #began = { atMs: 0, spareBytes: 0 }
   /** `neededBytes` is a lower bound. */
   #failed = { atMs: 0, durationMs: 0, neededBytes: 0 }
+  #failureCount = 0
   #hasDeletions = false
 
   constructor(clock: Clock, memory: () => Memory) {
@@ -51,6 +52,7 @@ export class LoadBudget {
   /** Records that `neededBytes` more do not fit, and returns the error. `isLoaded`: the view was complete until now. */
   fail(neededBytes: number, { diskFields }: ShardDefinition, isLoaded: boolean): StorageError {
     const atMs = this.#clock.monotonicMs()
+    this.#failureCount += 1
     this.#failed = { atMs, durationMs: isLoaded ? 0 : atMs - this.#began.atMs, neededBytes }
     const memory = this.#memory()
     const required = Math.ceil((neededBytes + reserveBytesFor('load', memory)) / MIB)
@@ -65,7 +67,7 @@ export class LoadBudget {
   get isRetryDue(): boolean {
     const { atMs, durationMs, neededBytes } = this.#failed
     const waitedMs = this.#clock.monotonicMs() - atMs
-    if (waitedMs < PAUSE_FACTOR * durationMs) return false
+    if (waitedMs < Math.min(this.#failureCount - 1, PAUSE_FACTOR_MAX) * durationMs) return false
     if (this.#hasDeletions) return true
     const { spareBytes } = this
     if (spareBytes < neededBytes) return false
