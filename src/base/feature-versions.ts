@@ -86,7 +86,7 @@ export const FEATURE_VERSIONS = {
   queueControls: 6,
   /** Bytes fields, and string fields with a limit above 64 KiB. */
   largeValues: 6,
-  /** Constraints in the catalog, and the write guards `watches`, `holds`, `note` and `constraintRevision`. */
+  /** Constraints in the catalog, and the write guards of transactions, constraints and generated keys. */
   transactions: 6,
   /** The catalog marks added fields, so that they do not change the tag of a retried write. */
   addedFields: 6,

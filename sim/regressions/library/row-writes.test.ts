@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
+import { StoredCounts } from '../../../src/server/vector/collections/stored-counts.ts'
+import { RESERVED_KEYS_HEADER } from '../../../src/server/vector/service/auto-ids.ts'
 import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
 import { ShardDraft } from '../../../src/server/vector/service/shard-draft.ts'
 import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
@@ -125,6 +127,58 @@ test('a write that was planned before a constraint or a chosen key is planned ag
       (await rows.query({ limit: 9 })).map(({ n }) => n),
       [1, 2, 3],
     )
+  }))
+
+test('generated keys avoid chosen ones without reading rows, also after a restore', ({ mock }) =>
+  runConnected({ seed: 'released', nodes: 1, node }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    const [first = 0] = await rows.insert([{ n: 0 }])
+    await rows.release()
+    const scans = mock.method(StoredCounts.prototype, 'ask')
+    const chosen = [...Array.from({ length: 200 }, (_, at) => first + 2 + 3 * at), first + 1_000_000, 2 ** 50]
+    await rows.upsert(chosen.map((id) => ({ id, n: 1 })))
+    for (let round = 0; round < 5; round++) await rows.insert([{ n: 2 }, { n: 2 }])
+    assert.equal(scans.mock.callCount(), 0)
+    await db.snapshots.create('rows', 'copy')
+    const copy = await db.snapshots.restore({ collection: 'rows', snapshot: 'copy' }, 'restored')
+    await copy.insert([{ n: 3 }, { n: 3 }])
+    assert.deepEqual([await copy.count({ where: { n: 1 } }), await copy.count()], [202, 215])
+  }))
+
+test('an insert into several shards and an import keep a row that is upserted under one of their keys', (t) =>
+  runConnected({ seed: 'overtaken', nodes: 1, node }, async ({ cluster, connect }) => {
+    const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
+    await milvus.execute('CreateCollection', createRequest('rows', { shardCount: 3, isKeyed: false, isAutoId: true }))
+    const [rows, same] = [(await connect()).collections.get('rows'), (await connect()).collections.get('rows')]
+    const row = (serial: number) => ({ serial, place: [0, 0] })
+    await rows.load()
+    const [id] = (await rows.insert([row(0)])) as [number]
+    beforeNextWrite(t, () => same.upsert([{ id: id + 2, ...row(9) }]))
+    await rows.insert([1, 2, 3, 4].map(row))
+    await milvus.execute('Upsert', updateRequest('rows', [id + 2, 7], {}, false), (name) => name === RESERVED_KEYS_HEADER ? 'true' : undefined)
+    assert.deepEqual((await rows.query({ limit: 9 })).map(({ serial }) => serial), [0, 1, 9, 3, 4])
+  }))
+
+test('a pipelined commit that races a new constraint succeeds or violates it', (t) =>
+  runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    const same = (await connect()).collections.get('rows')
+    const race = async (id: number): Promise<unknown> => {
+      beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+      return Promise.all([db.atomic().upsertRows(rows, [{ id, n: 1 }]).set('last', 'commit').commit(), db.keys.set('last', 'later')])
+    }
+    await race(1)
+    assert.equal(await db.keys.get('last'), 'later')
+    await same.dropIndex('n')
+    await assert.rejects(race(2), VIOLATION)
+    await same.dropIndex('n')
+    // As a gateway that has not learnt of the constraint when it sends the commit.
+    t.mock.getter(ShardDraft.prototype, 'lacksConstraint', () => false)
+    beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+    await db.atomic().upsertRows(rows, [{ id: 3, n: 3 }]).commit()
+    assert.equal(await rows.count(), 2)
   }))
 
 test('a delete by filter notices a row that starts to match, and finishes even if it is slow', (t) =>

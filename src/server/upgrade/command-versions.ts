@@ -25,7 +25,7 @@ type Table<Command extends { readonly kind: string }> = {
 }
 type StepName = (typeof ShardStep)[keyof typeof ShardStep]
 
-const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision)":/
+const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision|givenKeys|generatedKeys)":/
 
 const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   write: 1,
@@ -33,6 +33,7 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   want: 1,
   swept: 1,
   head: 1,
+  givenKeys: FEATURE_VERSIONS.transactions,
   merges: 1,
   drop: 1,
   guardedWrite: ([, , guards = '']) => (TRANSACTION_GUARDS.test(guards) ? FEATURE_VERSIONS.transactions : 2),

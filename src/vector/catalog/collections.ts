@@ -25,8 +25,8 @@ export type Constraints = {
   /** Increases with every new rule. A shard that has seen a revision refuses rows that were planned with a lower one. */
   readonly revision: number
   readonly unique: readonly UniqueConstraint[]
-  /** A client has chosen a key in this autoID collection, so a generated key may be in use. */
-  readonly hasGivenKeys?: true
+  /** Set once a client has chosen a key in this autoID collection: a power of two above all such keys below 2^48. */
+  readonly givenKeysEnd?: number
   /** Generated keys start here, above those that clients chose before cluster version 6. */
   readonly keyFloor?: number
 }
@@ -35,7 +35,7 @@ export type ConstraintChange =
   | { readonly kind: 'add'; readonly fields: readonly number[] }
   /** `abandon` drops the constraint unless a concurrent call has validated it. */
   | { readonly kind: 'validate' | 'abandon' | 'drop'; readonly id: number }
-  | { readonly kind: 'givenKeys' }
+  | { readonly kind: 'givenKeys'; readonly end: number }
   | { readonly kind: 'keyFloor'; readonly floor: number }
 
 export type Collection = {

@@ -35,7 +35,7 @@ export function changeConstraints(
 }
 
 function changedPart(collection: Collection, change: ConstraintChange): Partial<Constraints> | null {
-  const { unique, hasGivenKeys, keyFloor, revision: previous } = constraintsOf(collection)
+  const { unique, givenKeysEnd = 0, keyFloor, revision: previous } = constraintsOf(collection)
   const revision = previous + 1
   switch (change.kind) {
     case 'add':
@@ -48,7 +48,7 @@ function changedPart(collection: Collection, change: ConstraintChange): Partial<
     case 'drop':
       return { unique: unique.filter(({ id }) => id !== change.id) }
     case 'givenKeys':
-      return hasGivenKeys ? null : { revision, hasGivenKeys: true }
+      return change.end > givenKeysEnd ? { givenKeysEnd: change.end } : null
     case 'keyFloor':
       return keyFloor === undefined ? { keyFloor: change.floor } : null
   }

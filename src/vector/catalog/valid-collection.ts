@@ -67,6 +67,7 @@ const hasCollectionShape = objectWith({
     objectWith({
       revision: isCount,
       unique: listOf(objectWith({ id: isCount, fields: listOf(isCount), isValid: isBoolean })),
+      givenKeysEnd: optional(isCount),
       keyFloor: optional(isCount),
     }),
   ),

@@ -9,6 +9,7 @@ import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
 import { type HybridTime, nextHybridTime } from '../hybrid-time.ts'
+import { GIVEN_KEYS_KEY } from './given-keys.ts'
 import { CONSTRAINTS_KEY, guardedWrite, isAccepted } from './guarded-write.ts'
 import { RESERVATION_KEY } from './key-reservation.ts'
 import { type MergeOrder, mergeRun } from './merge-run.ts'
@@ -40,6 +41,7 @@ import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotSte
  *   want          (requests compaction of all current records)
  *   swept         merge count, sequence
  *   head
+ *   givenKeys
  *   fence         request id, catalog version
  *   merges
  *   drop          limit
@@ -51,6 +53,7 @@ export const ShardStep = {
   want: 'want',
   swept: 'swept',
   head: 'head',
+  givenKeys: 'givenKeys',
   fence: 'fence',
   merges: 'merges',
   drop: 'drop',
@@ -80,6 +83,10 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   const head = stored === null ? EMPTY_HEAD : parseHead(stored)
   const [step, ...rest] = args
   if (step === ShardStep.head) return head.isDropped ? DROPPED : formatHead(head)
+  if (step === ShardStep.givenKeys) {
+    const ranges = records.get(GIVEN_KEYS_KEY)
+    return head.isDropped ? DROPPED : ranges === null ? '[]' : ranges
+  }
   if (step === ShardStep.write) {
     assert(!isQuery, 'a query must not write')
     return write(records, head, rest)
@@ -177,8 +184,10 @@ function drop(
   const receipts = listReceipts(records, limit * RECEIPTS_PER_BATCH)
   const reservation = records.get(RESERVATION_KEY)
   const revision = records.get(CONSTRAINTS_KEY)
-  if (batches === undefined || receipts === undefined || reservation === undefined || revision === undefined)
+  const given = records.get(GIVEN_KEYS_KEY)
+  if (batches === undefined || receipts === undefined || reservation === undefined || revision === undefined || given === undefined)
     return undefined
+  if (given !== null) records.write(GIVEN_KEYS_KEY, null, given)
   if (revision !== null) records.write(CONSTRAINTS_KEY, null, revision)
   for (const { key, value } of [...batches, ...receipts]) records.write(key, null, value)
   if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)

@@ -11,6 +11,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { HybridTime } from '../hybrid-time.ts'
+import { coverRanges, findOverlap, GIVEN_KEYS_KEY, type KeyRange, parseRanges } from './given-keys.ts'
 import {
   coversAnyKey,
   formatReservation,
@@ -28,7 +29,7 @@ import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyK
 /** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `FEATURE_VERSIONS.sequenceResult`. */
 export const SEQUENCE_RESULT_BASE: number = 2 ** 32
 
-/** The record that holds the highest `constraintRevision` of any accepted write. */
+/** The record that holds the highest `constraintRevision` that was enforced. */
 export const CONSTRAINTS_KEY: ByteString = 'k'
 
 export type WriteGuards = {
@@ -58,9 +59,15 @@ export type WriteGuards = {
   readonly note?: ByteString
   /** The revision of the constraints that the gateway has checked. Default: 0. */
   readonly constraintRevision?: number
+  /** The shard refuses rows with a lower `constraintRevision` from now on. */
+  readonly enforcesRevision?: boolean
+  /** The keys that a client has chosen, and that could also be generated. */
+  readonly givenKeys?: readonly KeyRange[]
+  /** The write is outdated if these overlap the `givenKeys` of earlier writes. */
+  readonly generatedKeys?: readonly KeyRange[]
 }
 
-/** `outdated`: the write was planned with an older schema or older constraints. */
+/** `outdated`: the write was planned with an older schema or older constraints, or before a client chose its keys. */
 export type Refusal = 'conflict' | 'reserved' | 'outdated'
 
 export type GuardedOutcome =
@@ -99,7 +106,9 @@ export function guardedWrite(
   const stored = records.get(RESERVATION_KEY)
   const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
   const enforced = records.get(CONSTRAINTS_KEY)
-  if (stored === undefined || receipt === undefined || enforced === undefined) return undefined
+  const { givenKeys, generatedKeys } = guards
+  const given = (givenKeys ?? generatedKeys) === undefined ? null : records.get(GIVEN_KEYS_KEY)
+  if (stored === undefined || receipt === undefined || enforced === undefined || given === undefined) return undefined
   if (receipt?.isFenced === true) return Reply.fenced
   const reservation = stored === null ? null : parseReservation(stored)
   const isOwn = reservation !== null && reservation.owner === guards.reserve?.owner
@@ -109,6 +118,8 @@ export function guardedWrite(
   const isAppending = earlier === null && batches.length > 0
   const { constraintRevision = 0, reserve, holds, watches } = guards
   if (isAppending && insertedRows !== '0' && constraintRevision < Number(enforced)) return Reply.outdated
+  const ranges = parseRanges(given)
+  if (isAppending && generatedKeys?.some((range) => findOverlap(ranges, range))) return Reply.outdated
   const isHolding = earlier === null && reserve !== undefined && holds !== undefined
   const isReserved = (isAppending || isHolding) && foreign !== null && mustWait(foreign, guards, batches)
   if (isReserved && guards.ignoresReservation !== true) return Reply.reserved
@@ -119,7 +130,11 @@ export function guardedWrite(
   }
   if (isHolding) takeReservation(records, reserve, hashFilter(holds))
   else if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
-  if (constraintRevision > Number(enforced))
+  if (isAppending && givenKeys !== undefined) {
+    const record = JSON.stringify(coverRanges([...ranges, ...givenKeys]))
+    if (record !== given) records.write(GIVEN_KEYS_KEY, record, given)
+  }
+  if (guards.enforcesRevision === true && constraintRevision > Number(enforced))
     records.write(CONSTRAINTS_KEY, String(constraintRevision), enforced)
   const result = earlier ?? resultOf(guards, head)
   const note = (earlier === null ? guards.note : receipt?.note) ?? ''

@@ -73,7 +73,8 @@ export function publishRestore(
     name: job.target.collection,
     loaded: null,
     restoredNext,
-    minRowId: descriptor.nextRowId,
+    // The new shards do not record which keys clients have chosen.
+    minRowId: Math.max(descriptor.nextRowId, descriptor.collection.constraints?.givenKeysEnd ?? 0),
     createdMs: timeMs,
     updatedMs: timeMs,
     request: `restore ${id}`,

@@ -23,13 +23,15 @@ import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../../vect
 import { DataType, type Field } from '../../../vector/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../../vector/shard/shard-records.ts'
+import { gatherRows } from '../../../vector/gather-rows.ts'
+import { spreadRows } from '../../../vector/spread.ts'
 import type { Call } from '../service/call.ts'
 import { deleteRows } from '../service/delete-rows.ts'
 import type { Planner } from '../service/mutation.ts'
 import { rowsOfKeys } from '../service/staged-rows.ts'
 import { writeOnce } from '../service/write-once.ts'
 import { insertRows } from '../service/write-rows.ts'
-import { CollectionWriter } from './collection-writer.ts'
+import { batchesOfChange, CollectionWriter, type KeyedInsert } from './collection-writer.ts'
 import type { ShardRouter } from './shard-router.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
@@ -144,10 +146,10 @@ test('the retry of a partly applied autoID insert writes only the missing shards
     })
     // With this request ID, shard 0 decides the generated keys.
     const tag = { id: 'ff0000', delivery: null }
-    await assert.rejects(broken.insertOnce(target, { firstKey: 100, withKeys }, 11, tag), {
+    await assert.rejects(broken.insertOnce(target, keyed(100, withKeys), tag), {
       name: failing === 0 ? 'noLeader' : 'partlyWritten',
     })
-    const { firstKey } = await writer.insertOnce(target, { firstKey: 200, withKeys }, 11, tag)
+    const { firstKey } = await writer.insertOnce(target, keyed(200, withKeys), tag)
     assert.equal(firstKey, failing === 0 ? 200 : 100)
     const stored = batches()
       .flat()
@@ -166,7 +168,7 @@ test('an autoID insert that stored only its deduplication record fails with a st
     const errors: unknown[] = []
     for (let deciding = 0; deciding < SHARDS; deciding++)
       await writer
-        .insertOnce(collection([KEY]), { firstKey: 1, withKeys }, 11, {
+        .insertOnce(collection([KEY]), keyed(1, withKeys), {
           id: `ff000${deciding}`,
           delivery: null,
         })
@@ -297,4 +299,15 @@ function createShards() {
     ask: (shard: ByteString, args: readonly ByteString[]) => Promise.resolve(ask(shard, args)),
   }
   return { writer: writerOn(router), ask, batches }
+}
+
+function keyed(firstKey: number, withKeys: (first: number) => Rows): KeyedInsert {
+  const target = collection([KEY])
+  const planFrom: KeyedInsert['planFrom'] = (first) => async (number) => {
+    const all = withKeys(first)
+    const rows = gatherRows(all, spreadRows(columnOf(all, KEY), SHARDS)[number] as Uint32Array)
+    const batches = batchesOfChange(target, { kind: 'upsert', rows, partition: 11 })
+    return { shard: shardId({ collection: target.id, number }), batches, guards: { keyField: KEY.id } }
+  }
+  return { firstKey, planFrom }
 }

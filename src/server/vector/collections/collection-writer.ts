@@ -17,7 +17,7 @@ import type { Column, Rows } from '../../../vector/column.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
 import { batchesOf, deletionsOf, encodeRecordBatch, type RecordBatch } from '../../../vector/record-batch.ts'
-import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
+import type { Field } from '../../../vector/schema.ts'
 import { ShardStep } from '../../../vector/shard/execute-shard.ts'
 import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
@@ -31,6 +31,13 @@ export type RowChange =
   | { readonly kind: 'upsert'; readonly rows: Rows; readonly partition: number | readonly number[] }
   /** `rows` holds only primary keys. */
   | { readonly kind: 'delete'; readonly rows: Rows }
+
+/** An insert into several shards. `planFrom` returns the planner of each shard's write, for keys that start at `firstKey`. */
+export type KeyedInsert = {
+  readonly firstKey: number
+  readonly planFrom: (firstKey: number) => (shard: number, isRetry: boolean) => Promise<ShardWrite>
+}
+type Part = ShardWrite & { readonly replan: () => Promise<ShardWrite> }
 
 /** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
 export class CollectionWriter {
@@ -75,34 +82,38 @@ export class CollectionWriter {
   }
 
   /**
-   * Inserts `withKeys(firstKey)`, unless an earlier attempt of the same request chose another first key. The keys determine
+   * Inserts from `firstKey`, unless an earlier attempt of the same request chose another first key. The keys determine
    * each row's shard, so one shard, selected by the request tag, records the first key before the other shards are written.
    */
   async insertOnce(
     collection: Collection,
-    { firstKey, withKeys }: { readonly firstKey: number; readonly withKeys: (firstKey: number) => Rows },
-    partition: number,
+    { firstKey, planFrom }: KeyedInsert,
     tag: RequestTag,
   ): Promise<{ readonly time: HybridTime | null; readonly firstKey: number }> {
-    const split = (first: number): readonly ShardWrite[] =>
-      splitByShard(
-        collection,
-        { kind: 'upsert', rows: withKeys(first), partition },
-        { id: `${tag.id}-${first}`, delivery: null },
-      )
     const deciding = Number.parseInt(tag.id.slice(-4), 16) % collection.shardCount
-    const proposed = split(firstKey)
+    const split = (first: number): Promise<Part[]> => {
+      const plan = planFrom(first)
+      const partOf = async (number: number, isRetry = false): Promise<Part> => {
+        const write = await plan(number, isRetry)
+        const own = number === deciding ? tag : { id: `${tag.id}-${first}`, delivery: null }
+        const guards = { ...write.guards, request: { ...own, result: first } }
+        return { ...write, guards, replan: () => partOf(number, true) }
+      }
+      return Promise.all(Array.from({ length: collection.shardCount }, (_, number) => partOf(number)))
+    }
+    const proposed = await split(firstKey)
     const write = proposed[deciding] ?? assert.fail('every shard has a write')
-    const guards = { ...write.guards, request: { ...tag, result: firstKey } }
     const rest = proposed.toSpliced(deciding, 1).filter(hasBatches)
     const together = await this.#shards.writeTogether([
-      { ...write, guards: { ...guards, mustBeNew: true } },
+      { ...write, guards: { ...write.guards, mustBeNew: true } },
       ...rest,
     ])
     if (together !== null) return { time: latestTime(together), firstKey }
-    const decided = await this.#shards.write({ ...write, guards })
+    const decided = await this.#shards.write(write, write.replan)
     if (decided.kind === 'dropped') return { time: null, firstKey }
-    const writes = decided.result === firstKey ? proposed : split(decided.result)
+    const writes = decided.result === firstKey ? proposed : await split(decided.result).catch((cause: unknown) => {
+// The deciding shard has applied an earlier attempt.
+throw storageError('outcomeUnknown', { cause })})
     const others = writes.toSpliced(deciding, 1)
     const isReceiptOnly = decided.kind === 'applied' && write.batches.length === 0
     const time = isReceiptOnly
@@ -124,46 +135,19 @@ export class CollectionWriter {
 
   /** `earlier`: the results of shards that have already applied their part of the request. */
   async #writeAll(
-    writes: readonly ShardWrite[],
+    writes: readonly Part[],
     earlier: readonly ShardResult[] = [],
   ): Promise<HybridTime | null> {
     const needed = writes.filter(hasBatches)
     const together = earlier.length === 0 ? await this.#shards.writeTogether(needed) : null
     if (together !== null) return latestTime(together)
-    const pending = needed.map((write) => this.#shards.write(write))
+    const pending = needed.map((write) => this.#shards.write(write, write.replan))
     return latestTime(await ofAllShards([...earlier.map(async (result) => result), ...pending]))
   }
 }
 
 function hasBatches({ batches }: ShardWrite): boolean {
   return batches.length > 0
-}
-
-/** One write for each shard, in order. The write is empty for a shard that gets no row. */
-function splitByShard(
-  collection: Collection,
-  change: RowChange,
-  tag: RequestTag | null,
-): readonly ShardWrite[] {
-  const { shardCount, schema } = collection
-  if (shardCount === 1) return [shardWrite(collection, 0, change, tag)]
-  return spreadRows(columnOf(change.rows, primaryKeyOf(schema)), shardCount).map((own, number) =>
-    shardWrite(collection, number, { ...change, rows: gatherRows(change.rows, own) }, tag),
-  )
-}
-
-function shardWrite(
-  collection: Collection,
-  number: number,
-  change: RowChange,
-  tag: RequestTag | null,
-): ShardWrite {
-  const keyField = primaryKeyOf(collection.schema).id
-  return {
-    shard: shardId({ collection: collection.id, number }),
-    batches: batchesOfChange(collection, change),
-    guards: tag === null ? { keyField } : { keyField, request: { ...tag, result: change.rows.count } },
-  }
 }
 
 export function batchesOfChange(collection: Collection, change: RowChange): readonly RecordBatch[] {

@@ -148,6 +148,8 @@ class Committer {
     if (!writes.every((write) => write !== null)) return { refusal: 'outdated', shard: '' }
     this.#writes = writes
     await position?.reached
+    // A pipelined commit cannot be planned again once it is sent.
+    if (plan.drafts.some((draft) => draft.lacksConstraint)) return { refusal: 'outdated', shard: '' }
     return this.#send(omits, note)
   }
 
@@ -206,11 +208,12 @@ class Committer {
     const { kind } = parseGuardedOutcome(outcome.reply)
     if (kind === 'dropped')
       throw new MilvusError('collectionNotFound', 'a collection was dropped during the commit')
+    // The client retries in its ordered session, as after a change of leader.
     if (isPipelined)
-      throw new MilvusError(
-        'schemaMismatch',
-        'a constraint was added during the commit, so nothing was written; commit again',
-      )
+      throw storageError('groupUnavailable', {
+        message: 'a constraint was added during the commit, so nothing was written',
+        hint: 'Try again.',
+      })
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }

@@ -6,11 +6,13 @@ import type { Collection, Properties } from '../../../vector/catalog/collections
 import { constraintsOf } from '../../../vector/catalog/constraints.ts'
 import type { Rows } from '../../../vector/column.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../vector/schema.ts'
+import { ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { coverRanges, findOverlap, type KeyRange, parseRanges } from '../../../vector/shard/given-keys.ts'
 import { type Call, requireVersion3 } from './call.ts'
 import { constrain } from './define-constraints.ts'
 import { type Mutation, shardNumbers } from './mutation.ts'
 import { newestVersion, ShardDraft } from './shard-draft.ts'
-import { keysOf, rowsOfKeys, scalarsOf } from './staged-rows.ts'
+import { type Key, keysOf, rowsOfKeys } from './staged-rows.ts'
 
 /** Generated keys start at this collection property or above. An import sets it past the keys that it copied. */
 export const AUTO_ID_MIN_PROPERTY = 'holdfast.autoid.min'
@@ -24,7 +26,7 @@ export const AUTO_ID_MIN_LIMIT = 2 ** 48
 /** Marks an upsert whose keys come from `reserveIds`, and so cannot be generated again. */
 export const RESERVED_KEYS_HEADER = 'holdfast-reserved-keys'
 
-/** The keys per lookup of generated keys. More Int64 keys than this are looked up as a range. */
+/** The keys per lookup of generated keys. */
 const LISTED_KEYS_MAX = 16_384
 
 /**
@@ -42,29 +44,38 @@ export function checkAutoIdMin(call: Call, properties: Properties): void {
     )
 }
 
-/**
- * The first of `count` consecutive keys that no row has. `drafts` are those of all shards. They are read only if a client has
- * chosen a key in the collection, or to check `preferred`.
- */
+/** The first of `count` consecutive keys that no row has. `drafts` are those of all shards, and guard the keys. */
 export async function allocateRowIds(
   drafts: readonly ShardDraft[],
   count: number,
   preferred?: number,
 ): Promise<number> {
   const { call, collection } = drafts[0] as ShardDraft
-  if (preferred !== undefined && !(await isAnyInUse(drafts, preferred, count))) return preferred
+  const isUnused = async (first: number): Promise<boolean> => {
+    const keys = keysOf(collection.schema, generatedKeys(collection.schema, first, count))
+    return (await Promise.all(drafts.map((draft) => keysInUse(draft, keys)))).every(({ size }) => size === 0)
+  }
+  if (preferred !== undefined && (await isUnused(preferred))) return preferred
   let floor = floorOf(await withKeyFloor(drafts))
-  // The step doubles, so that a long run of chosen keys takes few lookups.
+  const given = (await Promise.all(drafts.map(givenRanges))).flat()
   for (let step = count; ; step *= 2) {
     const first = await call.catalog.allocateIds(count, floor)
     // Do not write if the client has disconnected, because it is about to retry through another node.
     call.signal?.throwIfAborted()
-    if (!constraintsOf(collection).hasGivenKeys || !(await isAnyInUse(drafts, first, count))) return first
-    floor = Math.min(first + step, AUTO_ID_MIN_LIMIT)
+    const range = [first, first + count - 1] as const
+    const overlap = findOverlap(given, range)
+    if (overlap === undefined) {
+      for (const draft of drafts) guardGenerated(draft, [range])
+      return first
+    }
+    if (overlap[1] < AUTO_ID_MIN_LIMIT) floor = overlap[1] + 1
+    else if (await isUnused(first)) return first
+    // The step doubles, so that a long run of chosen keys takes few lookups.
+    else floor = Math.min(first + step, AUTO_ID_MIN_LIMIT)
   }
 }
 
-/** As `allocateRowIds`, for keys that no single draft writes. A key that a client chooses after the lookup is not noticed. */
+/** As `allocateRowIds`, for keys that no single draft writes. Each draft must check its own with `overtakenRows`. */
 export function reserveIds(
   call: Call,
   collection: Collection,
@@ -75,19 +86,62 @@ export function reserveIds(
   return allocateRowIds(drafts, count, preferred)
 }
 
+/**
+ * The positions of the rows whose keys a client has chosen since `reserveIds`. Other shards may have their rows already, so the
+ * insert keeps its keys and omits these rows: the client's concurrent upsert is ordered after it.
+ */
+export async function overtakenRows(draft: ShardDraft, rows: Rows): Promise<number[]> {
+  if (rows.count === 0) return []
+  const { schema } = draft.collection
+  const [given, ranges] = [await givenRanges(draft), rangesOf(generableKeys(schema, rows))]
+  if (!ranges.some((range) => findOverlap(given, range))) {
+    guardGenerated(draft, ranges)
+    return []
+  }
+  const keys = keysOf(schema, rows)
+  const used = await keysInUse(draft, keys)
+  return keys.flatMap((key, row) => (used.has(key) ? row : []))
+}
+
+/** The keys of the rows that the collection could generate. Those that an import copies from Milvus are beyond that range. */
+export function generableKeys(schema: Schema, rows: Rows): number[] {
+  if (!primaryKeyOf(schema).isAutoId) return []
+  return keysOf(schema, rows)
+    .map(Number)
+    .filter((key) => Number.isSafeInteger(key) && key >= 0)
+}
+
+/** Makes the shard record that a client has chosen these keys. */
+export function guardGiven(draft: ShardDraft, keys: readonly number[]): void {
+  if (constraintsOf(draft.collection).givenKeysEnd !== undefined) draft.givenKeys.push(...rangesOf(keys))
+}
+
+function guardGenerated(draft: ShardDraft, ranges: readonly KeyRange[]): void {
+  if (draft.call.clusterVersion() >= FEATURE_VERSIONS.transactions) draft.generatedKeys.push(...ranges)
+}
+
+function rangesOf(keys: readonly number[]): KeyRange[] {
+  return coverRanges(keys.map((key) => [key, key]))
+}
+
+async function givenRanges({ call, collection, shard, givenKeys }: ShardDraft): Promise<readonly KeyRange[]> {
+  if (constraintsOf(collection).givenKeysEnd === undefined) return []
+  return [...parseRanges(await call.router.ask(shard, [ShardStep.givenKeys], false)), ...givenKeys]
+}
+
 /** Records in the catalog that a client is about to write a key that could also be generated. */
 export async function declareGivenKeys(
   call: Call,
   collection: Collection,
-  { givenKeys }: Mutation,
+  { givenKeys = [] }: Mutation,
 ): Promise<void> {
-  if (givenKeys === undefined || !primaryKeyOf(collection.schema).isAutoId) return
-  if (call.metadata(RESERVED_KEYS_HEADER) !== undefined) return
-  if (constraintsOf(collection).hasGivenKeys || call.clusterVersion() < FEATURE_VERSIONS.transactions) return
-  // The keys that an import copies from Milvus are beyond the range of generated keys.
-  if (scalarsOf(givenKeys).some((key) => Number.isSafeInteger(Number(key))))
+  if (givenKeys.length === 0 || call.clusterVersion() < FEATURE_VERSIONS.transactions) return
+  let end = 1
+  for (const key of givenKeys) while (end <= key && key < AUTO_ID_MIN_LIMIT) end *= 2
+  const isDeclared = (one: Collection): boolean => end <= (constraintsOf(one).givenKeysEnd ?? 0)
+  if (!isDeclared(collection))
     await changeOnce(call, collection, async (current) =>
-      constraintsOf(current).hasGivenKeys ? current : constrain(call, current, { kind: 'givenKeys' }),
+      isDeclared(current) ? current : constrain(call, current, { kind: 'givenKeys', end }),
     )
 }
 
@@ -107,26 +161,22 @@ function floorOf({ properties, minRowId = 0, constraints }: Collection): number 
   )
 }
 
-async function isAnyInUse(drafts: readonly ShardDraft[], first: number, count: number): Promise<boolean> {
-  const { schema, loaded } = (drafts[0] as ShardDraft).collection
-  const { name, type } = primaryKeyOf(schema)
-  const isRange = count > LISTED_KEYS_MAX
-  if (isRange && type !== DataType.int64)
-    return (
-      (await isAnyInUse(drafts, first, LISTED_KEYS_MAX)) ||
-      isAnyInUse(drafts, first + LISTED_KEYS_MAX, count - LISTED_KEYS_MAX)
-    )
-  const expression = isRange ? `${name} >= ${first} and ${name} < ${first + count}` : `${name} in {keys}`
-  const values = new Map(isRange ? [] : [['keys', keysOf(schema, generatedKeys(schema, first, count))]])
-  const choice = { expression, values, partitions: null }
-  const request = {
-    kind: 'query',
-    choice,
-    fields: [],
-    limit: 1,
-    ...(loaded === null && { isStored: true as const }),
-  } as const
-  return (await Promise.all(drafts.map((draft) => draft.read(request)))).some((rows) => rows.count > 0)
+async function keysInUse(draft: ShardDraft, keys: readonly Key[]): Promise<ReadonlySet<Key>> {
+  const { schema, loaded } = draft.collection
+  const expression = `${primaryKeyOf(schema).name} in {keys}`
+  const used = new Set<Key>()
+  for (let from = 0; from < keys.length; from += LISTED_KEYS_MAX) {
+    const values = new Map([['keys', keys.slice(from, from + LISTED_KEYS_MAX)]])
+    const rows = await draft.read({
+      kind: 'query',
+      choice: { expression, values, partitions: null },
+      fields: [],
+      limit: LISTED_KEYS_MAX,
+      ...(loaded === null && { isStored: true }),
+    })
+    for (const key of keysOf(schema, rows)) used.add(key)
+  }
+  return used
 }
 
 /** Releases before 0.6 did not declare chosen keys, so the first insert into a loaded collection looks up the highest key. */

@@ -6,6 +6,7 @@
 
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { sleep } from '../../../env/clock.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import {
   type Collection,
@@ -23,6 +24,8 @@ import { ShardDraft } from './shard-draft.ts'
 import { type Key, keysOf } from './staged-rows.ts'
 import { everyRow, requireDistinct, rowsWithValues } from './unique-rows.ts'
 
+/** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
+const FENCE_DELAY_MS = 500
 const PAGE_ROWS = 1_024
 const PROGRESS_ROWS = 1_024 * PAGE_ROWS
 
@@ -47,9 +50,12 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
   const guards = {
     keyField: primaryKeyOf(collection.schema).id,
     constraintRevision: constraintsOf(collection).revision,
+    enforcesRevision: true,
   }
+  const shard = shardId({ collection: collection.id, number: 0 })
+  if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
   await call.writer.apply(
-    [{ shard: shardId({ collection: collection.id, number: 0 }), batches: [], guards }],
+    [{ shard, batches: [], guards }],
     () => {},
   )
   const duplicate = await validate(call, collection, fields).catch(asRejection)

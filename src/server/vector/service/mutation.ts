@@ -3,7 +3,7 @@ import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.t
 import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
-import type { Column, Rows } from '../../../vector/column.ts'
+import type { Rows } from '../../../vector/column.ts'
 import type { RowChange } from '../collections/collection-writer.ts'
 import type { Footprint } from '../collections/conflict-loop.ts'
 import type { Call } from './call.ts'
@@ -43,13 +43,12 @@ export type Mutation = {
   readonly shards: readonly number[]
   /** Null if the plan reads no rows. */
   readonly footprint: Footprint | null
-  /** The primary keys that the caller has chosen for rows that may be new. */
-  readonly givenKeys?: Column
-  /** Set if the keys are generated, and choose among several shards. */
+  /** The keys that the caller has chosen, and that could also be generated. */
+  readonly givenKeys?: readonly number[]
+  /** Set if the keys are generated, and choose among several shards. `planFrom` is `plan` with the given first key. */
   readonly generated?: {
-    readonly partition: number
     readonly firstKey: () => Promise<number>
-    readonly withKeys: (first: number) => Rows
+    readonly planFrom: (first: number) => Mutation['plan']
   }
   /** As a single write, it also conflicts with a row that starts to match its filter. */
   readonly preventsPhantoms?: boolean

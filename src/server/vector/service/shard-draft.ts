@@ -15,6 +15,7 @@ import { compileFilter } from '../../../vector/filter/parse-filter.ts'
 import type { Condition, Filter } from '../../../vector/filter/plan.ts'
 import { rowsBytes } from '../../../vector/rows-codec.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../vector/schema.ts'
+import { coverRanges, type KeyRange } from '../../../vector/shard/given-keys.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { hashesOf, type Watches } from '../../../vector/shard/watches.ts'
 import { listedKeys } from '../../../vector/view/access-paths.ts'
@@ -47,6 +48,9 @@ export class ShardDraft {
   readonly staged: StagedRows
   /** The fields to which a staged change may give a new value. */
   readonly assigned: Set<number> = new Set()
+  /** The guards of the same names. */
+  readonly givenKeys: KeyRange[] = []
+  readonly generatedKeys: KeyRange[] = []
   readonly #isSerializable: boolean
   readonly #keyField: number
   #stagedBytes = 0
@@ -62,6 +66,12 @@ export class ShardDraft {
     this.staged = new StagedRows(this.collection.schema)
     this.#isSerializable = isSerializable
     this.#keyField = primaryKeyOf(collection.schema).id
+  }
+
+  /** Whether the node has learnt of a new constraint since the draft began. */
+  get lacksConstraint(): boolean {
+    const { call, collection } = this
+    return constraintsOf(newestVersion(call, collection)).revision > constraintsOf(collection).revision
   }
 
   /** `assigned` defaults to all fields. */
@@ -141,7 +151,7 @@ export class ShardDraft {
 
   /** Null if a field was added that the draft does not know, so that it would erase values. */
   async toWrite(): Promise<ShardWrite | null> {
-    const { collection, shard } = this
+    const { collection, shard, givenKeys, generatedKeys } = this
     await this.admit(0)
     const start = await this.#start
     if (await start?.isOutdated) return null
@@ -157,7 +167,9 @@ export class ShardDraft {
       keyField: this.#keyField,
       ...(start !== null && { unchangedSince: start.sequence }),
       ...(watches.length > 0 && { watches }),
-      ...(revision > 0 && collection.shardCount === 1 && { constraintRevision: revision }),
+      ...(revision > 0 && { constraintRevision: revision }),
+      ...(givenKeys.length > 0 && { givenKeys: coverRanges(givenKeys) }),
+      ...(generatedKeys.length > 0 && { generatedKeys }),
     }
     return {
       shard,

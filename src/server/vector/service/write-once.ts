@@ -12,6 +12,7 @@ import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
 import { decodeRows, encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
 import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import type { KeyedInsert } from '../collections/collection-writer.ts'
 import type { ShardResult, ShardWrite } from '../collections/shard-writer.ts'
 import { declareGivenKeys } from './auto-ids.ts'
 import { type Call, findCollection, type OfCollection } from './call.ts'
@@ -92,8 +93,14 @@ async function applyToShards(request: Write): Promise<readonly Applied[]> {
     tag,
   } = request
   if (generated !== undefined && tag !== null) {
-    const keys = { firstKey: await generated.firstKey(), withKeys: generated.withKeys }
-    const { time, firstKey } = await call.writer.insertOnce(collection, keys, generated.partition, tag)
+    const planFrom: KeyedInsert['planFrom'] = (first) => {
+      const mutation = { ...request.mutation, plan: generated.planFrom(first) }
+      return async (number, isRetry) => {
+        if (isRetry) await call.catalog.read()
+        return (await planShard({ ...request, mutation }, number)).write
+      }
+    }
+    const { time, firstKey } = await call.writer.insertOnce(collection, { firstKey: await generated.firstKey(), planFrom }, tag)
     return [{ time: time ?? refuseDropped(), result: firstKey }]
   }
   const parts = await Promise.all(

@@ -12,7 +12,7 @@ import { primaryKeyOf, type Schema } from '../../../vector/schema.ts'
 import { spreadRows } from '../../../vector/spread.ts'
 import type { Footprint } from '../collections/conflict-loop.ts'
 import type { ArrayOperations } from './array-operations.ts'
-import { allocateRowIds, generatedKeys, reserveIds } from './auto-ids.ts'
+import { allocateRowIds, generableKeys, generatedKeys, guardGiven, overtakenRows, RESERVED_KEYS_HEADER, reserveIds } from './auto-ids.ts'
 import { type Call, partitionOf, requireVersion3 } from './call.ts'
 import { completeRows, storedFields } from './complete-rows.ts'
 import {
@@ -45,7 +45,8 @@ export type UpsertOptions = {
   readonly operationsOn?: (schema: Schema, rows: Rows) => ArrayOperations
 }
 
-type Insertion = InsertOptions & { readonly rows: Rows; readonly partition: number }
+/** `isReserved`: the keys come from `reserveIds`. */
+type Insertion = InsertOptions & { readonly rows: Rows; readonly partition: number; readonly isReserved?: boolean }
 
 const NO_OPERATIONS: ArrayOperations = new Map()
 /** A write of more rows does not queue behind other writes of the same rows. */
@@ -82,7 +83,8 @@ export function upsertRows(
     if (operations.size > 0) requireVersion3(call, 'an upsert with field_ops')
     const partition = writtenPartition(collection, partitionName)
     const content = { parameters: ['Upsert', partition, isPartial, ...operations], rows }
-    const whole = { content, ...withGivenKeys(collection, { rows, partition }) }
+    const isReserved = call.metadata(RESERVED_KEYS_HEADER) !== undefined
+    const whole = { content, ...withGivenKeys(collection, { rows, partition, isReserved }) }
     const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
     if (!isPartial) return whole
     // Even an upsert of all known fields reads if it can, so that it keeps a field that is added meanwhile.
@@ -92,6 +94,7 @@ export function upsertRows(
     const byShard = spreadRows(keyColumnOf(schema, rows), shardCount)
     const plan: Mutation['plan'] = async (draft) => {
       requireLoaded(draft.collection)
+      guardGiven(draft, whole.givenKeys ?? [])
       const positions = byShard[draft.number] as Uint32Array
       const completed = await completeRows(draft, { rows, operations, partition, keepsPartitions }, positions)
       return { change: { kind: 'upsert', ...completed }, effect: { result: positions.length } }
@@ -101,14 +104,17 @@ export function upsertRows(
 }
 
 function withGivenKeys(collection: Collection, insertion: Insertion): Omit<Mutation, 'content'> {
-  const { rows } = insertion
-  const givenKeys = keyColumnOf(collection.schema, rows)
-  const byShard = spreadRows(givenKeys, collection.shardCount)
+  const { rows, isReserved } = insertion
+  const givenKeys = isReserved ? [] : generableKeys(collection.schema, rows)
+  const byShard = spreadRows(keyColumnOf(collection.schema, rows), collection.shardCount)
   return {
     givenKeys,
     shards: byShard.flatMap(({ length }, number) => (length === 0 ? [] : [number])),
     footprint: checksRows(collection, insertion) ? footprintOf(collection, rows) : null,
-    plan: (draft) => planInsertion(draft, insertion, byShard[draft.number] as Uint32Array),
+    plan(draft) {
+      guardGiven(draft, givenKeys)
+      return planInsertion(draft, insertion, byShard[draft.number] as Uint32Array)
+    },
     summarize: (effects) => inserted(rows, effects),
   }
 }
@@ -119,7 +125,7 @@ function withGeneratedKeys(
   insertion: Insertion,
 ): Omit<Mutation, 'content'> {
   const { schema, shardCount } = collection
-  const { rows, partition } = insertion
+  const { rows } = insertion
   const { count } = rows
   const shards = shardNumbers(collection)
   const withKeys = (first: number): Rows => ({
@@ -129,18 +135,22 @@ function withGeneratedKeys(
   let shared: Promise<number> | undefined
   // All shards must use the same keys, so none of them can choose again after a conflict.
   const firstKey = (): Promise<number> => (shared ??= reserveIds(call, collection, count, insertion.firstKey))
-  const reads = checksRows(collection, insertion) || constraintsOf(collection).hasGivenKeys
+  const planFrom = (first: number): Mutation['plan'] => {
+    const keyed = { ...insertion, rows: withKeys(first), isReserved: shardCount > 1 }
+    const byShard = spreadRows(keyColumnOf(schema, keyed.rows), shardCount)
+    return async (draft) => {
+      const { change, effect } = await planInsertion(draft, keyed, byShard[draft.number] as Uint32Array)
+      return { change, effect: { ...effect, result: first } }
+    }
+  }
   return {
     shards,
     infersTag: true,
-    footprint: reads ? { collection: collection.id, rows: [], bytes: rowsBytes(rows) } : null,
-    ...(shardCount > 1 && { generated: { partition, firstKey, withKeys } }),
+    footprint: checksRows(collection, insertion) ? { collection: collection.id, rows: [], bytes: rowsBytes(rows) } : null,
+    ...(shardCount > 1 && { generated: { firstKey, planFrom } }),
     async plan(draft) {
       const first = await (shardCount > 1 ? firstKey() : allocateRowIds([draft], count, insertion.firstKey))
-      const keyed = withKeys(first)
-      const positions = spreadRows(keyColumnOf(schema, keyed), shardCount)[draft.number] as Uint32Array
-      const { change, effect } = await planInsertion(draft, { ...insertion, rows: keyed }, positions)
-      return { change, effect: { ...effect, result: first } }
+      return planFrom(first)(draft)
     },
     summarize: (effects) => inserted(withKeys((effects[0] as Effect).result), effects),
   }
@@ -153,10 +163,14 @@ function checksRows(collection: Collection, { onConflict = 'replace' }: Insertio
 /** `positions` are those of the draft's rows in the request. */
 async function planInsertion(
   draft: ShardDraft,
-  { rows: all, partition, onConflict = 'replace' }: Insertion,
+  { rows: all, partition, onConflict = 'replace', isReserved }: Insertion,
   positions: Uint32Array,
 ): Promise<ShardPlan> {
   const own = positions.length === all.count ? all : gatherRows(all, positions)
+  if (isReserved) {
+    const rows = withoutRows(own, await overtakenRows(draft, own))
+    return { change: { kind: 'upsert', rows, partition }, effect: { result: own.count } }
+  }
   const conflicting = onConflict === 'replace' ? [] : [...(await conflictingRows(draft, own, onConflict))]
   const rows = withoutRows(own, conflicting)
   const skipped = conflicting.map((row) => positions[row] as number)
