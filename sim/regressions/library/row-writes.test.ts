@@ -4,6 +4,7 @@ import { type TestContext, test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
 import { StoredCounts } from '../../../src/server/vector/collections/stored-counts.ts'
 import { RESERVED_KEYS_HEADER } from '../../../src/server/vector/service/auto-ids.ts'
+import { StagedRows } from '../../../src/server/vector/service/staged-rows.ts'
 import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
 import { ShardDraft } from '../../../src/server/vector/service/shard-draft.ts'
 import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
@@ -205,6 +206,32 @@ test('a delete by filter notices a row that starts to match, and finishes even i
     beforeNextWrite(t, slowly)
     // The first plan precedes the conflict loop, which times the next two.
     assert.deepEqual([await rows.delete(positive), attempts], [1, 4])
+  }))
+
+test('a loop of calls in a transaction reads only the earlier writes that each call matches', ({ mock }) =>
+  runConnected({ seed: 'loop', nodes: 1, node }, async ({ connect }) => {
+    const db = await connect()
+    const schema = { n: 'integer', name: 'string', size: 'number?' } as const
+    const rows = await db.collections.create('rows', { schema, unique: [['name', 'size']] })
+    await rows.insert([-1, -2, -3, -4].map((id) => ({ id, n: 0, name: 'old' })))
+    const reads = mock.method(StagedRows.prototype, 'rows')
+    const ignore = { onConflict: 'ignore' } as const
+    await db.transaction(async (tx) => {
+      assert.equal(tx.attempt, 1)
+      const own = tx.collection(rows)
+      for (let id = 0; id < 40; id++) {
+        assert.deepEqual(await own.insert([{ id, n: 0, name: `u${id}`, size: 0.5 }], ignore), [id])
+        assert.equal(await own.update({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
+      }
+      assert.deepEqual(await own.insert([{ id: 99, n: 0, name: 'u7', size: 0.5 }, { id: 3, n: 0, name: '' }], ignore), [])
+      await own.delete([-4])
+      await own.update([-3, -2], { name: 'new' })
+      const where = { name: 'old' }
+      assert.deepEqual(await own.query({ where, limit: 1, fields: ['n'] }), [{ id: -1, n: 0 }])
+      assert.deepEqual([await own.count({ where }), await own.count({ where: { n: { gt: 0 } } })], [1, 40])
+    })
+    const count = reads.mock.calls.reduce((sum, call) => sum + call.arguments[0].length, 0)
+    assert(count < 10 * 40, `${count} staged rows were read`)
   }))
 
 test('a slow transaction commits while other clients keep writing its row', () =>

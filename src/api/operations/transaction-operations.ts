@@ -11,7 +11,11 @@ import { CommitPlan, type RowRequest, statementOf } from '../../server/vector/se
 import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/vector/service/mutation.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
-import { primaryKeyOf } from '../../vector/schema.ts'
+import { hashesOfField } from '../../server/vector/service/staged-rows.ts'
+import { constraintsOf } from '../../vector/catalog/constraints.ts'
+import type { Rows } from '../../vector/column.ts'
+import { DataType, primaryKeyOf } from '../../vector/schema.ts'
+import type { Watches } from '../../vector/shard/watches.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
@@ -44,6 +48,8 @@ type Written = {
   readonly ids: Id[]
   readonly rows?: Row[]
   readonly skipped: readonly number[]
+  /** The hashes of each field that a watch can name. */
+  readonly hashes: readonly (readonly [field: number, hashes: readonly (number | null)[]])[]
 }
 
 export type Preview = {
@@ -53,11 +59,13 @@ export type Preview = {
   /** An error that depends on the stored rows. */
   readonly error?: ErrorFields
   readonly written?: Written | undefined
+  /** Of a partial preview, for each shard. The result is valid unless an omitted change matches them. */
+  readonly watches?: readonly Watches[]
 }
 
 export type TransactionOperations = {
-  /** `rows` and `deleted` are the transaction's earlier changes to the collection. */
-  preview(statement: Statement, rows: readonly Row[], deleted: readonly Id[]): Promise<Preview>
+  /** `rows` and `deleted` are the transaction's earlier changes to the collection, or some of them if it `isPartial`. */
+  preview(statement: Statement, rows: readonly Row[], deleted: readonly Id[], isPartial?: boolean): Promise<Preview>
   transact(
     checks: readonly Check[],
     commands: readonly (readonly ByteString[])[],
@@ -69,7 +77,7 @@ export type TransactionOperations = {
 export function transactionOperations(context: OperationContext): TransactionOperations {
   const caller = context.collections
   return {
-    preview: (statement, rows, deleted) => preview(caller, statement, rows, deleted),
+    preview: (statement, rows, deleted, isPartial) => preview(caller, statement, { rows, deleted, isPartial: isPartial === true }),
     async transact(checks, commands, statements, transaction) {
       if (
         !Array.isArray(statements) ||
@@ -98,19 +106,18 @@ export function transactionOperations(context: OperationContext): TransactionOpe
 function preview(
   caller: CollectionCaller,
   statement: Statement,
-  rows: readonly Row[],
-  deleted: readonly Id[],
+  { rows, deleted, isPartial }: { readonly rows: readonly Row[]; readonly deleted: readonly Id[]; readonly isPartial: boolean },
 ): Promise<Preview> {
   const request = statementRequest(caller, statement)
   const name = request.collection_name
-  if (!Array.isArray(deleted)) throw invalidArgument('the deleted keys must be an array')
-  const earlier: RowChange[] = [['Upsert', name, rows]]
+  if (![rows, deleted].every(Array.isArray)) throw invalidArgument('the earlier changes must be arrays')
+  const earlier: RowChange[] = rows.length > 0 ? [['Upsert', name, rows]] : []
   if (deleted.length > 0) earlier.push(['Delete', name, deleted])
   const action: Action<OfCollection, Preview> = async (call, target) => {
     requireTransactions(call, 'a transaction')
     const collection = await describedCollection(call, target)
     const key = primaryKeyOf(collection.schema)
-    const plan = new CommitPlan(false)
+    const plan = new CommitPlan(isPartial)
     for (const change of earlier)
       await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
@@ -122,6 +129,7 @@ function preview(
         key: key.name,
         ids: idsOf(collection, changed.rows),
         skipped: changed.skipped ?? [],
+        hashes: watchableHashes(collection, changed.rows),
         ...whole,
       }
       if (statement[0] === 'Insert' && key.isAutoId) firstKey = effects[0]?.result
@@ -131,6 +139,7 @@ function preview(
     return {
       collection: collection.id,
       observed: { digest: digestOf(collection, outcome), ...(firstKey !== undefined && { firstKey }) },
+      ...(isPartial && { watches: plan.drafts.map(({ watches }) => watches) }),
       ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
     }
   }
@@ -156,6 +165,14 @@ function statementRequest(caller: CollectionCaller, statement: Statement, firstK
     return operations[operation](name, args[0], args[1])
   }
   return { method, read, ...caller.targetOf(method, name) }
+}
+
+function watchableHashes(collection: Collection, rows: Rows | null): Written['hashes'] {
+  if (rows === null) return []
+  const unique = constraintsOf(collection).unique.flatMap(({ fields }) => fields)
+  return collection.schema.fields
+    .filter(({ id, type }) => type === DataType.int64 || type === DataType.varChar || unique.includes(id))
+    .map((field) => [field.id, hashesOfField(rows, field)])
 }
 
 function digestOf({ id }: Collection, outcome: unknown): string {

@@ -4,10 +4,16 @@ import { invalidArgument, STATEMENTS_MAX } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Observed, Preview, Statement } from '../../api/operations/transaction-operations.ts'
 import { toWideJson } from '../../base/wide-json.ts'
+import { WatchIndex } from '../../vector/shard/watch-index.ts'
 import type { Transport } from '../transport.ts'
 
 /** A null `row` is deleted. */
 type OwnRow = { readonly id: Id; readonly row: Row | null }
+type OwnRows = { readonly rows: Map<string, OwnRow>; readonly index: WatchIndex<string> }
+
+/** Sending this many earlier rows costs less than finding out which of them a statement needs. */
+const SENT_ROWS_MAX = 8
+const PARTIAL_PREVIEWS_MAX = 2
 
 /** Names of what an attempt has read and written, by which the transactions of one handle queue after a conflict. */
 export type Touched = { readonly read: Set<string>; readonly written: Set<string> }
@@ -17,7 +23,7 @@ export class TransactionRows {
   readonly #transport: Pick<Transport, 'call'>
   readonly #touched: Touched
   /** By collection ID, because a name and an alias may refer to the same one. */
-  readonly #own = new Map<number | undefined, Map<string, OwnRow>>()
+  readonly #own = new Map<number | undefined, OwnRows>()
   readonly #collections = new Map<string, number>()
 
   constructor(transport: Pick<Transport, 'call'>, touched: Touched) {
@@ -32,11 +38,7 @@ export class TransactionRows {
       )
     const name = statement[1]
     const [known, ids] = [this.#collections.get(name), idsReadBy(statement)]
-    const own = this.#own.get(known)
-    const visible = ids === null ? [...(own?.values() ?? [])] : ids.flatMap((id) => own?.get(id) ?? [])
-    const rows = visible.flatMap(({ row }) => (row === null ? [] : [row]))
-    const deleted = visible.flatMap(({ id, row }) => (row === null ? id : []))
-    const preview = await this.#transport.call('preview', statement, rows, deleted)
+    const preview = await this.#preview(statement, this.#own.get(known), ids)
     this.#collections.set(name, preview.collection)
     if (known === undefined && this.#own.has(preview.collection)) return this.run(statement)
     this.statements.push([statement, preview.observed])
@@ -47,15 +49,37 @@ export class TransactionRows {
     return preview.result
   }
 
+  /** Sends only the earlier changes on which the statement turns out to depend. */
+  async #preview(statement: Statement, own: OwnRows | undefined, ids: readonly string[] | null): Promise<Preview> {
+    const send = (keys: Iterable<string>, isPartial = false): Promise<Preview> => {
+      const visible = [...keys].flatMap((id) => own?.rows.get(id) ?? [])
+      const rows = visible.flatMap(({ row }) => (row === null ? [] : [row]))
+      const deleted = visible.flatMap(({ id, row }) => (row === null ? id : []))
+      return this.#transport.call('preview', statement, rows, deleted, isPartial)
+    }
+    if (own === undefined || ids !== null) return send(ids ?? [])
+    const sent = new Set<string>()
+    for (let round = 0; round < PARTIAL_PREVIEWS_MAX && own.rows.size > SENT_ROWS_MAX; round++) {
+      const preview = await send(sent, true)
+      const { watches = [] } = preview
+      if (!watches.every((one) => one !== 'all')) break
+      const missing = own.index.find(watches.flat()).filter((id) => !sent.has(id))
+      if (missing.length === 0) return preview
+      for (const id of missing) sent.add(id)
+    }
+    return send(own.rows.keys())
+  }
+
   #remember([method, , given]: Statement, { collection, written }: Preview): void {
     if (written === undefined) return
-    const own = this.#own.get(collection) ?? new Map<string, OwnRow>()
+    const own = this.#own.get(collection) ?? { rows: new Map<string, OwnRow>(), index: new WatchIndex<string>() }
     this.#own.set(collection, own)
+    own.index.add(written.ids.map(String), (field) => written.hashes.find(([id]) => id === field)?.[1])
     const skipped = new Set(written.skipped)
     const rows =
       method === 'Insert' || method === 'Upsert' ? given.filter((_, at) => !skipped.has(at)) : written.rows
     for (const [at, id] of written.ids.entries()) {
-      own.set(String(id), { id, row: rows === undefined ? null : { ...rows[at], [written.key]: id } })
+      own.rows.set(String(id), { id, row: rows === undefined ? null : { ...rows[at], [written.key]: id } })
       this.#touched.written.add(`${collection} ${id}`)
     }
   }

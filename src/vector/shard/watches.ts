@@ -28,8 +28,16 @@ export function hashesOf({ count, columns }: Rows, fields: readonly number[]): n
   const hashes: number[] = []
   for (let row = 0; row < count; row++)
     if (watched.every(({ validity }) => hasValue(validity, row)))
-      hashes.push(watched.reduce((hash, column) => (Math.imul(hash, 31) + hashAt(column, row)) >>> 0, 0))
+      hashes.push(watched.reduce((hash, column) => combineHashes(hash, hashAt(column, row)), 0))
   return hashes
+}
+
+export function hashesOfColumn(column: Column): (number | null)[] {
+  return Array.from({ length: column.length }, (_, row) => hasValue(column.validity, row) ? hashAt(column, row) : null)
+}
+
+export function combineHashes(hash: number, next: number): number {
+  return (Math.imul(hash, 31) + next) >>> 0
 }
 
 function hashAt(column: Column, row: number): number {

@@ -113,7 +113,7 @@ export class ShardDraft {
       return this.#merge(await this.readStored({ ...request, keys: others }), [...own], request)
     }
     const { rest, own } = this.#split(request.choice)
-    const stored = rest === null ? null : await this.readStored({ ...request, choice: rest })
+    const stored = rest === null ? null : await this.#readUnstaged(request, rest)
     if (this.#isSerializable && stored !== null) this.watch(stored)
     return this.#merge(stored, own, request)
   }
@@ -123,19 +123,27 @@ export class ShardDraft {
     if (rest === null) return own.length
     if (this.#isSerializable && this.#watches !== 'all') {
       // Only its key reveals that a row has stopped matching.
-      const listed = await this.readStored({
-        kind: 'query',
-        choice: rest,
-        fields: [],
-        limit: COUNTED_KEYS_MAX,
-      })
+      const listed = await this.#readUnstaged({ kind: 'query', choice, fields: [], limit: COUNTED_KEYS_MAX }, rest)
       this.watch(listed)
       if (listed.count < COUNTED_KEYS_MAX) return listed.count + own.length
       this.#watches = 'all'
     }
-    const reply = await this.#ask({ kind: 'count', choice: rest })
+    const reply = await this.#ask({ kind: 'count', choice: this.#without(choice, this.staged.keys()) })
     assert(reply.kind === 'count')
     return reply.count + own.length
+  }
+
+  /** Listing all staged keys in every read would make a long transaction quadratic, so it tries `rest` first. */
+  async #readUnstaged(request: RowsRequest & { readonly kind: 'query' }, rest: RowChoice): Promise<Rows> {
+    const { staged, collection } = this
+    const rows = await this.readStored({ ...request, choice: rest })
+    if (staged.isEmpty || staged.keys(keysOf(collection.schema, rows)).length === 0) return rows
+    return this.readStored({ ...request, choice: this.#without(request.choice, staged.keys()) })
+  }
+
+  get watches(): Watches {
+    if (this.#watches === 'all') return 'all'
+    return Array.from(this.#watches, ([fields, hashes]) => ({ fields: fields.split(',').map(Number), hashes: [...hashes] }))
   }
 
   /** Ignores the staged changes, and watches nothing. */
@@ -156,13 +164,7 @@ export class ShardDraft {
     const start = await this.#start
     if (await start?.isOutdated) return null
     const { revision } = constraintsOf(collection)
-    const watches: Watches =
-      this.#watches === 'all'
-        ? 'all'
-        : Array.from(this.#watches, ([fields, hashes]) => ({
-            fields: fields.split(',').map(Number),
-            hashes: [...hashes],
-          }))
+    const { watches } = this
     const guards = {
       keyField: this.#keyField,
       ...(start !== null && { unchangedSince: start.sequence }),
@@ -178,7 +180,7 @@ export class ShardDraft {
     }
   }
 
-  /** `own`: the staged rows that match. `rest` selects the stored matches that are not staged, and is null if there can be none. */
+  /** `own`: the staged rows that match. `rest` selects the other stored matches, and is null if all of them are staged. */
   #split(choice: RowChoice): { readonly rest: RowChoice | null; readonly own: readonly Key[] } {
     if (this.staged.isEmpty && !this.#isSerializable) return { rest: choice, own: [] }
     const { schema } = this.collection
@@ -186,17 +188,26 @@ export class ShardDraft {
     const compile = (): Filter => parsed(() => compileFilter(expression, schema, values))
     const named = parsed(() => keysNamedBy(expression, schema, values))
     const namedRows = named && rowsOfKeys(schema, named)
-    if (this.#isSerializable)
-      this.#watchMatches(namedRows ? [namedRows] : requiredValues(compile().condition, schema))
-    const keys = this.staged.isEmpty ? [] : this.staged.keys(namedRows && keysOf(schema, namedRows))
+    const required = namedRows ? [namedRows] : requiredValues(compile().condition, schema)
+    if (this.#isSerializable) this.#watchMatches(required)
+    if (this.staged.isEmpty) return { rest: choice, own: [] }
+    const keys = this.staged.keys(namedRows ? keysOf(schema, namedRows) : required?.flatMap((rows) => this.staged.keysLike(rows)))
     if (keys.length === 0) return { rest: choice, own: [] }
-    const unstaged = `${primaryKeyOf(schema).name} not in {${STAGED_TEMPLATE}}`
-    const rest = {
+    return {
+      rest: keys.length === named?.length ? null : this.#without(choice, keys),
+      own: this.staged.matching(keys, named === null ? compile() : null),
+    }
+  }
+
+  #without(choice: RowChoice, keys: readonly Key[]): RowChoice {
+    if (keys.length === 0) return choice
+    const { expression, values } = choice
+    const unstaged = `${primaryKeyOf(this.collection.schema).name} not in {${STAGED_TEMPLATE}}`
+    return {
       ...choice,
       expression: expression === '' ? unstaged : `(${expression}) and ${unstaged}`,
       values: new Map([...values, [STAGED_TEMPLATE, keys]]),
     }
-    return { rest: keys.length === named?.length ? null : rest, own: this.staged.matching(keys, compile()) }
   }
 
   #watchMatches(required: readonly Rows[] | null): void {

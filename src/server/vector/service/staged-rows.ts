@@ -13,6 +13,8 @@ import type { Filter } from '../../../vector/filter/plan.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import { joinRows } from '../../../vector/join-rows.ts'
 import { DataType, type Field, primaryKeyOf, type ScalarValue, type Schema } from '../../../vector/schema.ts'
+import { WatchIndex } from '../../../vector/shard/watch-index.ts'
+import { hashesOf, hashesOfColumn } from '../../../vector/shard/watches.ts'
 import { finish } from '../../../vector/task.ts'
 import { ShardView } from '../../../vector/view/shard-view.ts'
 import type { RowChange } from '../collections/collection-writer.ts'
@@ -27,6 +29,7 @@ export class StagedRows {
   readonly #changes: RowChange[] = []
   /** The last change of each key in the first `#indexed` changes. A write that reads nothing never builds it. */
   readonly #places = new Map<Key, Place>()
+  readonly #values = new WatchIndex<Key>()
   #indexed = 0
 
   constructor(schema: Schema) {
@@ -45,6 +48,12 @@ export class StagedRows {
   keys(among: readonly Key[] | null = null): Key[] {
     const places = this.#index()
     return among === null ? [...places.keys()] : [...new Set(among)].filter((key) => places.has(key))
+  }
+
+  /** At least the keys of the written rows that equal one of `rows` in `fields`. */
+  keysLike(rows: Rows, fields: readonly number[] = [...rows.columns.keys()]): Key[] {
+    if (this.#index().size === 0) return []
+    return this.keys(this.#values.find([{ fields, hashes: hashesOf(rows, fields) }]))
   }
 
   /** The changes in order. If they were read, rows that a later change replaces are omitted. */
@@ -76,8 +85,9 @@ export class StagedRows {
     return parts.length > 0 ? joinRows(parts) : withFields({ count: 0, columns: new Map() }, wanted)
   }
 
-  /** Those of the staged `keys` whose rows pass the filter. */
-  matching(keys: readonly Key[], filter: Filter): Key[] {
+  /** Those of the staged `keys` whose rows pass the filter, or exist if there is none. */
+  matching(keys: readonly Key[], filter: Filter | null): Key[] {
+    if (filter === null) return keys.filter((key) => this.#index().get(key)?.change.kind === 'upsert')
     const rows = this.rows(keys, filter.fields)
     if (rows.count === 0) return []
     const fields = this.#schema.fields.filter(({ id }) => rows.columns.has(id))
@@ -103,8 +113,10 @@ export class StagedRows {
   #index(): ReadonlyMap<Key, Place> {
     for (; this.#indexed < this.#changes.length; this.#indexed++) {
       const change = this.#changes[this.#indexed] as RowChange
-      for (const [row, key] of keysOf(this.#schema, change.rows).entries())
-        this.#places.set(key, { change, row })
+      const keys = keysOf(this.#schema, change.rows)
+      for (const [row, key] of keys.entries()) this.#places.set(key, { change, row })
+      if (change.kind === 'upsert')
+        this.#values.add(keys, (field) => hashesOfField(change.rows, this.#schema.fields.find(({ id }) => id === field) as Field))
     }
     return this.#places
   }
@@ -120,6 +132,10 @@ export function withFields({ count, columns }: Rows, fields: readonly Field[]): 
     count,
     columns: new Map(fields.map((field) => [field.id, columns.get(field.id) ?? makeFiller(field, count)])),
   }
+}
+
+export function hashesOfField({ count, columns }: Rows, field: Field): (number | null)[] {
+  return hashesOfColumn(columns.get(field.id) ?? makeFiller(field, count))
 }
 
 export function keyColumnOf(schema: Schema, { columns }: Rows): Column {

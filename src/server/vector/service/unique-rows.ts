@@ -55,7 +55,7 @@ export async function conflictingRows(
   const checks = await Promise.all(
     lists.map(async (fields) => {
       const taken = await storedTuples(draft, rows, fields)
-      const own = staged.rows(staged.keys(fields === key ? keysOf(schema, rows) : null), fields)
+      const own = staged.rows(staged.keysLike(rows, fields), fields)
       for (const tuple of tuplesOf(own, fields)) if (tuple !== null) taken.add(tuple)
       return { fields, taken: taken as Set<string | null | undefined>, tuples: tuplesOf(rows, fields) }
     }),
