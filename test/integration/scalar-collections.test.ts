@@ -7,7 +7,7 @@ import { runProgram } from '../../src/cli/program.ts'
 import { open } from '../../src/index.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 
-const USERS = { schema: { email: 'string' }, indexes: ['email'] } as const
+const USERS = { schema: { email: 'string' }, indexes: ['email'], unique: ['email', ['email', 'id']] } as const
 const ROWS = [
   { id: 1, email: 'a@example.com' },
   { id: 2, email: 'b@example.com' },
@@ -38,6 +38,9 @@ test('a collection without vectors is exported, imported, browsed and described'
     await run('export', 'collection', 'users', '--to', exported)
     await run('import', exported, '--collection', 'copy')
     assert.deepEqual(await db.collections.get('copy', USERS).query({ limit: 5 }), ROWS)
+    const copy = db.collections.get('copy')
+    await assert.rejects(copy.insert([{ ...ROWS[0], id: 3 }]), { code: 'uniqueViolation' })
+    assert.deepEqual(await copy.listIndexes(), await db.collections.get('users').listIndexes())
     assert.match(await run('collections', 'describe', 'copy'), /email/)
     const page = await fetch(`http://127.0.0.1:${db.endpoints.http?.port}/data/api/rows?collection=copy`)
     assert.match(await page.text(), /b@example\.com/)

@@ -1,4 +1,5 @@
 /** Reads everything that defines a collection from a Milvus API, to create its copy. */
+import { UNIQUE_PROPERTY } from '../../vector/catalog/constraints.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
@@ -20,13 +21,15 @@ export async function readDefinition(
   const { partition_names } = await connection.call<{ partition_names: string[] }>('ShowPartitions', {
     collection_name,
   })
+  const unique = (properties.find(({ key }) => key === UNIQUE_PROPERTY)?.value.split(';') ?? []).map((field_name) => ({
+    field_name, index_name: '', params: [{ key: 'index_type', value: UNIQUE_PROPERTY }] }))
   return {
     id: collectionID,
     schema: { ...schema, fields },
     shards_num,
     consistency_level,
-    properties,
-    indexes: await readIndexes(connection, collection_name),
+    properties: properties.filter(({ key }) => key !== UNIQUE_PROPERTY),
+    indexes: [...(await readIndexes(connection, collection_name)), ...unique],
     ...(fields.some(({ is_partition_key }) => is_partition_key)
       ? { num_partitions }
       : { partitions: partition_names }),

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../server/vector/service/auto-ids.ts'
 import type { Checkpoint } from './checkpoint.ts'
+import { UNIQUE_PROPERTY } from '../../vector/catalog/constraints.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
@@ -50,8 +51,14 @@ export async function publishStaging(
     const properties = [{ key: AUTO_ID_MIN_PROPERTY, value: String(keyMax + 1) }]
     await connection.retry('AlterCollection', { collection_name, properties })
   }
-  for (const index of indexes) await createIndex(connection, collection_name, index, reporter)
-  if (names.load) await load(connection, collection_name, reporter)
+  const { unique = [], plain = [] } = Object.groupBy(indexes, ({ params }) =>
+    params.some(({ value }) => value === UNIQUE_PROPERTY) ? 'unique' : 'plain')
+  for (const index of plain) await createIndex(connection, collection_name, index, reporter)
+  // The node validates a constraint on the loaded rows. A refusal fails the import, because applications rely on the constraint.
+  if (names.load || unique.length > 0) await load(connection, collection_name, reporter)
+  for (const { field_name, params } of unique)
+    await connection.retry('CreateIndex', { collection_name, field_name, extra_params: params })
+  if (!names.load && unique.length > 0) await connection.retry('ReleaseCollection', { collection_name })
   const count = await countRows(connection, collection_name)
   await connection.call('RenameCollection', { oldName: collection_name, newName: names.collection })
   return count

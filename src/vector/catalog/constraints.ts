@@ -8,6 +8,9 @@ import type {
   UniqueConstraint,
 } from './collections.ts'
 
+/** Lists a collection's constraints in DescribeCollection, and is the index type that adds one. */
+export const UNIQUE_PROPERTY = 'holdfast.unique'
+
 const UNIQUE_CONSTRAINTS_MAX = 32
 const NO_CONSTRAINTS: Constraints = { revision: 0, unique: [] }
 

@@ -46,6 +46,7 @@ import {
 } from './collection-settings.ts'
 import { loadedShare } from './load-methods.ts'
 import { change, type Method, OK, schemaTimestamp } from './method.ts'
+import { withUniqueProperty } from './unique-index.ts'
 
 export const createCollection: Method<
   OfCollection & {
@@ -130,7 +131,7 @@ function describe(collections: Collections, collection: Collection): object {
     aliases: aliasesOf(collections, collection).map((alias) => alias.name),
     consistency_level: collection.consistencyLevel,
     collection_name: name,
-    properties: pairsOf(collection.properties),
+    properties: pairsOf(withUniqueProperty(collection)),
     db_name: database,
     num_partitions: String(collection.partitions.length),
     db_id: String(databaseNamed(collections, database)?.id ?? 0),

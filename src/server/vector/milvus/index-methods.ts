@@ -14,6 +14,8 @@ import { defineIndex, effectiveParameters, fieldNameOf } from '../service/define
 import { countRows } from '../service/row-counts.ts'
 import { pairsOf, propertiesOf } from './collection-methods.ts'
 import { change, type Method, OK } from './method.ts'
+import { createUniqueIndex } from './unique-index.ts'
+import { UNIQUE_PROPERTY } from '../../../vector/catalog/constraints.ts'
 
 const IndexState = { inProgress: 2, finished: 3 } as const
 
@@ -23,6 +25,8 @@ export const createIndex: Method<OfIndex & { readonly extra_params: readonly Key
   call,
   request,
 ) => {
+  if (propertiesOf(request.extra_params)['index_type'] === UNIQUE_PROPERTY)
+    return createUniqueIndex(request.field_name)(call, request).then(() => OK)
   const collection = await describedCollection(call, request)
   const { field, parameters } = indexTarget(
     collection,
