@@ -46,3 +46,8 @@ export function messageOf(reply: RespReply): readonly [channel: ByteString, payl
   if (!Array.isArray(reply) || (reply[0] !== 'message' && reply[0] !== 'pmessage')) return null
   return [reply.at(-2) as ByteString, reply.at(-1) as ByteString]
 }
+
+/** Whether a key call bypasses the call order of its handle. */
+export function isUnordered(operation: string, args: readonly unknown[]): boolean {
+  return operation === 'unorderedCommand' || (operation === 'revision' && args[1] === true)
+}

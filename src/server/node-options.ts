@@ -6,6 +6,7 @@
  * serves, or rejects with a `StorageError`.
  */
 
+import type { KeyReservations } from './redis/key-reservations.ts'
 import type { Access } from '../auth/access.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { DashboardState } from '../dashboard/state.ts'
@@ -207,6 +208,7 @@ export interface RunningNode extends NodeStatusSource {
   /** 0 until the node serves. */
   clusterVersion(): number
   openKeySession(): KeySession
+  readonly keyReservations: Pick<KeyReservations, 'reserve' | 'wait'>
   /** Resolves once messages are delivered. */
   subscribe(subscription: LocalSubscription): Promise<void>
   /** Serves a Redis connection as `root`, without a login. */

@@ -345,6 +345,10 @@ export class NodeParts implements RunningNode {
     return this.#redis.service.openKeySession()
   }
 
+  get keyReservations(): RunningNode['keyReservations'] {
+    return this.#redis.service.reservations
+  }
+
   subscribe(subscription: LocalSubscription): Promise<void> {
     return subscribeLocally(this.#redis.facts, subscription)
   }

@@ -1,4 +1,5 @@
 /** The promises of docs/guide/transactions.md about retries, concurrent schema changes, starvation and upgrades. */
+import { internalCommand } from '../../../src/redis/data-request.ts'
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
@@ -222,6 +223,7 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
         assert.equal(await own.update({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
       }
       assert.deepEqual(await own.insert([{ id: 99, n: 0, name: 'u7', size: 0.5 }, { id: 3, n: 0, name: '' }], ignore), [])
+      await own.query({ filter: 'random_sample(0.5)' })
       await own.delete([-4])
       await own.update([-3, -2], { name: 'new' })
       const where = { name: 'old' }
@@ -229,7 +231,7 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
       assert.deepEqual([await own.count({ where }), await own.count({ where: { n: { gt: 0 } } })], [1, 40])
     })
     const count = reads.mock.calls.reduce((sum, call) => sum + call.arguments[0].length, 0)
-    assert(count < 10 * 40, `${count} staged rows were read`)
+    assert(count < 15 * 40, `${count} staged rows were read`)
   }))
 
 test('a slow transaction commits while other clients keep writing its row', () =>
@@ -256,6 +258,32 @@ test('a slow transaction commits while other clients keep writing its row', () =
       await writing
       assert.equal(attempts, 4)
     }
+  }))
+
+test('a slow transaction commits while commands, commits and transactions keep writing its key', () =>
+  runConnected({ seed: 'busy key', nodes: 2, node }, async ({ cluster, connect, wait }) => {
+    const [db, other] = [await connect(), await connect()]
+    const sessions = cluster.nodes.map(({ running }) => running?.openKeySession() ?? assert.fail())
+    const writes: (() => Promise<unknown>)[] = [
+      () => db.keys.increment('busy'),
+      () => other.atomic().command('incr', 'busy').commit(),
+      () => other.transaction((tx) => tx.keys.increment('busy')),
+      ...sessions.map((session) => () => session.execute(internalCommand(['incr', 'busy']))),
+    ]
+    const writers = { isStopped: false, count: 0 }
+    const writing = writes.map(async (write) => {
+      for (; !writers.isStopped; writers.count++) await write().then(() => wait(100))
+    })
+    const attempts = await db.transaction(async (tx) => {
+      await wait(150)
+      await tx.keys.increment('busy', 1_000)
+      await wait(300)
+      return tx.attempt
+    })
+    writers.isStopped = true
+    await Promise.all(writing)
+    assert(attempts >= 4 && attempts <= 5, `${attempts} attempts`)
+    assert.equal(Number(await db.keys.get('busy')), 1_000 + writers.count)
   }))
 
 test('rows that are too large for the conflict check do not repeat the callback', ({ mock }) =>

@@ -24,7 +24,8 @@ export type Check = readonly [key: ByteString, revision: number | null]
 const ROW_CHANGES_MAX = 1_024
 
 export type AtomicOperations = {
-  revision(key: ByteString): Promise<Reply>
+  /** `isUnordered`: the transport sends it as it does `unorderedCommand`. */
+  revision(key: ByteString, isUnordered?: boolean): Promise<Reply>
   /** `isOrdered`: the commit takes its position among the caller's key commands. */
   commit(
     checks: readonly Check[],

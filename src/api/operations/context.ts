@@ -13,6 +13,8 @@ export type OperationContext = AuthenticatedCall & {
   readonly keys: KeySession
   /** Sends the request ID with every row write. */
   readonly collections: CollectionCaller
+  /** Checks no privilege. */
+  readonly keyReservations: RunningNode['keyReservations']
   /** Needs no privilege. */
   health(): Promise<HealthProblem[]>
 }

@@ -85,6 +85,10 @@ class Context implements OperationContext {
     return checkHealth(this.#node)
   }
 
+  get keyReservations(): RunningNode['keyReservations'] {
+    return this.#node.keyReservations
+  }
+
   /** Built on demand, because key operations do not need it. */
   get collections(): CollectionCaller {
     return new CollectionCaller(

@@ -2,9 +2,11 @@
  * The node's side of `db.transaction()` (docs/internals/design/transactions.md). It keeps no state between calls: `preview` runs
  * one statement without writing, and `transact` runs them all again and commits if each has the same result.
  */
+import { internalCommand } from '../../redis/data-request.ts'
+import { leaseFor } from '../../server/vector/collections/conflict-loop.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
-import type { CommitResult, TransactionOptions } from '../../server/vector/service/atomic-commit.ts'
+import type { CommitRequest, CommitResult, TransactionOptions } from '../../server/vector/service/atomic-commit.ts'
 import { authorized } from '../../server/vector/service/authorize.ts'
 import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
 import { CommitPlan, type RowRequest, statementOf } from '../../server/vector/service/commit-plan.ts'
@@ -39,8 +41,9 @@ export type Statement =
       args: readonly unknown[],
     ]
 
-/** What the commit must reproduce: the digest of a statement's result, and the first key that it generated. */
-export type Observed = { readonly digest: string; readonly firstKey?: number }
+/** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
+export type Observed = { readonly digest: string; readonly firstKey?: number; readonly seed?: number }
+type Drawn = { firstKey?: number; seed?: number }
 
 /** `ids`: the rows that a write changes. `rows`: those of an update, whole. `skipped`: the positions that an insert ignores. */
 type Written = {
@@ -94,12 +97,33 @@ export function transactionOperations(context: OperationContext): TransactionOpe
       const rows = (statements as readonly (readonly [Statement, Observed?])[]).map(
         ([statement, observed]): RowRequest => ({
           isExpected: (collection, outcome) => digestOf(collection, outcome) === observed?.digest,
-          ...statementRequest(caller, statement, observed?.firstKey),
+          ...statementRequest(caller, statement, { ...observed }),
         }),
       )
       const commit = { rows, hasFilter: true, tag: context.requestId, transaction, ...keys }
-      return caller.commit(commit, sizeOf([commands, statements]))
+      return withKeyReservations(context, commit, () => caller.commit(commit, sizeOf([commands, statements])))
     },
+  }
+}
+
+/** Waits for the reservations of other transactions. After a conflict, one with a priority reserves the keys that it has read. */
+async function withKeyReservations(
+  { keys, keyReservations }: OperationContext,
+  { checks, commands, transaction }: CommitRequest,
+  commit: () => Promise<CommitResult>,
+): Promise<CommitResult> {
+  const priority = transaction?.priority
+  await keyReservations.wait(commands, priority?.owner)
+  if (priority === undefined) return commit()
+  let reserved: typeof checks = []
+  try {
+    const result = await commit()
+    // A user who may only read a key must not delay its writers.
+    if (result.isStale || result.kind === 'checksFailed')
+      reserved = checks.filter(({ key }) => keys.refusalOf(internalCommand(['set', key, ''])) === null)
+    return result
+  } finally {
+    await keyReservations.reserve(priority.owner, reserved, leaseFor(priority.attemptMs))
   }
 }
 
@@ -108,7 +132,8 @@ function preview(
   statement: Statement,
   { rows, deleted, isPartial }: { readonly rows: readonly Row[]; readonly deleted: readonly Id[]; readonly isPartial: boolean },
 ): Promise<Preview> {
-  const request = statementRequest(caller, statement)
+  const drawn: Drawn = {}
+  const request = statementRequest(caller, statement, drawn)
   const name = request.collection_name
   if (![rows, deleted].every(Array.isArray)) throw invalidArgument('the earlier changes must be arrays')
   const earlier: RowChange[] = rows.length > 0 ? [['Upsert', name, rows]] : []
@@ -121,7 +146,6 @@ function preview(
     for (const change of earlier)
       await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
-    let firstKey: number | undefined
     const output: RowRequest['output'] = (_, changed, effects) => {
       const whole = statement[0] === 'Update' &&
         changed.rows !== null && { rows: objectsOf(collection, changed.rows, true) }
@@ -132,13 +156,13 @@ function preview(
         hashes: watchableHashes(collection, changed.rows),
         ...whole,
       }
-      if (statement[0] === 'Insert' && key.isAutoId) firstKey = effects[0]?.result
+      if (statement[0] === 'Insert' && key.isAutoId && effects[0] !== undefined) drawn.firstKey = effects[0].result
       return request.output?.(collection, changed, effects)
     }
     const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
     return {
       collection: collection.id,
-      observed: { digest: digestOf(collection, outcome), ...(firstKey !== undefined && { firstKey }) },
+      observed: { digest: digestOf(collection, outcome), ...drawn },
       ...(isPartial && { watches: plan.drafts.map(({ watches }) => watches) }),
       ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
     }
@@ -149,9 +173,11 @@ function preview(
   ])
 }
 
-function statementRequest(caller: CollectionCaller, statement: Statement, firstKey?: number): RowRequest {
-  if (firstKey !== undefined && !isCount(firstKey))
-    throw invalidArgument('a generated key is a positive integer')
+/** A query stores the seed of its sample in `drawn`, unless that has one. */
+function statementRequest(caller: CollectionCaller, statement: Statement, drawn: Drawn): RowRequest {
+  const { firstKey, seed } = drawn
+  if (![firstKey, seed].every((value) => value === undefined || isCount(value)))
+    throw invalidArgument('a generated key or a seed is a positive integer')
   if (statement?.[0] !== 'Query')
     return {
       output: (collection, changed) => resultOf(statement, collection, changed),
@@ -161,7 +187,8 @@ function statementRequest(caller: CollectionCaller, statement: Statement, firstK
   if (!READS.includes(operation) || !Array.isArray(args))
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
   const read: Action<Collection, unknown> = async (call, collection) => {
-    const operations = rowOperations({ read: (_method, _name, action) => action(call, collection) })
+    const random = { next: () => call.random.next(), u32: () => (drawn.seed ??= call.random.u32()) }
+    const operations = rowOperations({ read: (_method, _name, action) => action({ ...call, random }, collection) })
     return operations[operation](name, args[0], args[1])
   }
   return { method, read, ...caller.targetOf(method, name) }

@@ -3,6 +3,7 @@
  * operations go to the nodes in turn, with the retries and hedging of `holdfast/client`.
  */
 
+import { isUnordered } from '../transport.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations, Retry } from '../../api/operations/table.ts'
@@ -211,11 +212,12 @@ export class RemoteTransport implements Transport {
   #operation(name: string, args: readonly unknown[], signal?: AbortSignal): Promise<unknown> {
     const call = encodeCall(name, this.#settings.database, args)
     const { retry, isOrdered } = this.#operations.get(name) ?? UNKNOWN_OPERATION
-    if ((isOrdered || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
+    const bypasses = isUnordered(name, args)
+    if (((isOrdered && !bypasses) || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
       return this.#keys.add({ name, message: call, bytes: call.bytes, retry, isCheap: name === 'revision' })
     const send = (): Promise<unknown> => this.#send(call, retry, signal)
     // A lease renewal must not wait behind a burst of row calls.
-    const result = name === 'unorderedCommand' ? send() : this.#admit(call.bytes, send)
+    const result = bypasses ? send() : this.#admit(call.bytes, send)
     const forget = (): boolean => this.#calls.delete(result)
     this.#calls.add(result)
     void result.then(forget, forget)

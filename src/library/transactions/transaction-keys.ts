@@ -7,7 +7,8 @@ import type { TransactionKeys } from '../../api/transaction-types.ts'
 import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { narrow } from '../../milvus/json/exact-json.ts'
 import type { AtomicBuilder } from '../atomic.ts'
-import { encodeArgument, parseValue } from '../keys.ts'
+import { createKeys, encodeArgument, parseValue } from '../keys.ts'
+import type { Transport } from '../transport.ts'
 import type { Touched } from './transaction-rows.ts'
 
 /** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. `isOpaque`: a command may have changed it. */
@@ -132,6 +133,22 @@ export class KeyChanges implements TransactionKeys {
     await checked
     return this.#revisions.get(name) === null ? null : value
   }
+}
+
+/**
+ * Reads for an attempt that has reserved keys. In the handle's call order they could queue behind a write that waits for that
+ * reservation, so they keep only their own order.
+ */
+export function unorderedKeys(transport: Transport): Keys {
+  let idle: Promise<unknown> = Promise.resolve()
+  const call = (operation: 'revision' | 'command', argument: never): Promise<unknown> => {
+    const reply = idle.then(() =>
+      operation === 'revision' ? transport.call(operation, argument, true) : transport.call('unorderedCommand', argument),
+    )
+    idle = Promise.allSettled([reply])
+    return reply
+  }
+  return createKeys({ ...transport, call: call as unknown as Transport['call'] })
 }
 
 function wrongType(): HoldfastError {

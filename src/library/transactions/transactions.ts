@@ -12,12 +12,13 @@ import { Latches, type Turn } from '../../env/latches.ts'
 import { signalOf } from '../abortable.ts'
 import type { Transport } from '../transport.ts'
 import { Attempt } from './attempt.ts'
+import { unorderedKeys } from './transaction-keys.ts'
 
 const DEADLINE_MS = 30_000
 const DEADLINE_MS_MAX = 2 ** 31 - 1
-/** From this attempt on, a conflict reserves the transaction's rows for the next one. */
+/** From this attempt on, a conflict reserves the transaction's rows and keys for the next one. */
 const RESERVING_ATTEMPT = 3
-/** Keys have no reservations, so later attempts pause at random, which separates the processes that compete for a key. */
+/** Later attempts pause at random, which separates the transactions that cannot reserve what they read. */
 const PAUSE_MS_MAX = 20
 
 export function createTransactions(transport: Transport, keys: Keys): Database['transaction'] {
@@ -41,7 +42,7 @@ export function createTransactions(transport: Transport, keys: Keys): Database['
     try {
       for (let number = 1; ; number++) {
         const startedMs = env.clock.monotonicMs()
-        const attempt = new Attempt(transport, keys, number)
+        const attempt = new Attempt(transport, number > RESERVING_ATTEMPT ? unorderedKeys(transport) : keys, number)
         const [outcome] = await Promise.allSettled([attempt.run(callback)])
         signal?.throwIfAborted()
         const { read, written } = attempt.touched

@@ -1,5 +1,6 @@
 /** The entry point of an embedded node's thread: executes the operations that `NodeThread` sends. */
 
+import { isUnordered } from '../transport.ts'
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
 import { parentPort } from 'node:worker_threads'
@@ -124,7 +125,7 @@ async function execute(request: ToWorker): Promise<void> {
 function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as NodeOptions)
-  if (operation === 'unorderedCommand') return unorderedExecutor(operation, args, CALL_OPTIONS)
+  if (isUnordered(operation, args)) return unorderedExecutor(operation as keyof Operations, args, CALL_OPTIONS)
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
     return executor(operation as keyof Operations, args, { lease, ...CALL_OPTIONS })
   const controller = new AbortController()

@@ -1,5 +1,5 @@
 /**
- * Calls between the Redis gateways of a cluster, for pub/sub, blocking commands and client tracking. A request is the array
+ * Calls between the Redis gateways of a cluster, for pub/sub, blocking commands, key reservations and client tracking. A request is the array
  * `[method, arguments…]` and a response is any reply, both in the encoding of kv/reply-codec.ts.
  *
  * Failure model: a call is made once. An unreachable peer, or one of an earlier release, gives no response.
@@ -30,6 +30,7 @@ type Method =
   | 'leave'
   | 'wake'
   | 'changes'
+  | 'reserve'
 type Handler = (args: readonly Reply[], from: ReplicaId) => Reply | Promise<Reply>
 
 export type GatewayPeersOptions = {

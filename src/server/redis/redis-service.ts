@@ -44,6 +44,7 @@ import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { failureReply } from './failure-reply.ts'
 import { flushDatabase } from './flush-database.ts'
 import { GatheredReplies } from './gathered-replies.ts'
+import type { KeyReservations } from './key-reservations.ts'
 import { ANYWHERE, type Destination, MovedCommands } from './moved-commands.ts'
 import { PositionGate } from './position-gate.ts'
 import type { MessageBus } from './pubsub/message-bus.ts'
@@ -65,6 +66,7 @@ export type RedisServiceOptions = {
   readonly random: Random
   readonly bus: MessageBus
   readonly blocked: BlockedClients
+  readonly reservations: KeyReservations
   readonly onClosed: () => void
   /** Called for every request that is routed to a group. */
   readonly onRequest: (request: DataRequest) => void
@@ -114,6 +116,10 @@ export class RedisService {
 
   get connections(): number {
     return this.#clients.size
+  }
+
+  get reservations(): KeyReservations {
+    return this.#options.reservations
   }
 
   get address(): Address {
@@ -307,7 +313,7 @@ export class RedisService {
     const pops = new PopGate(this.#options.blocked, (request, respond) =>
       order.add(request, isWriteRequest(request), respond),
     )
-    return new PositionGate(pops)
+    return new PositionGate(this.reservations.gate(pops))
   }
 
   /** Starts the command and returns true if the gateway executes it, instead of routing it to a group. */

@@ -11,6 +11,7 @@ import type { EventListener } from '../../replica/applier.ts'
 import { BlockedClients } from '../redis/blocking/blocked-clients.ts'
 import { WaitQueues } from '../redis/blocking/wait-queues.ts'
 import { GatewayPeers } from '../redis/gateway-peers.ts'
+import { KeyReservations } from '../redis/key-reservations.ts'
 import { EventFeed } from '../redis/pubsub/event-feed.ts'
 import { MessageBus } from '../redis/pubsub/message-bus.ts'
 import { ReceiverCounts } from '../redis/pubsub/receiver-counts.ts'
@@ -23,6 +24,7 @@ export type Messaging = {
   readonly pubsub: ClusterPubSub
   readonly bus: MessageBus
   readonly blocked: BlockedClients
+  readonly reservations: KeyReservations
   readonly tracking: TrackingTable
   readonly counters: RedisCounters
   readonly stop: () => void
@@ -55,6 +57,7 @@ export function wireMessaging(
         .map(({ group }) => group),
   })
   const queues = new WaitQueues(clock, peers)
+  const reservations = new KeyReservations(clock, peers)
   const counters = createRedisCounters()
   const tracking = wireTracking(node, peers, configuration)
   const sentinel = new SentinelAnnouncer(clock, subscriptions, () =>
@@ -66,6 +69,7 @@ export function wireMessaging(
     counters,
     subscriptions,
     bus,
+    reservations,
     pubsub: {
       startListening: () => {
         sentinel.start()
@@ -88,6 +92,7 @@ export function wireMessaging(
     stop: () => {
       feed.stop()
       queues.stop()
+      reservations.stop()
       sentinel.stop()
       tracking.stop()
     },

@@ -67,6 +67,7 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
     facts,
     bus: messaging.bus,
     blocked: messaging.blocked,
+    reservations: messaging.reservations,
     onClosed: messaging.stop,
     onRequest: (request) => admin.queues.observe(request),
     router: () => node.routers?.keys ?? null,

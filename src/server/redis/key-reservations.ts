@@ -1,0 +1,112 @@
+/**
+ * Delays the writes to keys that a starving transaction has read (docs/internals/design/transactions.md).
+ *
+ * Failure model: every gateway keeps the reservations in memory. One that is lost or expires only costs another attempt.
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import { Queue } from '../../base/queue.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import type { WatchedKey } from '../../kv/command.ts'
+import { commandKeys } from '../../kv/command-keys.ts'
+import { isLoggedScriptCommand } from '../../kv/script/script-names.ts'
+import type { ParsedCommand } from '../../redis/data-request.ts'
+import type { PopGate } from './blocking/pop-gate.ts'
+import { asList, asNumber, asText, type GatewayPeers } from './gateway-peers.ts'
+
+/** Renewals do not extend a reservation beyond this, so it is also the longest that a write waits. */
+const RESERVATION_MS_MAX = 5_000
+
+type Gate = Pick<PopGate, 'add' | 'isIdle'>
+type Command = Pick<ParsedCommand, 'info' | 'args' | 'database'>
+type Reservation = {
+  /** The wall time of the first request. All gateways order the owners by it, so that two never wait for each other. */
+  readonly ticket: number
+  readonly untilMs: number
+  readonly ended: PromiseWithResolvers<void>
+  readonly names: ReadonlySet<ByteString>
+  readonly timer: Timer
+}
+
+export class KeyReservations {
+  readonly #clock: Clock
+  readonly #peers: GatewayPeers
+  readonly #owners = new Map<number, Reservation>()
+
+  constructor(clock: Clock, peers: GatewayPeers) {
+    this.#clock = clock
+    this.#peers = peers
+    peers.handle('reserve', ([owner, ticket, leaseMs, names]) => {
+      this.#set(asNumber(owner), asNumber(ticket), asNumber(leaseMs), asList(names).map(asText))
+      return []
+    })
+  }
+
+  /** Replaces the owner's keys on all reachable gateways. */
+  async reserve(owner: number, keys: readonly WatchedKey[], leaseMs: number): Promise<void> {
+    if (keys.length === 0 && !this.#owners.has(owner)) return
+    const names = keys.map(({ key, database }) => nameOf(key, database))
+    const ticket = this.#owners.get(owner)?.ticket ?? Math.floor(this.#clock.wallMs())
+    this.#set(owner, ticket, leaseMs, names)
+    await this.#peers.callOthers('reserve', [owner, ticket, leaseMs, names])
+  }
+
+  /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` has one. Null if there are none. */
+  wait(commands: readonly Command[], owner = -1): Promise<unknown> | null {
+    if (this.#owners.size === 0) return null
+    const written = commands.filter(mayWrite).flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
+    const own = this.#owners.get(owner)?.ticket ?? Number.POSITIVE_INFINITY
+    const ends = [...this.#owners].flatMap(([other, { ticket, names, ended }]) =>
+      (ticket - own || other - owner) < 0 && written.some((name) => names.has(name)) ? ended.promise : [],
+    )
+    return ends.length === 0 ? null : Promise.all(ends)
+  }
+
+  /** Holds a connection's write to a reserved key, and the requests behind it. */
+  gate(next: Gate): Gate {
+    const held = new Queue<readonly [Promise<unknown> | null, Parameters<Gate['add']>]>()
+    const drain = async (): Promise<void> => {
+      for (let first = held.first; first !== undefined; first = held.first) {
+        await first[0]
+        next.add(...first[1])
+        held.shift()
+      }
+    }
+    return {
+      get isIdle() {
+        return held.length === 0 && next.isIdle
+      },
+      add: (request, respond, waiterId) => {
+        if (this.#owners.size + held.length === 0) return next.add(request, respond, waiterId)
+        held.push([this.wait(request.kind === 'command' ? [request] : request.commands), [request, respond, waiterId]])
+        if (held.length === 1) void drain()
+      },
+    }
+  }
+
+  stop(): void {
+    for (const owner of this.#owners.keys()) this.#end(owner)
+  }
+
+  #set(owner: number, ticket: number, leaseMs: number, names: readonly ByteString[]): void {
+    if (names.length === 0) return this.#end(owner)
+    const [nowMs, earlier] = [this.#clock.monotonicMs(), this.#owners.get(owner)]
+    const { untilMs = nowMs + RESERVATION_MS_MAX, ended = Promise.withResolvers<void>() } = earlier ?? {}
+    earlier?.timer.cancel()
+    const timer = this.#clock.setTimer(Math.max(0, Math.min(leaseMs, untilMs - nowMs)), () => this.#end(owner))
+    this.#owners.set(owner, { ticket, untilMs, ended, timer, names: new Set(names) })
+  }
+
+  #end(owner: number): void {
+    this.#owners.get(owner)?.timer.cancel()
+    this.#owners.get(owner)?.ended.resolve()
+    this.#owners.delete(owner)
+  }
+}
+
+function mayWrite({ info: { name, flags } }: Command): boolean {
+  return (flags.includes('write') && name !== 'holdfast.watch') || isLoggedScriptCommand(name)
+}
+
+function nameOf(key: ByteString, database = 0): ByteString {
+  return `${database} ${key}`
+}
