@@ -72,6 +72,22 @@ test('a retry after a lost reply gets the original result, and does not collide 
     assert.equal(await rows.count(), 1)
   }))
 
+test('queued updates of one row share a write, and each applies once with its own result', ({ mock }) =>
+  runConnected({ seed: 'folded', nodes: 1, node }, async ({ connect, loseNextReply }) => {
+    const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
+    await rows.insert([{ id: 1, n: 0 }, { id: 2, n: 56 }])
+    const add = async (): Promise<unknown> =>
+      rows.update([1], { n: increment(1) }, { returning: ['n'] }).then(([row]) => row?.n, ({ code }) => code)
+    const burst = async () => new Set(await Promise.all(Array.from({ length: 20 }, add)))
+    const after = (last: number, length = 20) => new Set<unknown>(Array.from({ length }, (_, at) => last + 1 + at))
+    const writes = mock.method(ShardDraft.prototype, 'toWrite')
+    assert.deepEqual(await burst(), after(0))
+    assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
+    loseNextReply()
+    assert.deepEqual(await burst(), after(20))
+    assert.deepEqual(await burst(), after(40, 15).add(VIOLATION.code))
+  }))
+
 test('a retry applies once if a field was added after its first attempt', (t) =>
   runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const [db, other] = [await connect(), await connect()]

@@ -25,7 +25,7 @@ type Table<Command extends { readonly kind: string }> = {
 }
 type StepName = (typeof ShardStep)[keyof typeof ShardStep]
 
-const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision|givenKeys|generatedKeys)":/
+const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision|requests|givenKeys|generatedKeys)":/
 
 const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   write: 1,

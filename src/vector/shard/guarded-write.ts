@@ -21,7 +21,7 @@ import {
   parseReservation,
   RESERVATION_KEY,
 } from './key-reservation.ts'
-import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
+import { lookUpReceipt, lookUpReceipts, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { matchesAny, type Watches } from './watches.ts'
 import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyKey } from './written-keys.ts'
@@ -57,6 +57,8 @@ export type WriteGuards = {
   readonly holds?: readonly number[] | 'all'
   /** A JSON object that the shard returns, to retries too. */
   readonly note?: ByteString
+  /** Replaces `request` in a write that serves several. It conflicts unless all are new. */
+  readonly requests?: readonly (RequestTag & { readonly result: number; readonly note: ByteString })[]
   /** The revision of the constraints that the gateway has checked. Default: 0. */
   readonly constraintRevision?: number
   /** The shard refuses rows with a lower `constraintRevision` from now on. */
@@ -106,10 +108,12 @@ export function guardedWrite(
   const stored = records.get(RESERVATION_KEY)
   const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
   const enforced = records.get(CONSTRAINTS_KEY)
-  const { givenKeys, generatedKeys } = guards
+  const { givenKeys, generatedKeys, requests = [] } = guards
+  const receipts = lookUpReceipts(records, requests)
   const given = (givenKeys ?? generatedKeys) === undefined ? null : records.get(GIVEN_KEYS_KEY)
-  if (stored === undefined || receipt === undefined || enforced === undefined || given === undefined) return undefined
+  if (stored === undefined || receipt === undefined || enforced === undefined || given === undefined || receipts === undefined) return undefined
   if (receipt?.isFenced === true) return Reply.fenced
+  if (receipts.some(({ result, isFenced }) => result !== null || isFenced)) return Reply.conflict
   const reservation = stored === null ? null : parseReservation(stored)
   const isOwn = reservation !== null && reservation.owner === guards.reserve?.owner
   const foreign = reservation !== null && !isOwn && records.timeMs < reservation.untilMs ? reservation : null
@@ -139,6 +143,7 @@ export function guardedWrite(
   const result = earlier ?? resultOf(guards, head)
   const note = (earlier === null ? guards.note : receipt?.note) ?? ''
   receipt?.save(result, note)
+  for (const [at, request] of requests.entries()) receipts[at]?.save(request.result, request.note)
   const time = isAppending ? append(batches) : u64Bytes(head.time)
   const report = isReserved && guards.reportsReservation === true ? Reply.reserved : ''
   return (

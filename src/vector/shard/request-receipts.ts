@@ -60,13 +60,14 @@ export type ReceiptLookup = {
 export function lookUpReceipt(
   records: ShardRecords,
   { id, delivery, catalogVersion = 0 }: RequestTag,
+  mayCollect = true,
 ): ReceiptLookup | undefined {
   const previousEpoch = Math.floor(records.timeMs / RECEIPT_EPOCH_MS)
   const key = receiptKey(previousEpoch + 1, id)
   const current = records.get(key)
   const previous = records.get(receiptKey(previousEpoch, id))
   const expired =
-    id < COLLECTING_IDS_END ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX) : []
+    mayCollect && id < COLLECTING_IDS_END ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX) : []
   if (current === undefined || previous === undefined || expired === undefined) return undefined
   const stored = JSON.parse(current ?? previous ?? '[]') as ReceiptRecord
   const [receipts, fencedBelow] = typeof stored === 'number' ? [[], stored] : [stored, 0]
@@ -96,6 +97,13 @@ export function lookUpReceipt(
     isFenced: catalogVersion < fencedBelow,
     fence: () => write(Math.max(fencedBelow, catalogVersion)),
   }
+}
+
+/** Looks up distinct requests. Only the lowest ID may delete expired receipts, because a step does not see its own writes. */
+export function lookUpReceipts(records: ShardRecords, tags: readonly RequestTag[]): readonly ReceiptLookup[] | undefined {
+  const [lowest] = tags.map(({ id }) => id).toSorted()
+  const found = tags.map((tag) => lookUpReceipt(records, tag, tag.id === lowest))
+  return found.every((one) => one !== undefined) ? found : undefined
 }
 
 /**

@@ -62,6 +62,11 @@ export class CollectionWriter {
     return this.#shards.conflicts
   }
 
+  /** Makes one attempt. */
+  propose(write: ShardWrite): ReturnType<ShardWriter['propose']> {
+    return this.#shards.propose(write)
+  }
+
   /**
    * Applies one write to each of several shards, and passes each result through `settle`, which may reject it. `replan` plans
    * the write at a position again.

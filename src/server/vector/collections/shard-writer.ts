@@ -60,7 +60,7 @@ export class ShardWriter {
   ): Promise<ShardResult> {
     let attempts = 0
     return this.conflicts.run<ShardResult>(async (guards, isSlow) => {
-      const outcome = await this.#propose(attempts++ === 0 ? first : await replan(isSlow), guards)
+      const outcome = await this.propose(attempts++ === 0 ? first : await replan(isSlow), guards)
       return isFinal(outcome) ? { result: outcome } : { refusal: outcome.kind, shard: first.shard }
     })
   }
@@ -84,7 +84,7 @@ export class ShardWriter {
     })
   }
 
-  async #propose(write: ShardWrite, more: Partial<WriteGuards>): Promise<GuardedOutcome> {
+  async propose(write: ShardWrite, more: Partial<WriteGuards> = {}): Promise<GuardedOutcome> {
     const { router, supportsGuards } = this.#sources
     const { shard, batches } = write
     if (supportsGuards())

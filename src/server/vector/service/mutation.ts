@@ -1,4 +1,8 @@
 /** The form in which single writes, commits and transactions plan a change to rows. */
+import { Buffer } from 'node:buffer'
+import type { HybridTime } from '../../../vector/hybrid-time.ts'
+import { encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
+import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
 import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
 import { MilvusError } from '../../../milvus/status.ts'
@@ -9,6 +13,9 @@ import type { Footprint } from '../collections/conflict-loop.ts'
 import type { Call } from './call.ts'
 import type { RequestContent } from './request-tags.ts'
 import type { ShardDraft } from './shard-draft.ts'
+
+/** A receipt keeps returned rows up to this size. */
+const RECEIPT_ROWS_BYTES_MAX = 1024 * 1024
 
 /** What a change has done in one shard. The receipt of the request keeps it for retries. */
 export type Effect = {
@@ -52,12 +59,22 @@ export type Mutation = {
   }
   /** As a single write, it also conflicts with a row that starts to match its filter. */
   readonly preventsPhantoms?: boolean
+  readonly updatesOneRow?: boolean
   readonly returnsSequence?: boolean
   /** Reads through the draft, and stages nothing. */
   plan(draft: ShardDraft): Promise<ShardPlan>
   /** `effects` are in the order of `shards`. */
   summarize(effects: readonly Effect[]): Changed | Promise<Changed>
 }
+
+/** A single write, and its outcome in one shard. */
+export type Write = {
+  readonly call: Call
+  readonly collection: Collection
+  readonly mutation: Mutation
+  readonly tag: RequestTag | null
+}
+export type Applied = Effect & { readonly time: HybridTime }
 
 /** Validates a request against a collection. It has no side effect, and throws only for an invalid request. */
 export type Planner = (call: Call, collection: Collection) => Mutation
@@ -70,6 +87,12 @@ export class Rejection extends MilvusError {
   toJSON(): Pick<Rejection, 'kind' | 'message'> {
     return { kind: this.kind, message: this.message }
   }
+}
+
+export function noteOf({ skipped, rows }: Effect): object | null {
+  if (skipped !== undefined) return { skipped }
+  if (rows === undefined || rowsBytes(rows) > RECEIPT_ROWS_BYTES_MAX) return null
+  return { rows: Buffer.from(encodeRows(rows)).toString('base64') }
 }
 
 export function formatNote(note: object): ByteString {

@@ -45,7 +45,7 @@ export function updateRows(
     )
     const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
     const assigned = [...changes.columns.keys(), ...increments.map(({ field }) => field.id)]
-    const { filter, common } = selectRows('an update', collection, given)
+    const { filter, named, common } = selectRows('an update', collection, given)
     const plan: Mutation['plan'] = async (draft) => {
       const stored = await readKept(draft, filter, changes)
       checkSize(stored.count, rowsBytes(stored) + rowsBytes(changes) * stored.count)
@@ -63,7 +63,7 @@ export function updateRows(
       }
     }
     const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
-    return { content: { parameters, rows: changes }, plan, preventsPhantoms: true, ...common }
+    return { content: { parameters, rows: changes }, plan, preventsPhantoms: true, updatesOneRow: named?.count === 1, ...common }
   }
 }
 

@@ -10,15 +10,15 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import type { Collection } from '../../../vector/catalog/collections.ts'
 import type { HybridTime } from '../../../vector/hybrid-time.ts'
-import { decodeRows, encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
-import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import { decodeRows } from '../../../vector/rows-codec.ts'
 import type { KeyedInsert } from '../collections/collection-writer.ts'
 import type { ShardResult, ShardWrite } from '../collections/shard-writer.ts'
 import { declareGivenKeys } from './auto-ids.ts'
 import { type Call, findCollection, type OfCollection } from './call.ts'
+import { queueWrite } from './fold-updates.ts'
 import { fenceFormerTargets } from './former-targets.ts'
 import {
-  asRejection,
+  type Applied, type Write, noteOf, asRejection,
   type Changed,
   type Effect,
   formatNote,
@@ -31,20 +31,10 @@ import { explicitTag, inferredTag } from './request-tags.ts'
 import { ShardDraft } from './shard-draft.ts'
 import { requireUnique } from './unique-rows.ts'
 
-/** A receipt keeps returned rows up to this size. */
-const RECEIPT_ROWS_BYTES_MAX = 1024 * 1024
-
 export type Written = Changed & { readonly time: HybridTime; readonly collection: Collection }
 
-type Write = {
-  readonly call: Call
-  readonly collection: Collection
-  readonly mutation: Mutation
-  readonly tag: RequestTag | null
-}
 /** A rejected write has no effect. */
 type Planned = { readonly write: ShardWrite; readonly effect: Effect | null }
-type Applied = Effect & { readonly time: HybridTime }
 
 /** Runs on the former target of the name that has applied the request, or else on the current one, which `accept` may reject. */
 export async function writeOnce(
@@ -57,15 +47,13 @@ export async function writeOnce(
   const fenced = await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
   const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
   const mutation = planner(call, collection)
-  const { content, infersTag, footprint } = mutation
+  const { content, infersTag } = mutation
   const found =
     (await explicitTag(call, collection, content)) ??
     (infersTag ? await inferredTag(call, collection, content) : null)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   await declareGivenKeys(call, collection, mutation)
-  const effects = await call.writer.conflicts.admit(footprint === null ? [] : [footprint], () =>
-    applyToShards({ call, collection, mutation, tag }),
-  )
+  const effects = await queueWrite({ call, collection, mutation, tag }, applyToShards)
   const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
   return { time, collection, ...(await mutation.summarize(effects)) }
 }
@@ -155,12 +143,6 @@ async function stage(draft: ShardDraft, mutation: Mutation): Promise<Effect> {
   draft.stage(change, assigned)
   await requireUnique(draft)
   return effect
-}
-
-function noteOf({ skipped, rows }: Effect): object | null {
-  if (skipped !== undefined) return { skipped }
-  if (rows === undefined || rowsBytes(rows) > RECEIPT_ROWS_BYTES_MAX) return null
-  return { rows: Buffer.from(encodeRows(rows)).toString('base64') }
 }
 
 /** Throws the rejection that the shard has recorded. */
