@@ -6,7 +6,6 @@
  * serves, or rejects with a `StorageError`.
  */
 
-import type { KeyReservations } from './redis/key-reservations.ts'
 import type { Access } from '../auth/access.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { DashboardState } from '../dashboard/state.ts'
@@ -35,6 +34,7 @@ import type { Machines } from './machines.ts'
 import type { Measurements } from './monitoring/measurements.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import type { NodeStatusSource } from './monitoring/node-status.ts'
+import type { KeyReservations } from './redis/key-reservations.ts'
 import type { LocalSubscription } from './redis/pubsub/local-subscriber.ts'
 import type { Role } from './roles.ts'
 import type { RetryPolicy } from './routing/retry-policy.ts'

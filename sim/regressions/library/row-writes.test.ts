@@ -1,13 +1,14 @@
 /** The promises of docs/guide/transactions.md about retries, concurrent schema changes, starvation and upgrades. */
-import { internalCommand } from '../../../src/redis/data-request.ts'
+
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
+import { internalCommand } from '../../../src/redis/data-request.ts'
+import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
 import { StoredCounts } from '../../../src/server/vector/collections/stored-counts.ts'
 import { RESERVED_KEYS_HEADER } from '../../../src/server/vector/service/auto-ids.ts'
-import { StagedRows } from '../../../src/server/vector/service/staged-rows.ts'
-import { ShardRouter } from '../../../src/server/vector/collections/shard-router.ts'
 import { ShardDraft } from '../../../src/server/vector/service/shard-draft.ts'
+import { StagedRows } from '../../../src/server/vector/service/staged-rows.ts'
 import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -75,11 +76,18 @@ test('a retry after a lost reply gets the original result, and does not collide 
 test('queued updates of one row share a write, and each applies once with its own result', ({ mock }) =>
   runConnected({ seed: 'folded', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
-    await rows.insert([{ id: 1, n: 0 }, { id: 2, n: 56 }])
+    await rows.insert([
+      { id: 1, n: 0 },
+      { id: 2, n: 56 },
+    ])
     const add = async (): Promise<unknown> =>
-      rows.update([1], { n: increment(1) }, { returning: ['n'] }).then(([row]) => row?.n, ({ code }) => code)
+      rows.update([1], { n: increment(1) }, { returning: ['n'] }).then(
+        ([row]) => row?.n,
+        ({ code }) => code,
+      )
     const burst = async () => new Set(await Promise.all(Array.from({ length: 20 }, add)))
-    const after = (last: number, length = 20) => new Set<unknown>(Array.from({ length }, (_, at) => last + 1 + at))
+    const after = (last: number, length = 20) =>
+      new Set<unknown>(Array.from({ length }, (_, at) => last + 1 + at))
     const writes = mock.method(ShardDraft.prototype, 'toWrite')
     assert.deepEqual(await burst(), after(0))
     assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
@@ -165,15 +173,26 @@ test('generated keys avoid chosen ones without reading rows', ({ mock }) =>
 test('an insert into several shards and an import keep a row that is upserted under one of their keys', (t) =>
   runConnected({ seed: 'overtaken', nodes: 1, node }, async ({ cluster, connect }) => {
     const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
-    await milvus.execute('CreateCollection', createRequest('rows', { shardCount: 3, isKeyed: false, isAutoId: true }))
-    const [rows, same] = [(await connect()).collections.get('rows'), (await connect()).collections.get('rows')]
+    await milvus.execute(
+      'CreateCollection',
+      createRequest('rows', { shardCount: 3, isKeyed: false, isAutoId: true }),
+    )
+    const [rows, same] = [
+      (await connect()).collections.get('rows'),
+      (await connect()).collections.get('rows'),
+    ]
     const row = (serial: number) => ({ serial, place: [0, 0] })
     await rows.load()
     const [id] = (await rows.insert([row(0)])) as [number]
     beforeNextWrite(t, () => same.upsert([{ id: id + 2, ...row(9) }]))
     await rows.insert([1, 2, 3, 4].map(row))
-    await milvus.execute('Upsert', updateRequest('rows', [id + 2, 7], {}, false), (name) => name === RESERVED_KEYS_HEADER ? 'true' : undefined)
-    assert.deepEqual((await rows.query({ limit: 9 })).map(({ serial }) => serial), [0, 1, 9, 3, 4])
+    await milvus.execute('Upsert', updateRequest('rows', [id + 2, 7], {}, false), (name) =>
+      name === RESERVED_KEYS_HEADER ? 'true' : undefined,
+    )
+    assert.deepEqual(
+      (await rows.query({ limit: 9 })).map(({ serial }) => serial),
+      [0, 1, 9, 3, 4],
+    )
   }))
 
 test('a pipelined commit that races a new constraint succeeds or violates it', (t) =>
@@ -183,7 +202,14 @@ test('a pipelined commit that races a new constraint succeeds or violates it', (
     const same = (await connect()).collections.get('rows')
     const race = async (id: number): Promise<unknown> => {
       beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
-      return Promise.all([db.atomic().upsertRows(rows, [{ id, n: 1 }]).set('last', 'commit').commit(), db.keys.set('last', 'later')])
+      return Promise.all([
+        db
+          .atomic()
+          .upsertRows(rows, [{ id, n: 1 }])
+          .set('last', 'commit')
+          .commit(),
+        db.keys.set('last', 'later'),
+      ])
     }
     await race(1)
     assert.equal(await db.keys.get('last'), 'later')
@@ -193,7 +219,10 @@ test('a pipelined commit that races a new constraint succeeds or violates it', (
     // As a gateway that has not learnt of the constraint when it sends the commit.
     t.mock.getter(ShardDraft.prototype, 'lacksConstraint', () => false)
     beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
-    await db.atomic().upsertRows(rows, [{ id: 3, n: 3 }]).commit()
+    await db
+      .atomic()
+      .upsertRows(rows, [{ id: 3, n: 3 }])
+      .commit()
     assert.equal(await rows.count(), 2)
   }))
 
@@ -238,7 +267,16 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
         assert.deepEqual(await own.insert([{ id, n: 0, name: `u${id}`, size: 0.5 }], ignore), [id])
         assert.equal(await own.update({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
       }
-      assert.deepEqual(await own.insert([{ id: 99, n: 0, name: 'u7', size: 0.5 }, { id: 3, n: 0, name: '' }], ignore), [])
+      assert.deepEqual(
+        await own.insert(
+          [
+            { id: 99, n: 0, name: 'u7', size: 0.5 },
+            { id: 3, n: 0, name: '' },
+          ],
+          ignore,
+        ),
+        [],
+      )
       await own.query({ filter: 'random_sample(0.5)' })
       await own.delete([-4])
       await own.update([-3, -2], { name: 'new' })

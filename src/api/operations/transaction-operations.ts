@@ -2,18 +2,23 @@
  * The node's side of `db.transaction()` (docs/internals/design/transactions.md). It keeps no state between calls: `preview` runs
  * one statement without writing, and `transact` runs them all again and commits if each has the same result.
  */
-import { internalCommand } from '../../redis/data-request.ts'
-import { leaseFor } from '../../server/vector/collections/conflict-loop.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
-import type { CommitRequest, CommitResult, TransactionOptions } from '../../server/vector/service/atomic-commit.ts'
+import { internalCommand } from '../../redis/data-request.ts'
+import { leaseFor } from '../../server/vector/collections/conflict-loop.ts'
+import type {
+  CommitRequest,
+  CommitResult,
+  TransactionOptions,
+} from '../../server/vector/service/atomic-commit.ts'
 import { authorized } from '../../server/vector/service/authorize.ts'
 import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
 import { CommitPlan, type RowRequest, statementOf } from '../../server/vector/service/commit-plan.ts'
 import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/vector/service/mutation.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
 import { hashesOfField } from '../../server/vector/service/staged-rows.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
 import { constraintsOf } from '../../vector/catalog/constraints.ts'
 import type { Rows } from '../../vector/column.ts'
 import { DataType, primaryKeyOf } from '../../vector/schema.ts'
@@ -68,7 +73,12 @@ export type Preview = {
 
 export type TransactionOperations = {
   /** `rows` and `deleted` are the transaction's earlier changes to the collection, or some of them if it `isPartial`. */
-  preview(statement: Statement, rows: readonly Row[], deleted: readonly Id[], isPartial?: boolean): Promise<Preview>
+  preview(
+    statement: Statement,
+    rows: readonly Row[],
+    deleted: readonly Id[],
+    isPartial?: boolean,
+  ): Promise<Preview>
   transact(
     checks: readonly Check[],
     commands: readonly (readonly ByteString[])[],
@@ -80,7 +90,8 @@ export type TransactionOperations = {
 export function transactionOperations(context: OperationContext): TransactionOperations {
   const caller = context.collections
   return {
-    preview: (statement, rows, deleted, isPartial) => preview(caller, statement, { rows, deleted, isPartial: isPartial === true }),
+    preview: (statement, rows, deleted, isPartial) =>
+      preview(caller, statement, { rows, deleted, isPartial: isPartial === true }),
     async transact(checks, commands, statements, transaction) {
       if (
         !Array.isArray(statements) ||
@@ -130,7 +141,11 @@ async function withKeyReservations(
 function preview(
   caller: CollectionCaller,
   statement: Statement,
-  { rows, deleted, isPartial }: { readonly rows: readonly Row[]; readonly deleted: readonly Id[]; readonly isPartial: boolean },
+  {
+    rows,
+    deleted,
+    isPartial,
+  }: { readonly rows: readonly Row[]; readonly deleted: readonly Id[]; readonly isPartial: boolean },
 ): Promise<Preview> {
   const drawn: Drawn = {}
   const request = statementRequest(caller, statement, drawn)
@@ -156,7 +171,8 @@ function preview(
         hashes: watchableHashes(collection, changed.rows),
         ...whole,
       }
-      if (statement[0] === 'Insert' && key.isAutoId && effects[0] !== undefined) drawn.firstKey = effects[0].result
+      if (statement[0] === 'Insert' && key.isAutoId && effects[0] !== undefined)
+        drawn.firstKey = effects[0].result
       return request.output?.(collection, changed, effects)
     }
     const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
@@ -188,7 +204,9 @@ function statementRequest(caller: CollectionCaller, statement: Statement, drawn:
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
   const read: Action<Collection, unknown> = async (call, collection) => {
     const random = { next: () => call.random.next(), u32: () => (drawn.seed ??= call.random.u32()) }
-    const operations = rowOperations({ read: (_method, _name, action) => action({ ...call, random }, collection) })
+    const operations = rowOperations({
+      read: (_method, _name, action) => action({ ...call, random }, collection),
+    })
     return operations[operation](name, args[0], args[1])
   }
   return { method, read, ...caller.targetOf(method, name) }

@@ -21,8 +21,13 @@ export async function readDefinition(
   const { partition_names } = await connection.call<{ partition_names: string[] }>('ShowPartitions', {
     collection_name,
   })
-  const unique = (properties.find(({ key }) => key === UNIQUE_PROPERTY)?.value.split(';') ?? []).map((field_name) => ({
-    field_name, index_name: '', params: [{ key: 'index_type', value: UNIQUE_PROPERTY }] }))
+  const unique = (properties.find(({ key }) => key === UNIQUE_PROPERTY)?.value.split(';') ?? []).map(
+    (field_name) => ({
+      field_name,
+      index_name: '',
+      params: [{ key: 'index_type', value: UNIQUE_PROPERTY }],
+    }),
+  )
   return {
     id: collectionID,
     schema: { ...schema, fields },

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../server/vector/service/auto-ids.ts'
-import type { Checkpoint } from './checkpoint.ts'
 import { UNIQUE_PROPERTY } from '../../vector/catalog/constraints.ts'
+import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
@@ -52,7 +52,8 @@ export async function publishStaging(
     await connection.retry('AlterCollection', { collection_name, properties })
   }
   const { unique = [], plain = [] } = Object.groupBy(indexes, ({ params }) =>
-    params.some(({ value }) => value === UNIQUE_PROPERTY) ? 'unique' : 'plain')
+    params.some(({ value }) => value === UNIQUE_PROPERTY) ? 'unique' : 'plain',
+  )
   for (const index of plain) await createIndex(connection, collection_name, index, reporter)
   // The node validates a constraint on the loaded rows. A refusal fails the import, because applications rely on the constraint.
   if (names.load || unique.length > 0) await load(connection, collection_name, reporter)

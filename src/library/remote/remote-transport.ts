@@ -3,7 +3,6 @@
  * operations go to the nodes in turn, with the retries and hedging of `holdfast/client`.
  */
 
-import { isUnordered } from '../transport.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations, Retry } from '../../api/operations/table.ts'
@@ -21,7 +20,7 @@ import { ORDERED_SESSION_PREFIX } from '../../kv/ordered-session.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isCheapRead } from '../../redis/cheap-reads.ts'
 import { takeSignal } from '../abortable.ts'
-import { CLOSED, type SubscriptionRequest, type Transport } from '../transport.ts'
+import { CLOSED, isUnordered, type SubscriptionRequest, type Transport } from '../transport.ts'
 import { CHUNK_BYTES, controlCall, type EncodedCall, encodeCall, toHoldfastError } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
 import { KeyPipeline } from './key-pipeline.ts'

@@ -143,7 +143,9 @@ export function unorderedKeys(transport: Transport): Keys {
   let idle: Promise<unknown> = Promise.resolve()
   const call = (operation: 'revision' | 'command', argument: never): Promise<unknown> => {
     const reply = idle.then(() =>
-      operation === 'revision' ? transport.call(operation, argument, true) : transport.call('unorderedCommand', argument),
+      operation === 'revision'
+        ? transport.call(operation, argument, true)
+        : transport.call('unorderedCommand', argument),
     )
     idle = Promise.allSettled([reply])
     return reply

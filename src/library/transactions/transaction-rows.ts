@@ -50,7 +50,11 @@ export class TransactionRows {
   }
 
   /** Sends only the earlier changes on which the statement turns out to depend. */
-  async #preview(statement: Statement, own: OwnRows | undefined, ids: readonly string[] | null): Promise<Preview> {
+  async #preview(
+    statement: Statement,
+    own: OwnRows | undefined,
+    ids: readonly string[] | null,
+  ): Promise<Preview> {
     const send = (keys: Iterable<string>, isPartial = false): Promise<Preview> => {
       const visible = [...keys].flatMap((id) => own?.rows.get(id) ?? [])
       const rows = visible.flatMap(({ row }) => (row === null ? [] : [row]))
@@ -72,7 +76,10 @@ export class TransactionRows {
 
   #remember([method, , given]: Statement, { collection, written }: Preview): void {
     if (written === undefined) return
-    const own = this.#own.get(collection) ?? { rows: new Map<string, OwnRow>(), index: new WatchIndex<string>() }
+    const own = this.#own.get(collection) ?? {
+      rows: new Map<string, OwnRow>(),
+      index: new WatchIndex<string>(),
+    }
     this.#own.set(collection, own)
     own.index.add(written.ids.map(String), (field) => written.hashes.find(([id]) => id === field)?.[1])
     const skipped = new Set(written.skipped)

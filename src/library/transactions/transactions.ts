@@ -42,7 +42,11 @@ export function createTransactions(transport: Transport, keys: Keys): Database['
     try {
       for (let number = 1; ; number++) {
         const startedMs = env.clock.monotonicMs()
-        const attempt = new Attempt(transport, number > RESERVING_ATTEMPT ? unorderedKeys(transport) : keys, number)
+        const attempt = new Attempt(
+          transport,
+          number > RESERVING_ATTEMPT ? unorderedKeys(transport) : keys,
+          number,
+        )
         const [outcome] = await Promise.allSettled([attempt.run(callback)])
         signal?.throwIfAborted()
         const { read, written } = attempt.touched

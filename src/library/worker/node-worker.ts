@@ -1,6 +1,5 @@
 /** The entry point of an embedded node's thread: executes the operations that `NodeThread` sends. */
 
-import { isUnordered } from '../transport.ts'
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
 import { parentPort } from 'node:worker_threads'
@@ -24,7 +23,7 @@ import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import type { FromWorker, ToWorker } from '../messages.ts'
 import { comparable, type NodeOptions } from '../open-options.ts'
-import { messageOf } from '../transport.ts'
+import { isUnordered, messageOf } from '../transport.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
 
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
@@ -125,7 +124,8 @@ async function execute(request: ToWorker): Promise<void> {
 function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as NodeOptions)
-  if (isUnordered(operation, args)) return unorderedExecutor(operation as keyof Operations, args, CALL_OPTIONS)
+  if (isUnordered(operation, args))
+    return unorderedExecutor(operation as keyof Operations, args, CALL_OPTIONS)
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
     return executor(operation as keyof Operations, args, { lease, ...CALL_OPTIONS })
   const controller = new AbortController()

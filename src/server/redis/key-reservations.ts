@@ -53,7 +53,9 @@ export class KeyReservations {
   /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` has one. Null if there are none. */
   wait(commands: readonly Command[], owner = -1): Promise<unknown> | null {
     if (this.#owners.size === 0) return null
-    const written = commands.filter(mayWrite).flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
+    const written = commands
+      .filter(mayWrite)
+      .flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
     const own = this.#owners.get(owner)?.ticket ?? Number.POSITIVE_INFINITY
     const ends = [...this.#owners].flatMap(([other, { ticket, names, ended }]) =>
       (ticket - own || other - owner) < 0 && written.some((name) => names.has(name)) ? ended.promise : [],
@@ -63,11 +65,11 @@ export class KeyReservations {
 
   /** Holds a connection's write to a reserved key, and the requests behind it. */
   gate(next: Gate): Gate {
-    const held = new Queue<readonly [Promise<unknown> | null, Parameters<Gate['add']>]>()
+    const held = new Queue<{ readonly ready: Promise<unknown> | null; readonly submit: () => void }>()
     const drain = async (): Promise<void> => {
       for (let first = held.first; first !== undefined; first = held.first) {
-        await first[0]
-        next.add(...first[1])
+        await first.ready
+        first.submit()
         held.shift()
       }
     }
@@ -76,8 +78,9 @@ export class KeyReservations {
         return held.length === 0 && next.isIdle
       },
       add: (request, respond, waiterId) => {
-        if (this.#owners.size + held.length === 0) return next.add(request, respond, waiterId)
-        held.push([this.wait(request.kind === 'command' ? [request] : request.commands), [request, respond, waiterId]])
+        const ready = this.wait(request.kind === 'command' ? [request] : request.commands)
+        if (ready === null && held.length === 0) return next.add(request, respond, waiterId)
+        held.push({ ready, submit: () => next.add(request, respond, waiterId) })
         if (held.length === 1) void drain()
       },
     }
@@ -92,7 +95,9 @@ export class KeyReservations {
     const [nowMs, earlier] = [this.#clock.monotonicMs(), this.#owners.get(owner)]
     const { untilMs = nowMs + RESERVATION_MS_MAX, ended = Promise.withResolvers<void>() } = earlier ?? {}
     earlier?.timer.cancel()
-    const timer = this.#clock.setTimer(Math.max(0, Math.min(leaseMs, untilMs - nowMs)), () => this.#end(owner))
+    const timer = this.#clock.setTimer(Math.max(0, Math.min(leaseMs, untilMs - nowMs)), () =>
+      this.#end(owner),
+    )
     this.#owners.set(owner, { ticket, untilMs, ended, timer, names: new Set(names) })
   }
 

@@ -185,7 +185,13 @@ function drop(
   const reservation = records.get(RESERVATION_KEY)
   const revision = records.get(CONSTRAINTS_KEY)
   const given = records.get(GIVEN_KEYS_KEY)
-  if (batches === undefined || receipts === undefined || reservation === undefined || revision === undefined || given === undefined)
+  if (
+    batches === undefined ||
+    receipts === undefined ||
+    reservation === undefined ||
+    revision === undefined ||
+    given === undefined
+  )
     return undefined
   if (given !== null) records.write(GIVEN_KEYS_KEY, null, given)
   if (revision !== null) records.write(CONSTRAINTS_KEY, null, revision)

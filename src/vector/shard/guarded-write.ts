@@ -111,7 +111,14 @@ export function guardedWrite(
   const { givenKeys, generatedKeys, requests = [] } = guards
   const receipts = lookUpReceipts(records, requests)
   const given = (givenKeys ?? generatedKeys) === undefined ? null : records.get(GIVEN_KEYS_KEY)
-  if (stored === undefined || receipt === undefined || enforced === undefined || given === undefined || receipts === undefined) return undefined
+  if (
+    stored === undefined ||
+    receipt === undefined ||
+    enforced === undefined ||
+    given === undefined ||
+    receipts === undefined
+  )
+    return undefined
   if (receipt?.isFenced === true) return Reply.fenced
   if (receipts.some(({ result, isFenced }) => result !== null || isFenced)) return Reply.conflict
   const reservation = stored === null ? null : parseReservation(stored)

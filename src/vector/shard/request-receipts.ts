@@ -67,7 +67,9 @@ export function lookUpReceipt(
   const current = records.get(key)
   const previous = records.get(receiptKey(previousEpoch, id))
   const expired =
-    mayCollect && id < COLLECTING_IDS_END ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX) : []
+    mayCollect && id < COLLECTING_IDS_END
+      ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX)
+      : []
   if (current === undefined || previous === undefined || expired === undefined) return undefined
   const stored = JSON.parse(current ?? previous ?? '[]') as ReceiptRecord
   const [receipts, fencedBelow] = typeof stored === 'number' ? [[], stored] : [stored, 0]
@@ -100,7 +102,10 @@ export function lookUpReceipt(
 }
 
 /** Looks up distinct requests. Only the lowest ID may delete expired receipts, because a step does not see its own writes. */
-export function lookUpReceipts(records: ShardRecords, tags: readonly RequestTag[]): readonly ReceiptLookup[] | undefined {
+export function lookUpReceipts(
+  records: ShardRecords,
+  tags: readonly RequestTag[],
+): readonly ReceiptLookup[] | undefined {
   const [lowest] = tags.map(({ id }) => id).toSorted()
   const found = tags.map((tag) => lookUpReceipt(records, tag, tag.id === lowest))
   return found.every((one) => one !== undefined) ? found : undefined

@@ -33,7 +33,9 @@ export function hashesOf({ count, columns }: Rows, fields: readonly number[]): n
 }
 
 export function hashesOfColumn(column: Column): (number | null)[] {
-  return Array.from({ length: column.length }, (_, row) => hasValue(column.validity, row) ? hashAt(column, row) : null)
+  return Array.from({ length: column.length }, (_, row) =>
+    hasValue(column.validity, row) ? hashAt(column, row) : null,
+  )
 }
 
 export function combineHashes(hash: number, next: number): number {

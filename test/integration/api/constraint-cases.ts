@@ -203,7 +203,10 @@ export const CONSTRAINT_CASES: Cases = {
     assert.deepEqual([await rows.count({ where: { n: 1 } }), await rows.count()], [301, 305])
     await rows.upsert([{ id: last + 5_000_000, n: 3 }])
     await db.snapshots.create(rows.name, 'chosen')
-    const restored = await db.snapshots.restore({ collection: rows.name, snapshot: 'chosen' }, 'generated_restored')
+    const restored = await db.snapshots.restore(
+      { collection: rows.name, snapshot: 'chosen' },
+      'generated_restored',
+    )
     assert(Number((await restored.insert([{ n: 4 }]))[0]) > last + 5_000_000)
     await db.snapshots.drop(rows.name, 'chosen')
   },

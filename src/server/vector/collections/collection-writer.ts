@@ -116,9 +116,13 @@ export class CollectionWriter {
     if (together !== null) return { time: latestTime(together), firstKey }
     const decided = await this.#shards.write(write, write.replan)
     if (decided.kind === 'dropped') return { time: null, firstKey }
-    const writes = decided.result === firstKey ? proposed : await split(decided.result).catch((cause: unknown) => {
-// The deciding shard has applied an earlier attempt.
-throw storageError('outcomeUnknown', { cause })})
+    const writes =
+      decided.result === firstKey
+        ? proposed
+        : await split(decided.result).catch((cause: unknown) => {
+            // The deciding shard has applied an earlier attempt.
+            throw storageError('outcomeUnknown', { cause })
+          })
     const others = writes.toSpliced(deciding, 1)
     const isReceiptOnly = decided.kind === 'applied' && write.batches.length === 0
     const time = isReceiptOnly
@@ -139,10 +143,7 @@ throw storageError('outcomeUnknown', { cause })})
   }
 
   /** `earlier`: the results of shards that have already applied their part of the request. */
-  async #writeAll(
-    writes: readonly Part[],
-    earlier: readonly ShardResult[] = [],
-  ): Promise<HybridTime | null> {
+  async #writeAll(writes: readonly Part[], earlier: readonly ShardResult[] = []): Promise<HybridTime | null> {
     const needed = writes.filter(hasBatches)
     const together = earlier.length === 0 ? await this.#shards.writeTogether(needed) : null
     if (together !== null) return latestTime(together)

@@ -6,6 +6,7 @@ import { readParameters } from '../../../milvus/parameters.ts'
 import { MilvusError } from '../../../milvus/status.ts'
 import { indexNamed } from '../../../vector/catalog/change-indexes.ts'
 import type { Collection, Index, Properties } from '../../../vector/catalog/collections.ts'
+import { UNIQUE_PROPERTY } from '../../../vector/catalog/constraints.ts'
 import { jsonPathOf } from '../../../vector/catalog/json-index-path.ts'
 import { dynamicFieldOf, type Field, fieldNamed } from '../../../vector/schema.ts'
 import { shardsOf } from '../collections/snapshots/snapshot-context.ts'
@@ -15,7 +16,6 @@ import { countRows } from '../service/row-counts.ts'
 import { pairsOf, propertiesOf } from './collection-methods.ts'
 import { change, type Method, OK } from './method.ts'
 import { createUniqueIndex } from './unique-index.ts'
-import { UNIQUE_PROPERTY } from '../../../vector/catalog/constraints.ts'
 
 const IndexState = { inProgress: 2, finished: 3 } as const
 

@@ -4,9 +4,9 @@
  */
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, fieldWithId, type Properties } from '../../../vector/catalog/collections.ts'
+import { checkColumns } from '../../../vector/catalog/compound-indexes.ts'
 import { constraintsOf, UNIQUE_PROPERTY } from '../../../vector/catalog/constraints.ts'
 import { isIndexable } from '../../../vector/scalar-index/key-column.ts'
-import { checkColumns } from '../../../vector/catalog/compound-indexes.ts'
 import { DataType, fieldNamed } from '../../../vector/schema.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
@@ -34,6 +34,10 @@ export function createUniqueIndex(names: string): Action<OfCollection, void> {
     })
     const reason = fields.length > 1 ? checkColumns(fields.map((field) => ({ field, path: [] }))) : null
     if (reason !== null) refuse(reason)
-    await addUnique(call, collection, fields.map(({ id }) => id))
+    await addUnique(
+      call,
+      collection,
+      fields.map(({ id }) => id),
+    )
   })
 }

@@ -54,10 +54,7 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
   }
   const shard = shardId({ collection: collection.id, number: 0 })
   if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
-  await call.writer.apply(
-    [{ shard, batches: [], guards }],
-    () => {},
-  )
+  await call.writer.apply([{ shard, batches: [], guards }], () => {})
   const duplicate = await validate(call, collection, fields).catch(asRejection)
   const changed = await constrain(call, collection, { kind: duplicate ? 'abandon' : 'validate', id })
   if (uniqueOn(changed, fields)?.isValid !== true)

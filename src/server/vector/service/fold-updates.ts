@@ -24,7 +24,11 @@ const waiting = new WeakMap<Call['writer'], Map<string, Queued[]>>()
 
 /** Runs the write after the gateway's earlier read-modify-writes of its rows. */
 export function queueWrite(write: Write, apply: Apply): Promise<readonly Applied[]> {
-  const { call, collection, mutation: { footprint, updatesOneRow } } = write
+  const {
+    call,
+    collection,
+    mutation: { footprint, updatesOneRow },
+  } = write
   if (footprint === null) return apply(write)
   if (updatesOneRow && collection.shardCount === 1 && call.clusterVersion() >= FEATURE_VERSIONS.transactions)
     return joinGroup(write, footprint, apply)
@@ -32,7 +36,11 @@ export function queueWrite(write: Write, apply: Apply): Promise<readonly Applied
 }
 
 function joinGroup(write: Write, footprint: Footprint, apply: Apply): Promise<readonly Applied[]> {
-  const { call: { writer }, collection, tag } = write
+  const {
+    call: { writer },
+    collection,
+    tag,
+  } = write
   const groups = waiting.get(writer) ?? new Map<string, Queued[]>()
   waiting.set(writer, groups)
   const name = `${collection.id} ${collection.nextFieldId} ${footprint.rows[0]}`
@@ -65,7 +73,9 @@ async function applyTogether(group: readonly Queued[]): Promise<boolean> {
   return true
 }
 
-async function plan(group: readonly Write[]): Promise<{ readonly write: ShardWrite; readonly effects: readonly Effect[] } | null> {
+async function plan(
+  group: readonly Write[],
+): Promise<{ readonly write: ShardWrite; readonly effects: readonly Effect[] } | null> {
   const [first] = group as [Write]
   const draft = new ShardDraft(first.call, first.collection, 0, true)
   const effects: Effect[] = []

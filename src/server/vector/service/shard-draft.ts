@@ -123,7 +123,10 @@ export class ShardDraft {
     if (rest === null) return own.length
     if (this.#isSerializable && this.#watches !== 'all') {
       // Only its key reveals that a row has stopped matching.
-      const listed = await this.#readUnstaged({ kind: 'query', choice, fields: [], limit: COUNTED_KEYS_MAX }, rest)
+      const listed = await this.#readUnstaged(
+        { kind: 'query', choice, fields: [], limit: COUNTED_KEYS_MAX },
+        rest,
+      )
       this.watch(listed)
       if (listed.count < COUNTED_KEYS_MAX) return listed.count + own.length
       this.#watches = 'all'
@@ -143,7 +146,10 @@ export class ShardDraft {
 
   get watches(): Watches {
     if (this.#watches === 'all') return 'all'
-    return Array.from(this.#watches, ([fields, hashes]) => ({ fields: fields.split(',').map(Number), hashes: [...hashes] }))
+    return Array.from(this.#watches, ([fields, hashes]) => ({
+      fields: fields.split(',').map(Number),
+      hashes: [...hashes],
+    }))
   }
 
   /** Ignores the staged changes, and watches nothing. */
@@ -191,7 +197,9 @@ export class ShardDraft {
     const required = namedRows ? [namedRows] : requiredValues(compile().condition, schema)
     if (this.#isSerializable) this.#watchMatches(required)
     if (this.staged.isEmpty) return { rest: choice, own: [] }
-    const keys = this.staged.keys(namedRows ? keysOf(schema, namedRows) : required?.flatMap((rows) => this.staged.keysLike(rows)))
+    const keys = this.staged.keys(
+      namedRows ? keysOf(schema, namedRows) : required?.flatMap((rows) => this.staged.keysLike(rows)),
+    )
     if (keys.length === 0) return { rest: choice, own: [] }
     return {
       rest: keys.length === named?.length ? null : this.#without(choice, keys),

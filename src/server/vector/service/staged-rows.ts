@@ -116,7 +116,9 @@ export class StagedRows {
       const keys = keysOf(this.#schema, change.rows)
       for (const [row, key] of keys.entries()) this.#places.set(key, { change, row })
       if (change.kind === 'upsert')
-        this.#values.add(keys, (field) => hashesOfField(change.rows, this.#schema.fields.find(({ id }) => id === field) as Field))
+        this.#values.add(keys, (field) =>
+          hashesOfField(change.rows, this.#schema.fields.find(({ id }) => id === field) as Field),
+        )
     }
     return this.#places
   }

@@ -63,7 +63,13 @@ export function updateRows(
       }
     }
     const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
-    return { content: { parameters, rows: changes }, plan, preventsPhantoms: true, updatesOneRow: named?.count === 1, ...common }
+    return {
+      content: { parameters, rows: changes },
+      plan,
+      preventsPhantoms: true,
+      updatesOneRow: named?.count === 1,
+      ...common,
+    }
   }
 }
 

@@ -18,14 +18,17 @@ import { type Call, findCollection, type OfCollection } from './call.ts'
 import { queueWrite } from './fold-updates.ts'
 import { fenceFormerTargets } from './former-targets.ts'
 import {
-  type Applied, type Write, noteOf, asRejection,
+  type Applied,
+  asRejection,
   type Changed,
   type Effect,
   formatNote,
   type Mutation,
+  noteOf,
   type Planner,
   parseNote,
   Rejection,
+  type Write,
 } from './mutation.ts'
 import { explicitTag, inferredTag } from './request-tags.ts'
 import { ShardDraft } from './shard-draft.ts'
@@ -88,7 +91,11 @@ async function applyToShards(request: Write): Promise<readonly Applied[]> {
         return (await planShard({ ...request, mutation }, number)).write
       }
     }
-    const { time, firstKey } = await call.writer.insertOnce(collection, { firstKey: await generated.firstKey(), planFrom }, tag)
+    const { time, firstKey } = await call.writer.insertOnce(
+      collection,
+      { firstKey: await generated.firstKey(), planFrom },
+      tag,
+    )
     return [{ time: time ?? refuseDropped(), result: firstKey }]
   }
   const parts = await Promise.all(

@@ -12,7 +12,15 @@ import { primaryKeyOf, type Schema } from '../../../vector/schema.ts'
 import { spreadRows } from '../../../vector/spread.ts'
 import type { Footprint } from '../collections/conflict-loop.ts'
 import type { ArrayOperations } from './array-operations.ts'
-import { allocateRowIds, generableKeys, generatedKeys, guardGiven, overtakenRows, RESERVED_KEYS_HEADER, reserveIds } from './auto-ids.ts'
+import {
+  allocateRowIds,
+  generableKeys,
+  generatedKeys,
+  guardGiven,
+  overtakenRows,
+  RESERVED_KEYS_HEADER,
+  reserveIds,
+} from './auto-ids.ts'
 import { type Call, partitionOf, requireVersion3 } from './call.ts'
 import { completeRows, storedFields } from './complete-rows.ts'
 import {
@@ -46,7 +54,11 @@ export type UpsertOptions = {
 }
 
 /** `isReserved`: the keys come from `reserveIds`. */
-type Insertion = InsertOptions & { readonly rows: Rows; readonly partition: number; readonly isReserved?: boolean }
+type Insertion = InsertOptions & {
+  readonly rows: Rows
+  readonly partition: number
+  readonly isReserved?: boolean
+}
 
 const NO_OPERATIONS: ArrayOperations = new Map()
 /** A write of more rows does not queue behind other writes of the same rows. */
@@ -146,7 +158,9 @@ function withGeneratedKeys(
   return {
     shards,
     infersTag: true,
-    footprint: checksRows(collection, insertion) ? { collection: collection.id, rows: [], bytes: rowsBytes(rows) } : null,
+    footprint: checksRows(collection, insertion)
+      ? { collection: collection.id, rows: [], bytes: rowsBytes(rows) }
+      : null,
     ...(shardCount > 1 && { generated: { firstKey, planFrom } }),
     async plan(draft) {
       const first = await (shardCount > 1 ? firstKey() : allocateRowIds([draft], count, insertion.firstKey))
