@@ -1,5 +1,6 @@
 /** The page of the example application. File names and passages reach the DOM only as text. */
 const POLL_MS = 1_000
+const FILE_MIB_MAX = 5
 const UPLOAD_ATTEMPTS = 300
 
 const find = (selector) => document.querySelector(selector)
@@ -34,6 +35,8 @@ async function changeSession(action, fields) {
 
 /** An upload replaces the document of the same name, so it is safe to repeat. */
 async function upload(file) {
+  // The server may close the connection of a larger upload, which would look like an outage.
+  if (file.size > FILE_MIB_MAX * 2 ** 20) throw new Refusal(`The file is larger than ${FILE_MIB_MAX} MiB.`)
   for (let attempt = 1; ; attempt++) {
     try {
       return await call(pathOf(file.name), { method: 'PUT', body: file })

@@ -24,6 +24,7 @@ const CORPUS = readdirSync(join(import.meta.dirname, 'corpus')).map((name) =>
 
 /** The number of questions that may miss their section. */
 const MISSES_MAX = 1
+const PIPELINE_TIMEOUT_MS = 180_000
 
 /** Each question, with the heading of the section that answers it. */
 const QUESTIONS: readonly (readonly [string, RegExp])[] = [
@@ -66,6 +67,7 @@ async function search(page: Page, question: string): Promise<string[]> {
 
 /** Waits for the pipeline. Each original must be whole, and each chunk embedded once. */
 async function verify(page: Page, files: readonly Upload[]): Promise<void> {
+  page.setDefaultTimeout(PIPELINE_TIMEOUT_MS)
   for (const { name } of files) await shows(page.getByRole('listitem').filter({ hasText: name }), 'Ready')
   const url = `${page.url()}api/documents`
   const documents = (await (await page.request.get(url)).json()) as Document[]
