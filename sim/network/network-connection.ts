@@ -275,7 +275,10 @@ export class SimConnection implements Connection {
 
   #send(bytes: Buffer): void {
     const last = this.#inTransit.at(-1)
-    const canJoin = last?.kind === 'data' && this.#inTransit.length > this.#dueCount
+    // Joined bytes arrive with the earlier packet, which must not let them undercut the latency of a slow link.
+    const earliestMs = this.#world.scheduler.nowMs + Math.floor(this.#world.out.conditions.minLatencyMs)
+    const canJoin =
+      last?.kind === 'data' && this.#lastArrivalMs >= earliestMs && this.#inTransit.length > this.#dueCount
     if (canJoin && this.#world.random.next() < JOIN_PROBABILITY) {
       last.bytes = Buffer.concat([last.bytes, bytes])
     } else {
