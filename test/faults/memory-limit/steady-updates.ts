@@ -47,11 +47,11 @@ const rows = Array.from({ length: ROWS }, (_, id) => ({
 }))
 const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-updates-'))
 
-/** Leaves out the space that RocksDB preallocates, which does not depend on the data. */
+/** Leaves out RocksDB's preallocation and the reserve file, which hold no data and have a fixed size. */
 function measure(): Usage {
   let bytes = 0
   for (const name of readdirSync(dataDir, { recursive: true, encoding: 'utf8' }))
-    bytes += statSync(join(dataDir, name), { throwIfNoEntry: false })?.size ?? 0
+    if (name !== '.reserve') bytes += statSync(join(dataDir, name), { throwIfNoEntry: false })?.size ?? 0
   return { rssMib: process.memoryUsage.rss() / MIB, diskMib: bytes / MIB }
 }
 
