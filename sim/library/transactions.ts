@@ -53,8 +53,15 @@ export class Transactions implements LibraryWorkload {
     const created = first.db.then(async ({ collections }) => {
       for (const name of TABLES) await first.retry(() => collections.create(name, MEMBERS))
     })
-    const burst = (): Promise<unknown> =>
-      Promise.all(Array.from({ length: BURST }, () => this.#run(first.random.pick(this.#applications))))
+    const { random } = first
+    const burst = (): Promise<unknown> => {
+      const draw = random.chance(0.5)
+        ? this.#drawSkew(random)
+        : () => Array.from({ length: random.pick([1, 1, 2, 2, 3, 4]) }, () => this.#draw(random))
+      return Promise.all(
+        Array.from({ length: BURST }, () => this.#run(random.pick(this.#applications), draw())),
+      )
+    }
     this.#done = created.then(() => first.repeat(PAUSE_MS_MAX, burst))
   }
 
@@ -79,10 +86,12 @@ export class Transactions implements LibraryWorkload {
     }
   }
 
-  async #run({ db: connecting, random, clock }: Application): Promise<void> {
+  async #run(
+    { db: connecting, random, clock }: Application,
+    statements: readonly Statement[],
+  ): Promise<void> {
     const db = await connecting
     const [number, startedAt] = [this.#started++, ++this.#time]
-    const statements = Array.from({ length: random.pick([1, 1, 2, 2, 3, 4]) }, () => this.#draw(random))
     const [first] = statements as [Statement]
     // After repeated slow conflicts, a commit that only deletes by filter may miss a new match (docs/guide/atomic.md).
     const mayMissRows = first.kind === 'delete' && 'team' in first.where
@@ -107,6 +116,20 @@ export class Transactions implements LibraryWorkload {
       (error: unknown) => (error === ROLLBACK ? 'observed' : rejectionOf(error)),
     )
     this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
+  }
+
+  /** The transactions of such a burst make the same kind of read and then replace a row, so a single guard must order them. */
+  #drawSkew(random: SimRandom): () => Statement[] {
+    const kind = random.pick(['query', 'count'] as const)
+    const team = random.below(3)
+    const where = random.pick([{ team }, { team }, { team }, { team: { gte: team } }])
+    return () => {
+      const row = { id: random.below(5), serial: ++this.#serial, team: random.below(3), email: null }
+      return [
+        { kind, table: 0, where },
+        { kind: 'insert', table: random.pick([0, 0, 1]), row, onConflict: 'replace' },
+      ]
+    }
   }
 
   #draw(random: SimRandom): Statement {

@@ -184,6 +184,14 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/kv/slots/moves.test.ts',
     title: 'the source keeps the records of frozen slots',
   },
+  'rows-update-erases-new-field': {
+    file: 'sim/regressions/library/row-writes.test.ts',
+    title: 'an update keeps a field that is added and set just before it reads the row',
+  },
+  'transactions-constraint-unfenced': {
+    file: 'sim/regressions/library/row-writes.test.ts',
+    title: 'a write that was planned before a constraint or a chosen key is planned again',
+  },
   'unknown-outcome-called-refused': {
     file: 'src/server/routing/group-router.test.ts',
     title: 'a write that an earlier attempt sent fails as unknown, even if the last attempt was not',

@@ -33,6 +33,7 @@ import { SECOND_LOSS_MUTANTS } from './second-losses.ts'
 import { SERVER_MUTANTS } from './server.ts'
 import { SNAPSHOT_MUTANTS } from './snapshots.ts'
 import { STORAGE_MUTANTS } from './storage.ts'
+import { TRANSACTION_MUTANTS } from './transactions.ts'
 import { UPGRADE_MUTANTS } from './upgrades.ts'
 
 export const MUTANTS: readonly Mutant[] = [
@@ -57,5 +58,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOST_MUTANTS,
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
+  ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
 ]

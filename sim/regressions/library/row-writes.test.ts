@@ -140,6 +140,24 @@ test('every read-modify-write keeps a field that is added and set during its att
     }
   }))
 
+test('an update keeps a field that is added and set just before it reads the row', ({ mock }) =>
+  runConnected({ seed: 'before the read', nodes: 1, node }, async ({ connect }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.collections.create('rows', COUNTERS)
+    const spy = mock.method(
+      ShardDraft.prototype,
+      'read',
+      async function (this: ShardDraft, ...args: Parameters<ShardDraft['read']>) {
+        spy.mock.restore()
+        const wider = await other.collections.create('rows', { schema: { n: 'integer', note: 'string?' } })
+        await wider.upsert([{ id: 1, n: 1, note: 'set' }])
+        return this.read(...args)
+      },
+    )
+    await rows.update([1], { n: 2 })
+    assert.deepEqual(await db.collections.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
+  }))
+
 test('a write that was planned before a constraint or a chosen key is planned again', (t) =>
   runConnected({ seed: 'fence', nodes: 1, node }, async ({ connect }) => {
     const rows = await (await connect()).collections.create('rows', { ...COUNTERS, id: 'auto' })

@@ -1,0 +1,139 @@
+/** One bug for each guard of transactions and constraints, and the bugs that the model test of rows must find. */
+import { edit, type Mutant } from './mutant.ts'
+
+const SERVICE = 'src/server/vector/service'
+const DRAFT = `${SERVICE}/shard-draft.ts`
+const GUARDS = 'src/vector/shard/guarded-write.ts'
+
+/** The prefix of the name selects the simulation. */
+function bug(
+  name: `${'transactions' | 'rows'}-${string}`,
+  source: string,
+  ...change: Parameters<typeof edit>
+): Mutant {
+  return { name, source, edits: [edit(...change)], extra: 'library' }
+}
+
+export const TRANSACTION_MUTANTS: readonly Mutant[] = [
+  bug(
+    'transactions-stale-result-commits',
+    'a commit compares the result of each statement with what the callback saw',
+    `${SERVICE}/commit-plan.ts`,
+    'if (isStale) return { isStale }',
+    '',
+  ),
+  bug(
+    'transactions-read-row-unwatched',
+    'a transaction conflicts with a change to a row that its filter matched',
+    DRAFT,
+    'if (this.#isSerializable && stored !== null) this.watch(stored)',
+    '',
+  ),
+  bug(
+    'transactions-counted-row-unwatched',
+    'a transaction conflicts with a change to a row that it counted',
+    DRAFT,
+    'this.watch(listed)',
+    '',
+  ),
+  bug(
+    'transactions-equality-unwatched',
+    'a filter with an equality conflicts with a new row that has the value',
+    DRAFT,
+    'else for (const rows of required) this.watch(rows, [...rows.columns.keys()])',
+    '',
+  ),
+  bug(
+    'transactions-range-unwatched',
+    'a filter without an equality conflicts with every write',
+    DRAFT,
+    "if (required === null) this.#watches = 'all'",
+    'if (required === null) return',
+  ),
+  bug(
+    'transactions-read-shard-unchecked',
+    'a shard checks its watches even if the transaction writes nothing to it',
+    GUARDS,
+    'isAppending || (earlier === null && watches !== undefined)',
+    'isAppending',
+  ),
+  bug(
+    'transactions-key-unchecked',
+    'a commit checks the revision of each key that the transaction read',
+    'src/library/transactions/transaction-keys.ts',
+    'this.#commit.check(key, revision)',
+    '',
+  ),
+  bug(
+    'transactions-rollback-writes-rows',
+    'a callback that throws writes no row',
+    `${SERVICE}/atomic-commit.ts`,
+    'batches: omits ? [] : batches',
+    'batches',
+  ),
+  bug(
+    'transactions-retry-ignores-verdict',
+    'a retried commit reports the verdict that the group recorded',
+    `${SERVICE}/atomic-commit.ts`,
+    "first === undefined ? note : 'note' in first ? first.note : undefined",
+    'note',
+  ),
+  bug(
+    'transactions-rejection-in-doubt',
+    'a retry after a lost reply reports the recorded uniqueViolation',
+    'src/api/wire/serve-calls.ts',
+    'error instanceof Rejection',
+    'false',
+  ),
+  bug(
+    'transactions-unique-unprobed',
+    'a write looks its unique values up in the stored rows',
+    `${SERVICE}/unique-rows.ts`,
+    'fields, await storedTuples(draft, rows, fields))',
+    'fields, (await storedTuples(draft, rows, fields), new Set()))',
+  ),
+  bug(
+    'transactions-unique-unwatched',
+    'a write conflicts with a concurrent row that has one of its unique values',
+    `${SERVICE}/unique-rows.ts`,
+    'draft.watch(rows, fields)',
+    '',
+  ),
+  bug(
+    'transactions-constraint-unfenced',
+    'a shard refuses rows that were planned without its newest constraint',
+    GUARDS,
+    'constraintRevision < Number(enforced)',
+    'false',
+  ),
+  bug(
+    'transactions-constraint-unvalidated',
+    'a new constraint is checked against the existing rows',
+    `${SERVICE}/define-constraints.ts`,
+    'await validate(call, collection, fields).catch(asRejection)',
+    'null',
+  ),
+  {
+    name: 'rows-update-erases-new-field',
+    source: 'an update keeps a field that was added after it began',
+    extra: 'library',
+    edits: [
+      edit(DRAFT, 'this.collection = newestVersion(call, collection)', 'this.collection = collection'),
+      edit(DRAFT, 'if (await start?.isOutdated) return null', ''),
+    ],
+  },
+  bug(
+    'rows-generated-id-overwrites',
+    'a generated ID never names an existing row',
+    `${SERVICE}/auto-ids.ts`,
+    'draft.givenKeys.push(...rangesOf(keys))',
+    'return',
+  ),
+  bug(
+    'rows-id-wraps',
+    'an integer beyond 64 bits equals no Int64',
+    'src/vector/filter/compile-comparison.ts',
+    ' && fitsInt64(BigInt(value))',
+    '',
+  ),
+]
