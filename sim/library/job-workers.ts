@@ -7,6 +7,7 @@ import type { Database } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import type { Job } from '../../src/api/queue-types.ts'
 import { sleep } from '../../src/env/clock.ts'
+import { parseId } from '../../src/kv/types/queue/job-ids.ts'
 import { loadCron } from '../../src/library/queues/cron.ts'
 import { type Completion, JobOracle } from '../checkers/job-oracle.ts'
 import { MilvusClient } from '../cluster/milvus-client.ts'
@@ -151,7 +152,7 @@ export class JobWorkers implements LibraryWorkload {
 
   /** `runAt` identifies the tick, unless a release has moved it past the job's creation time, which the ID contains. */
   #tick({ id, runAt }: Job<unknown>): void {
-    if (runAt.getUTCMilliseconds() === 0 && runAt.getTime() <= Number(id) / 1_000)
+    if (runAt.getUTCMilliseconds() === 0 && runAt.getTime() <= parseId(id).id / 1_000)
       this.#oracle.ticked(runAt.getTime(), id)
   }
 

@@ -414,3 +414,8 @@ export function slotOfMovingRecord(key: ByteString): number | null {
   const prefix = SLOT_PREFIXES.find((candidate) => key.startsWith(candidate))
   return prefix === undefined ? null : readU16(key, prefix.length)
 }
+
+/** The last job ID of a slot. It is a member record, so that it migrates with the slot; no aggregate has members of version 0. */
+export function jobCounterKey(slot: number): ByteString {
+  return `${memberPrefix(slot, 0)}j`
+}

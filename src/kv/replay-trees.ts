@@ -11,10 +11,10 @@ import { unpack } from './types/aggregate/packing.ts'
 import type { Tree } from './types/aggregate/tree.ts'
 import { hashOf } from './types/hash/hashes.ts'
 import { List } from './types/list/list.ts'
+import { formatId as formatJobId } from './types/queue/job-ids.ts'
 import { JobQueue } from './types/queue/queue.ts'
 import {
   BATCH_COUNTS,
-  formatId as formatJobId,
   parseJob,
   parseSchedule,
   SETTINGS,

@@ -168,10 +168,7 @@ async function checkQueues(cli: Cli, db: Database): Promise<void> {
   ids.push(await queue.add('now'), await queue.add('later', { delayMs: 1e9 }))
   assert.match(await text(cli('queues', 'list')), /\nmäil +1 +1 +0 +1,?003 +0 /)
   assert.match(await text(cli('keys', 'scan', 'mä*')), /\nmäil +queue +1,?005 /)
-  assert.match(
-    await text(cli('keys', 'show', 'mäil')),
-    /\n[\d.]+ +failed +1 +\S+Z +refused\\x1b.* \{"to":0\}\n/,
-  )
+  assert.match(await text(cli('keys', 'show', 'mäil')), /\n\d+ +failed +1 +\S+Z +refused\\x1b.* \{"to":0\}\n/)
   assert.match(await text(cli('queues', 'jobs', 'mäil', '--state', 'delayed')), /^ID.*\n.*Z +"later"\n$/)
   const first = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--limit', '5000')
   const rest = await json<Jobs>(cli, 'queues', 'jobs', 'mäil', '--cursor', String(first.cursor))

@@ -38,6 +38,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
     } else if (key === '\0v') versionCounter = uint(value, 0, 8)
     else if (key.startsWith('x')) expiries.add(key)
     else if (key.startsWith('g')) garbage.add(key.slice(1))
+    else if (/^m..\0{8}j$/s.test(key)) assert.equal(value.length, 9, 'a job counter has the wrong length')
     else if (key.startsWith('m'))
       members.set(key.slice(1, 11), (members.get(key.slice(1, 11)) ?? new Map()).set(key.slice(11), value))
     else if (databaseOf(key) !== -1)

@@ -18,7 +18,7 @@ type Claim = [
   token: number,
   jobs: Job[],
   schedules: string[][],
-  risk?: string | null,
+  risks?: (string | null)[],
 ]
 export const STATES = ['waiting', 'delayed', 'active', 'failed']
 
@@ -26,8 +26,8 @@ export function start(client: KvClient = createKvClient({ isCold: true }), key =
   const q = (name: string, ...args: unknown[]): Reply =>
     client.call(`holdfast.q${name}`, key, ...args.map(String))
   const claim = (count = 100, command = 'claim') => {
-    const [, nextMs, token, jobs, schedules, risk] = q(command, count, 1_000) as Claim
-    return { nextMs, token, jobs, schedules, risk, data: jobs.map((job) => job[1]) }
+    const [, nextMs, token, jobs, schedules, risks] = q(command, count, 1_000) as Claim
+    return { nextMs, token, jobs, schedules, risks, data: jobs.map((job) => job[1]) }
   }
   const list = (state: string, cursor = '0'): Job[] => {
     const [next, jobs] = q('list', state, cursor, 7) as [string, Job[]]

@@ -13,25 +13,31 @@ const ONE_NODE = { seed: 1, nodes: 1 }
 const QUIET = { onError: () => {} }
 const range = (length: number): number[] => [...Array(length).keys()]
 
-for (const [concurrency, maxAttempts, expectedCrashes] of [
-  [10, 1, 2],
-  [10, 3, 4],
-  [1, 1, 1],
+for (const { concurrency, maxAttempts, isImmediate = false, failures = ['q4'] } of [
+  { concurrency: 10, maxAttempts: 1, isImmediate: true },
+  { concurrency: 10, maxAttempts: 1, failures: range(10).map((at) => `q${at}`) },
+  { concurrency: 10, maxAttempts: 2 },
+  { concurrency: 10, maxAttempts: 3 },
+  { concurrency: 1, maxAttempts: 1 },
 ])
-  test(`only the job that kills its process fails (concurrency ${concurrency}, maxAttempts ${maxAttempts})`, () =>
+  test(`a job that kills its process fails ${failures.length} of ten, and each starts 1 to ${maxAttempts} times (concurrency ${concurrency})`, () =>
     runConnected(ONE_NODE, async ({ cluster, connect, wait }) => {
       const db = await connect()
-      const names = concurrency === 1 ? ['q'] : ['q', 'beside']
+      const names = maxAttempts === 1 ? ['q'] : ['q', 'beside']
       for (const name of names)
         await Promise.all(range(10).map((at) => db.queues.get(name).add(`${name}${at}`, { maxAttempts })))
       const world = { cluster, stopping: AbortSignal.abort() } as ConstructorParameters<typeof Application>[0]
       let crashes = 0
+      const starts = new Map<unknown, number>()
       const start = async (): Promise<void> => {
         const application = new Application(world, `worker-${crashes}`)
         const handler = ({ data }: { data: unknown }) =>
-          new Promise<void>((resolve) =>
-            application.clock.setTimer(data === 'q4' ? 20 : 50, data === 'q4' ? crash : resolve),
-          )
+          new Promise<void>((resolve) => {
+            const end = data === 'q4' ? crash : resolve
+            starts.set(data, (starts.get(data) ?? 0) + 1)
+            if (isImmediate) end()
+            else application.clock.setTimer(data === 'q4' ? 200 : 400, end)
+          })
         const crash = (): void => {
           application.kill()
           crashes += 1
@@ -45,9 +51,10 @@ for (const [concurrency, maxAttempts, expectedCrashes] of [
       const failed = await Promise.all(
         names.map((name) => Readable.from(db.queues.get(name).scan('failed')).toArray()),
       )
-      assert.deepEqual([failed.flat().map(({ data }) => data), crashes], [['q4'], expectedCrashes])
+      assert.deepEqual([failed.flat().map(({ data }) => data), crashes], [failures, maxAttempts])
+      assert.deepEqual([starts.size, Math.max(...starts.values())], [10 * names.length, maxAttempts])
       for (const name of names)
-        assert.equal((await db.queues.get(name).stats()).completed, name === 'q' ? 9 : 10)
+        assert.equal((await db.queues.get(name).stats()).completed, name === 'q' ? 10 - failures.length : 10)
     }))
 
 test('the jobs of a claim whose reply is lost still run', () =>

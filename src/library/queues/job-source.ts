@@ -27,7 +27,7 @@ const RETRY_MS_MAX = 5_000
 const UPGRADE_POLL_MS = 30_000
 
 type DueSchedule = [name: string, cron: string, timeZone: string, revision: number]
-/** Describes the last job of a claim. */
+/** The reason why a job needs QSTART before it runs. */
 export type Risk = 'suspect' | 'last-attempt' | null
 type ClaimReply = [
   timeMs: number,
@@ -35,7 +35,7 @@ type ClaimReply = [
   token: number,
   jobs: JobReply[],
   due: DueSchedule[],
-  risk?: Risk,
+  risks?: Risk[],
 ]
 
 export type JobSink = {
@@ -138,13 +138,10 @@ export class JobSource {
     while (isIdle() && (await readOutlook(this.#call)).nextMs === null) await delay(env, IDLE_MS_MAX, signal)
   }
 
-  async #deliver(
-    [timeMs, nextMs, token, jobs, due, risk = null]: ClaimReply,
-    claimedMs: number,
-  ): Promise<void> {
+  async #deliver([timeMs, nextMs, token, jobs, due, risks]: ClaimReply, claimedMs: number): Promise<void> {
     const receivedMs = this.#nowMs
     this.#failures = 0
-    for (const job of jobs) this.#sink.accept(job, token, claimedMs, job === jobs.at(-1) ? risk : null)
+    for (const [at, job] of jobs.entries()) this.#sink.accept(job, token, claimedMs, risks?.[at] ?? null)
     await this.#sink.start()
     if (due.length > 0 && this.#nowMs >= this.#fireFromMs)
       await Promise.all(due.map((schedule) => this.#fire(schedule, timeMs)))

@@ -44,9 +44,10 @@ export class LeaseRenewer {
   }
 
   /** Handlers that resume one after another in one event loop phase delay both the timer and the reply to its renewal. */
-  renewIfOverdue(): void {
-    if (this.#timer !== null && this.#parts.clock.monotonicMs() > this.#dueMs)
-      void this.renew().catch(this.#parts.report)
+  renewIfOverdue(): boolean {
+    const isOverdue = this.#timer !== null && this.#parts.clock.monotonicMs() > this.#dueMs
+    if (isOverdue) void this.renew().catch(this.#parts.report)
+    return isOverdue
   }
 
   /** Null if every lease has at least half of its time left. */

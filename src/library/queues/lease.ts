@@ -21,6 +21,8 @@ export class Lease {
   readonly dataLength: number
   /** The monotonic time at which the worker sent the claim or the last answered renewal. */
   renewedMs: number
+  /** The node would return the attempt if the lease expired, so the handler must not run yet. */
+  needsStart: boolean = false
   /** The node has refused a renewal. */
   isLost: boolean = false
   /** A commit, `defer` or `fail` has succeeded. */

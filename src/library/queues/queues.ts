@@ -5,6 +5,7 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { JobState, Queue, Queues, ScheduleInfo, ScheduleOptions } from '../../api/queue-types.ts'
 import type { ReadOptions } from '../../api/value-types.ts'
+import { parseId } from '../../kv/types/queue/job-ids.ts'
 import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   JOB_STATES,
@@ -145,7 +146,7 @@ async function* listJobs(
   let remaining = state === 'failed' ? statOf(stats, state) : Infinity
   for await (const job of list<JobReply>(call, state)) {
     if (remaining-- === 0) return
-    if (Number.parseInt(job[0], 10) <= lastId) yield job
+    if (parseId(job[0]).id <= lastId) yield job
   }
 }
 

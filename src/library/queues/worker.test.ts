@@ -9,7 +9,13 @@ import { Isolation } from './isolation.ts'
 import { printError } from './job-errors.ts'
 import { JobWorker } from './worker.ts'
 
-const BEFORE_COMPUTING = { nothing: null, 'a promise': () => Promise.resolve(), 'an event': () => nextTurn() }
+let replies: Promise<unknown> | null = null
+const BEFORE_COMPUTING = {
+  nothing: null,
+  'a promise': () => Promise.resolve(),
+  'an event': () => nextTurn(),
+  'replies that arrive together': () => (replies ??= nextTurn().then(() => (replies = null))),
+}
 
 for (const [awaited, before] of Object.entries(BEFORE_COMPUTING))
   test(`ten handlers that await ${awaited} and then compute for 0.4 s keep their leases of 3 s`, async () => {

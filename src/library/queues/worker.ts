@@ -33,6 +33,11 @@ const RELEASE_MS = 200
 const STOP_MS_MIN = 1_000
 /** After handlers have computed for this share of a lease, the worker renews before it starts another. */
 const COMPUTE_SHARE = 0.1
+/**
+ * The worker records the last attempts of one claim in at most this many round trips. If a handler crashes the process at once,
+ * the jobs of the later steps keep their attempts.
+ */
+const START_STEPS_MAX = 16
 
 type Outcome = 'returned' | 'stopped' | { readonly error: unknown }
 
@@ -168,32 +173,41 @@ export class JobWorker implements QueueWorker {
     this.#renewer.schedule()
     if (risk === 'suspect') this.#suspect = lease
     else this.#claimed.push(lease)
-    // This job runs alone anyway, so a crash can fail it without another run.
-    if (risk === 'last-attempt' && this.#concurrency === 1) void this.#declareAlone(lease)
+    lease.needsStart = risk !== null
   }
 
-  /** Starts handlers in bursts, because no renewal or completion is sent while they compute. */
+  /**
+   * Starts handlers in bursts, because no renewal or completion is sent while they compute. The round trip after a burst also
+   * reveals the handlers that await a call first, and would otherwise all resume in one tick.
+   */
   async #startClaimed(): Promise<void> {
     const { clock } = this.#env
+    const unrecorded = (): Lease[] => this.#claimed.filter(({ needsStart }) => needsStart)
+    const stepJobs = Math.ceil(unrecorded().length / START_STEPS_MAX)
     let [started, checkedMs] = [0, this.#claimed[0]?.renewedMs ?? 0]
+    const isSlow = (): boolean => clock.monotonicMs() - checkedMs >= this.#leaseMs * COMPUTE_SHARE
     for (let lease = this.#claimed.shift(); lease !== undefined; lease = this.#claimed.shift()) {
-      if (started === this.#burst) {
-        await nextTick()
-        this.#burst = Math.min(2 * started, BATCH_JOBS)
+      if (started >= this.#burst || isSlow()) {
+        await this.#betweenHandlers(() =>
+          this.#renewer.renew().catch((error: unknown) => this.#report(error)),
+        )
+        this.#burst = isSlow() ? 1 : Math.min(2 * this.#burst, BATCH_JOBS)
+        checkedMs = clock.monotonicMs()
         started = 0
       }
-      if (clock.monotonicMs() - checkedMs >= this.#leaseMs * COMPUTE_SHARE) {
-        await Promise.all([
-          this.#completeReturned(),
-          this.#renewer.renew().catch((error: unknown) => this.#report(error)),
-        ])
-        checkedMs = clock.monotonicMs()
-        this.#burst = 1
-        started = 0
+      if (lease.needsStart) {
+        const step = [lease, ...unrecorded()].slice(0, stepJobs)
+        await this.#betweenHandlers(() => Promise.all(step.map((each) => this.#recordStart(each))))
       }
       this.#start(lease)
       started += 1
     }
+  }
+
+  /** Lets the started handlers run until they need I/O, and sends the completions so far together with the request. */
+  async #betweenHandlers(request: () => Promise<unknown>): Promise<void> {
+    await nextTick()
+    if (!this.#isStopping) await Promise.all([this.#completeReturned(), request()])
   }
 
   #advanceSuspect(): void {
@@ -207,25 +221,29 @@ export class JobWorker implements QueueWorker {
   }
 
   async #startSuspect(lease: Lease): Promise<void> {
-    const delayMs = await this.#declareAlone(lease)
-    if (delayMs === null) return this.#release(lease, 'stopped')
-    if (delayMs > 0) await delay(this.#env, Math.min(delayMs, TIMER_MS_MAX), this.#stopping.signal)
+    await this.#recordStart(lease)
     assert(this.#held.size === 1, 'a suspect does not run alone')
     this.#start(lease)
   }
 
-  /** Resolves with the delay that the rate limit requires, or with null after an error. */
-  #declareAlone({ job }: Lease): Promise<number | null> {
-    return this.#call<number>('qstart', job.id, job.token).catch((error: unknown) => {
+  /** Waits for the rate limit if the node requires it. After an error, `needsStart` stays true. */
+  async #recordStart(lease: Lease): Promise<void> {
+    const { job } = lease
+    try {
+      while (lease.needsStart && !this.#isStopping) {
+        const delayMs = await this.#call<number>('qstart', job.id, job.token)
+        if (delayMs === 0) lease.needsStart = false
+        else await delay(this.#env, Math.min(delayMs, TIMER_MS_MAX), this.#stopping.signal)
+      }
+    } catch (error) {
       if (!hasCode(error, 'leaseLost')) this.#report(error, job)
-      return null
-    })
+    }
   }
 
   #start(lease: Lease): void {
     assert(this.#held.has(lease) && !this.#running.has(lease), 'a job starts without a lease, or twice')
     assert(this.#running.size + this.#claimed.length < this.#concurrency, 'a worker exceeds its concurrency')
-    if (this.#isStopping || lease.isLost) return void this.#release(lease, 'stopped')
+    if (this.#isStopping || lease.isLost || lease.needsStart) return void this.#release(lease, 'stopped')
     const timeout = this.#env.clock.setTimer(this.#timeoutMs, () => {
       const message = `the handler timed out after ${this.#timeoutMs} ms`
       const error = new HoldfastError({ code: 'deadlineExceeded', message })
@@ -253,7 +271,7 @@ export class JobWorker implements QueueWorker {
   #end(lease: Lease, outcome: Outcome): void {
     this.#running.get(lease)?.cancel()
     if (this.#running.delete(lease)) void this.#settle(lease, outcome)
-    this.#renewer.renewIfOverdue()
+    if (this.#renewer.renewIfOverdue()) this.#burst = 1
   }
 
   async #settle(lease: Lease, ended: Outcome): Promise<void> {

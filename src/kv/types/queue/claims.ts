@@ -1,8 +1,8 @@
 /**
  * The commands that lease jobs. There is no background task: each claim first expires leases and promotes due jobs.
  *
- * Crash isolation: an expired lease does not show which of a worker's jobs crashed it, or whether the job even started. A job
- * from QLEASE therefore fails by expiry only after its worker has declared with QSTART that it runs alone.
+ * Crash isolation: an expired lease does not show which of a worker's jobs crashed it, or whether the job even started. With
+ * QLEASE, a job that may have crashed a worker therefore runs alone, and a last attempt counts only from its QSTART.
  */
 import assert from 'node:assert/strict'
 import { u64Bytes } from '../../record-keys.ts'
@@ -32,7 +32,7 @@ export function qclaim(transaction: KvTransaction, args: Args): Reply {
   return claim(transaction, args, false)
 }
 
-/** QLEASE is QCLAIM with crash isolation. The reply also tells whether its last job is a suspect or on its last attempt. */
+/** QLEASE is QCLAIM with crash isolation. The reply also tells for each job why it needs QSTART, if it does. */
 export function qlease(transaction: KvTransaction, args: Args): Reply {
   return claim(transaction, args, true)
 }
@@ -46,18 +46,18 @@ function claim(transaction: KvTransaction, args: Args, isolates: boolean): Reply
   const promoted = promoteDue(queue)
   const jobs: StoredJob[] = []
   for (const job of nextJobs(queue, Math.min(count, dispatcher.capacity(timeMs)))) {
-    job.flags = isolates ? (job.flags & JobFlag.suspect) | JobFlag.allowsGrace | JobFlag.shared : 0
+    job.flags = isolates ? (job.flags & JobFlag.suspect) | JobFlag.allowsGrace : 0
+    if (isolates && (job.flags & JobFlag.suspect || isLastAttemptNext(job))) job.flags |= JobFlag.unstarted
     queue.lease(job, loaded(transaction.revision()), untilMs)
     dispatcher.reserveStart(timeMs)
     jobs.push(job)
     if (job.flags & JobFlag.suspect) break
   }
   if (jobs.length > 0 && queue.controls['rate-max'] > 0) dispatcher.trimStarts(timeMs)
-  const last = jobs.at(-1)
   const claimed = jobs.map((job) => jobReply(queue, job))
-  const reply = [timeMs, queue.nextMs(), last?.token ?? 0, claimed, dueSchedules(queue)]
+  const reply = [timeMs, queue.nextMs(), jobs[0]?.token ?? 0, claimed, dueSchedules(queue)]
   if (promoted + jobs.length > 0) queue.save('qclaim')
-  return isolates ? [...reply, last === undefined ? null : riskOf(last)] : reply
+  return isolates ? [...reply, jobs.map(riskOf)] : reply
 }
 
 function riskOf(job: StoredJob): Reply {
@@ -121,12 +121,15 @@ function needsGrace(job: StoredJob, timeMs: number): boolean {
   return timeMs - job.position > PROMPT_CLAIM_MS || isExhausted(job)
 }
 
-/** Isolation costs throughput, and most workers die for other reasons, so one expiry makes no suspect while attempts remain. */
+function isLastAttemptNext({ attempt, maxAttempts }: StoredJob): boolean {
+  return attempt + 1 >= maxAttempts
+}
+
+/** Isolation costs throughput, and most workers die for other reasons, so one expiry makes no suspect while several attempts remain. */
 function recordExpiry(job: StoredJob): void {
-  if (job.flags & JobFlag.shared && (isExhausted(job) || job.error === LEASE_EXPIRED)) {
-    job.attempt -= 1
+  if (job.flags & JobFlag.unstarted) job.attempt -= 1
+  else if (job.flags & JobFlag.allowsGrace && (isLastAttemptNext(job) || job.error === LEASE_EXPIRED))
     job.flags |= JobFlag.suspect
-  }
   job.flags &= JobFlag.suspect
   job.error = LEASE_EXPIRED
 }

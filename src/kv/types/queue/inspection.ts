@@ -12,12 +12,12 @@ import { fail, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { skipPacked, unpack } from '../aggregate/packing.ts'
 import type { RankRange } from '../aggregate/tree.ts'
+import { formatId } from './job-ids.ts'
 import { type JobQueue, openQueue } from './queue.ts'
 import { bounded, formatCursor, parseCursor } from './queue-arguments.ts'
 import { BATCH_JOBS_MAX, JOB_DATA_BYTES_MAX } from './queue-limits.ts'
 import {
   BATCH_COUNTS,
-  formatId,
   POSITIONS_PER_MS,
   parseSchedule,
   READY_PREFIX_BYTES,

@@ -1,13 +1,15 @@
 /** The commands that add, retry and remove jobs. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, isError, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
+import { formatId, type JobId, parseId } from './job-ids.ts'
 import { type JobQueue, type NewJob, openQueue } from './queue.ts'
 import { bounded, checkedName, checkJobCount, refusalOfData } from './queue-arguments.ts'
 import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
-import { BATCH_COUNTS, batchCountsOf, formatId, positionAt, Section } from './queue-records.ts'
+import { BATCH_COUNTS, batchCountsOf, positionAt, Section } from './queue-records.ts'
 
 const ID_IN_USE = error('ERR the queue already has a job with this ID')
 const DEDUPE_IN_BATCH = error('ERR a job of a batch cannot have a deduplication key')
@@ -63,10 +65,10 @@ function parseJobs(transaction: KvTransaction, args: Args, parse: typeof parseOp
   return jobs
 }
 
-function parseOption({ timeMs }: KvTransaction, name: string, value: string): Partial<NewJob> {
+function parseOption(transaction: KvTransaction, name: string, value: string): Partial<NewJob> {
   switch (name) {
     case 'delay':
-      return { runAtMs: timeMs + bounded('DELAY', value, 0, TIME_MS_MAX) }
+      return { runAtMs: transaction.timeMs + bounded('DELAY', value, 0, TIME_MS_MAX) }
     case 'at':
       return { runAtMs: bounded('AT', value, 0, 2 * TIME_MS_MAX) }
     case 'priority':
@@ -78,7 +80,7 @@ function parseOption({ timeMs }: KvTransaction, name: string, value: string): Pa
     case 'order':
       return { orderKey: checkedName('ORDER', value) }
     case 'id':
-      return { id: bounded('ID', value, 1, positionAt(TIME_MS_MAX)), idSuffix: 0 }
+      return checkedId(transaction, 'ID', value)
     case 'used':
       return { attempt: bounded('USED', value, 0, INT32_MAX) }
     case 'error':
@@ -99,17 +101,18 @@ export function parseEnqueueOption(transaction: KvTransaction, name: string, val
       return { batch: batchCountsOf(counts.map((count) => bounded('BATCH', count, 0, INT32_MAX))) }
     }
     case 'final':
-      return { finalId: value.toLowerCase() === 'last' ? LAST_FINAL : parseId('FINAL', value).id }
-    case 'id':
-      return parseId('ID', value)
+      return {
+        finalId: value.toLowerCase() === 'last' ? LAST_FINAL : checkedId(transaction, 'FINAL', value).id,
+      }
     default:
       return parseOption(transaction, name, value)
   }
 }
 
-function parseId(what: string, text: string): { readonly id: number; readonly idSuffix: number } {
-  const [, id, suffix = '0'] = /^(\d+)(?:\.0(\d{15}))?$/.exec(text) ?? []
-  return { id: bounded(what, id, 1, positionAt(TIME_MS_MAX)), idSuffix: Number(suffix) }
+function checkedId({ machineVersion }: KvTransaction, what: string, text: string): JobId {
+  const { id, idSuffix } = parseId(text)
+  const position = machineVersion >= FEATURE_VERSIONS.queueControls ? String(id) : text
+  return { id: bounded(what, position, 1, positionAt(TIME_MS_MAX)), idSuffix }
 }
 
 /** QRETRY key id */

@@ -28,15 +28,17 @@ export function isExhausted({ attempt, maxAttempts }: StoredJob): boolean {
 }
 
 /**
- * QSTART key id token: the worker runs this job alone. A suspect may have waited since its claim, so its start counts towards
- * the rate limit again. Replies with the milliseconds for which the worker must delay it.
+ * QSTART key id token: the attempt counts from now on. A suspect may have waited since its claim, so its start counts towards
+ * the rate limit again. Replies with 0, or with the milliseconds after which the worker must repeat the command.
  */
 export function qstart(transaction: KvTransaction, args: Args): Reply {
   const { timeMs } = transaction
   const queue = openQueue(transaction, args[1])
   const job = leasedJob(queue, args[2], args[3]) ?? fail(LEASE_LOST)
-  const startMs = job.flags & JobFlag.suspect ? queue.dispatcher.reserveStart(timeMs) : timeMs
-  job.flags &= ~JobFlag.shared
+  const reserves = job.flags & JobFlag.suspect && !(job.flags & JobFlag.reserved)
+  const startMs = reserves ? queue.dispatcher.reserveStart(timeMs) : timeMs
+  if (reserves) job.flags |= JobFlag.reserved
+  if (startMs === timeMs) job.flags &= ~JobFlag.unstarted
   queue.move(job, Section.leased, job.position)
   queue.save('qstart')
   return startMs - timeMs
@@ -82,7 +84,7 @@ export function qrelease(transaction: KvTransaction, args: Args): Reply {
   const queue = openQueue(transaction, args[1])
   const job = leasedJob(queue, args[2], args[3]) ?? fail(LEASE_LOST)
   // A suspect that has run alone without a crash is no longer one.
-  job.flags &= job.flags & JobFlag.shared ? JobFlag.suspect : 0
+  job.flags &= job.flags & JobFlag.unstarted ? JobFlag.suspect : 0
   if (mode === 'defer') job.attempt -= 1
   else job.error = (args.at(-1) as ByteString).slice(0, ERROR_BYTES_MAX)
   if (mode === 'fail' || isExhausted(job)) queue.fail(job)

@@ -13,7 +13,7 @@ export function bounded(what: string, text: ByteString | undefined, min: number,
   return fail(error(`ERR ${what} must be an integer from ${min} to ${max}`))
 }
 
-/** IDs and tokens are opaque to clients, so any other text is read as 0, which matches none. */
+/** Tokens and revisions are opaque to clients, so any other text is read as 0, which matches none. */
 export function identifier(text: ByteString | undefined): number {
   const value = parseInteger(text ?? '')
   return typeof value === 'number' && value > 0 ? value : 0

@@ -43,7 +43,7 @@ const ROWS: readonly Row[] = [
 const CONTROL_ROWS: readonly Row[] = [
   ['qenqueue', -3, GROW, qenqueue, 'Adds jobs, also to groups and batches.'],
   ['qlease', 4, WRITE, qlease, 'Leases the next jobs, with crash isolation.'],
-  ['qstart', 4, WRITE, qstart, 'Declares that a leased job runs alone in its worker.'],
+  ['qstart', 4, WRITE, qstart, 'Records the start of a last attempt or of an isolated job.'],
   ['qconfigure', -4, WRITE, qconfigure, 'Sets the limits of a queue, or pauses it.'],
   ['qclear', 4, WRITE, qclear, 'Deletes a page of the jobs in a state.'],
 ]

@@ -7,6 +7,7 @@ import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { STATES, start } from '../../../../test/support/queue-client.ts'
 import { RecordReplay } from '../../replay-records.ts'
 import { isError, type Reply } from '../../reply.ts'
+import { slotOf } from '../../slot.ts'
 
 type TestQueue = ReturnType<typeof start>
 
@@ -33,13 +34,30 @@ test('IDs differ between queues and databases, and earlier jobs keep theirs', ()
   ids.push(q('add', 'c'))
   client.database = 0
   assert.equal(new Set(ids).size, 3)
-  assert.deepEqual(new Set(ids.map(Number)), new Set([client.timeMs * 1_000]))
   assert.equal(q('remove', ids[1]), 0)
   assert.deepEqual(
     claim().jobs.map(([id]) => id),
     [old, ids[0]],
   )
   assert.equal(q('remove', Number(ids[0])), 1)
+})
+
+test('IDs are distinct 64-bit integers, and still name their jobs after rounding to a double', () => {
+  const { client } = start()
+  const names = Array.from({ length: 4_000 }, (_, at) => `q${at}`)
+  const outermost = names.filter((name) => slotOf(name) < 40 || slotOf(name) > 16_340)
+  const ids = new Set<string>()
+  for (const name of ['{a}1', '{a}2', '{a}1', ...outermost]) {
+    const { q } = start(client, name)
+    for (const id of q('add', 1, 'job', 2, 'job', 3) as string[]) {
+      assert.equal(String(BigInt.asIntN(64, BigInt(id))), id)
+      assert.equal((q('get', Number(id)) as Reply[])[0], id)
+      ids.add(id)
+    }
+    client.call('del', name)
+  }
+  assert(outermost.length > 5)
+  assert.equal(ids.size, 3 * (3 + outermost.length))
 })
 
 for (const count of [1, 100])
@@ -106,7 +124,7 @@ test('a final job waits for a retried job, and is released once', () => {
   assert.deepEqual(claim().data, [])
 })
 
-test('an expired lease fails a job only after it has started alone, and its start counts towards the rate', () => {
+test('a last attempt counts only once it has started, and the start of a suspect counts towards the rate', () => {
   const { client, q, claim, stats } = start()
   const id = q('add', 'a', 'attempts', 1)
   const claimAfterGrace = () => {
@@ -115,10 +133,16 @@ test('an expired lease fails a job only after it has started alone, and its star
     client.timeMs += 3_000
     return claim(9, 'lease')
   }
-  assert.equal(claim(9, 'lease').risk, 'last-attempt')
-  for (let lost = 0; lost < 3; lost++) assert.equal(claimAfterGrace().risk, 'suspect')
+  claim(9, 'lease')
+  for (let lost = 0; lost < 3; lost++) assert.deepEqual(claimAfterGrace().risks, ['last-attempt'])
+  assert.equal(q('start', id, claimAfterGrace().token), 0)
+  assert.deepEqual([claimAfterGrace().data, q('retry', id)], [[], 1])
   q('configure', 'rate-max', 1, 'rate-ms', 300)
-  assert.equal(q('start', id, claimAfterGrace().token), 300)
+  assert.equal(q('start', id, claim(9, 'lease').token), 300)
+  const { token, risks } = claimAfterGrace()
+  assert.deepEqual([risks, q('start', id, token)], [['suspect'], 300])
+  client.timeMs += 300
+  assert.equal(q('start', id, token), 0)
   assert.deepEqual([claimAfterGrace().data, stats()['failed']], [[], 1])
 })
 

@@ -1,8 +1,8 @@
 /** The elements of a queue's trees. The format is in docs/internals/formats/queues.md. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
-import { hashKey } from '../../slot.ts'
 import { pack, packOne, unpack } from '../aggregate/packing.ts'
+import type { JobId } from './job-ids.ts'
 import { INT32_MAX } from './queue-limits.ts'
 
 const ID_BYTES = 8
@@ -46,10 +46,12 @@ export const JobFlag = {
   /** The lease comes from QLEASE, so it gets a grace period after an outage. */
   allowsGrace: 1,
   inGrace: 2,
-  /** The worker may not have started the job, or may run others too, so the job is not to blame if the lease expires. */
-  shared: 4,
+  /** The worker must send QSTART before it runs the job, so an expiry until then returns the attempt. */
+  unstarted: 4,
   /** The job may have crashed its worker, and runs alone next. */
   suspect: 8,
+  /** QSTART has counted the suspect's start towards the rate limit. */
+  reserved: 16,
 } as const
 
 export const BATCH_COUNTS = ['total', 'completed', 'failed', 'removed'] as const
@@ -64,10 +66,7 @@ export function batchCountsOf([
   return { total, completed, failed, removed }
 }
 
-export type StoredJob = {
-  readonly id: number
-  /** Distinguishes the ID from those of other queues. 0 below cluster version 6. */
-  readonly idSuffix: number
+export type StoredJob = JobId & {
   section: Section
   /** The sort key in the section: a position if ready, the due time if delayed, the end of the lease, or the time of failure. */
   position: number
@@ -90,16 +89,6 @@ export type StoredJob = {
   readonly finalId: number
   /** Only in a final job. */
   readonly batch: BatchCounts | null
-}
-
-/** A 48-bit hash of the queue's name. */
-export function idSuffixOf(database: number, key: ByteString): number {
-  return 1 + hashKey(`${database} ${key}`) * 0x1_0000 + (hashKey(`${key} ${database}`) & 0xffff)
-}
-
-/** The suffix is a fraction below 0.03, so a program that converts the ID to a double still gets the integer. */
-export function formatId({ id, idSuffix }: StoredJob): ByteString {
-  return idSuffix === 0 ? String(id) : `${id}.${String(idSuffix).padStart(16, '0')}`
 }
 
 /** Omits trailing empty items, so that an element without them has the format of cluster version 5. */

@@ -214,7 +214,10 @@ test('a job behind 100,000 of another order key is in the first claim, and each 
     .flat()
     .slice(1)
   for (let at = 0; at < 100; at++) q('add', ...add)
-  assert.equal(Number(q('add', 'other', 'order', 'b')), TEST_START_MS * 1_000 + 100_000)
+  assert.equal(
+    BigInt(q('add', 'other', 'order', 'b') as string) >> 14n,
+    BigInt((TEST_START_MS * 1_000) / 16 + 100_000),
+  )
   const { data, jobs, token } = claim()
   assert.deepEqual(data, ['bulk', 'other'])
   q('add', 'next', 'order', 'c')

@@ -8,15 +8,15 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { ValueType } from '../../record.ts'
-import { readU64, u64Bytes } from '../../record-keys.ts'
+import { jobCounterKey, readU64, u64Bytes } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'
-import { mapTogether } from '../aggregate/control-flow.ts'
+import { loaded, mapTogether } from '../aggregate/control-flow.ts'
 import { pack, unpack } from '../aggregate/packing.ts'
 import { Pages } from '../aggregate/pages.ts'
 import { type RankRange, Tree } from '../aggregate/tree.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { identifier } from './queue-arguments.ts'
+import { alignId, formatId, ID_STEP, type JobId, parseId } from './job-ids.ts'
 import { QueueIndex } from './queue-index.ts'
 import { DEFAULT_MAX_ATTEMPTS } from './queue-limits.ts'
 import {
@@ -24,9 +24,7 @@ import {
   type Controls,
   encodeControls,
   encodeJob,
-  formatId,
   idOfEntry,
-  idSuffixOf,
   indexEntryOf,
   named,
   parseControls,
@@ -53,7 +51,8 @@ export class JobQueue {
   completed: number
   /** The highest ID or position assigned. */
   #lastPosition: number
-  #idSuffix: number | undefined
+  /** The new value of the slot's job counter, if this command has assigned an ID from it. */
+  #lastSlotId: number | undefined
   readonly #pages: Pages
 
   constructor(transaction: KvTransaction, entry: KeyEntry) {
@@ -81,11 +80,17 @@ export class JobQueue {
     return this.#lastPosition
   }
 
-  /** Finds a job by the ID that a client gives, with or without its suffix. */
-  find(id: ByteString = ''): StoredJob | null {
-    const dot = id.indexOf('.')
-    const job = this.job(identifier(dot < 0 ? id : id.slice(0, dot)))
-    return job === null || dot < 0 || formatId(job) === id ? job : null
+  /** Also accepts an ID that a client has rounded to a double, which can carry into the position. */
+  find(text: ByteString = ''): StoredJob | null {
+    const { id, idSuffix } = parseId(text)
+    if (idSuffix === 0) return this.job(id)
+    for (const position of [id, id - ID_STEP, id + ID_STEP]) {
+      const job = this.job(position)
+      if (job?.id === id && job.idSuffix === idSuffix) return job
+      if (String(Number(text)) !== text) return null
+      if (job !== null && Number(formatId(job)) === Number(text)) return job
+    }
+    return null
   }
 
   jobOf(entry: ByteString): StoredJob {
@@ -128,13 +133,12 @@ export class JobQueue {
     const { data, dedupeKey = '', orderKey = '' } = given
     const duplicate = dedupeKey === '' ? null : this.index.find(named(Section.dedupe, dedupeKey))
     if (duplicate !== null) return this.#replaceData(this.jobOf(duplicate), data)
-    const id = given.id ?? this.#nextPosition()
+    const { id, idSuffix } =
+      given.id === undefined ? this.#nextId() : { id: given.id, idSuffix: given.idSuffix ?? 0 }
     this.#lastPosition = Math.max(this.#lastPosition, id)
-    const { database, key } = this.#pages.key.entry
-    this.#idSuffix ??= this.hasControls ? idSuffixOf(database, key) : 0
     const job: StoredJob = {
       id,
-      idSuffix: given.idSuffix ?? this.#idSuffix,
+      idSuffix,
       section: Section.failed,
       position: this.transaction.timeMs,
       token: 0,
@@ -249,6 +253,20 @@ export class JobQueue {
     const counters = u64Bytes(this.#lastPosition) + u64Bytes(this.completed)
     const roots = pack([this.payloads.encode(), this.jobs.encode(), this.index.encode()])
     this.#pages.save(this.jobs.count, counters + roots + encodeControls(this.controls), [event])
+    const { slot } = this.#pages.key.entry
+    if (this.#lastSlotId !== undefined)
+      this.transaction.write(slot, jobCounterKey(slot), `\0${u64Bytes(this.#lastSlotId)}`)
+  }
+
+  #nextId(): JobId {
+    if (!this.hasControls) return { id: this.#nextPosition(), idSuffix: 0 }
+    const { slot } = this.#pages.key.entry
+    if (this.#lastSlotId === undefined) {
+      const stored = loaded(this.transaction.get(jobCounterKey(slot)))
+      this.#lastSlotId = stored === null ? 0 : readU64(stored, 1)
+    }
+    this.#lastSlotId = alignId(Math.max(this.#lastSlotId + 1, this.#nextPosition()))
+    return { id: this.#lastSlotId, idSuffix: slot + 1 }
   }
 
   /** Follows the logical time, so that a queue that was deleted or restored reuses no ID. */

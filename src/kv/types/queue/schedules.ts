@@ -7,13 +7,13 @@ import type { KvTransaction } from '../../transaction.ts'
 import { fail, loaded, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { itemAt, pack, packOne, unpack } from '../aggregate/packing.ts'
+import { formatId } from './job-ids.ts'
 import { parseEnqueueOption } from './jobs.ts'
 import { type JobQueue, type NewJob, openQueue } from './queue.ts'
 import { bounded, checkedName, identifier, refusalOfData } from './queue-arguments.ts'
 import { SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import {
   encodeSchedule,
-  formatId,
   named,
   parseSchedule,
   Section,
