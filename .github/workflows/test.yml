@@ -26,3 +26,22 @@ jobs:
       - run: npm test
       - run: npm run lint
         if: matrix.os == 'ubuntu-24.04'
+
+  # The addons and the built package, under the Node.js of the matrix instead of the pinned one that npm scripts use.
+  platform:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+        node: [22, 26]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: ${{ matrix.node }}
+          cache: npm
+      - run: npm ci
+      - run: node --test test/faults/platforms/platform.test.ts
+      - run: node --test src/env-node/engine/rocksdb-engine.test.ts src/env-node/vector-index/usearch-index.test.ts

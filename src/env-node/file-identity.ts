@@ -1,7 +1,7 @@
 /** Tells a file from another that later takes its path. Keep the file open, or its inode number can be reused. */
 import { type BigIntStats, closeSync, constants, fstatSync, openSync, readFileSync, statSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
-import { constants as system } from 'node:os'
+import { devNull, constants as system } from 'node:os'
 
 type InodeIdentity = { readonly path: string; readonly dev: bigint; readonly ino: bigint }
 /** A file that begins with its owner's token. Only another token displaces it; a deletion does not. */
@@ -76,7 +76,7 @@ export function pinDirectory(directory: string): RevocablePin {
   const revoke = (): void => {
     close()
     // Node.js has no dup2. A new descriptor takes the lowest free number, so this keeps another directory from taking it.
-    while ((held.at(-1) ?? -1) < descriptor) held.push(openSync('/dev/null', 'r'))
+    while ((held.at(-1) ?? -1) < descriptor) held.push(openSync(devNull, 'r'))
   }
   const { dev, ino } = fstatSync(descriptor, EXACT)
   const path = process.platform === 'darwin' ? `/.vol/${dev}/${ino}` : `/proc/self/fd/${descriptor}`
@@ -99,7 +99,10 @@ function isGone(error: unknown): boolean {
   return GONE.includes((error as NodeJS.ErrnoException).code)
 }
 
+/** Windows defines this error only for sockets. */
+export const STALE_ERRNO: number = -(system.errno.ESTALE ?? system.errno.WSAESTALE)
+
 /** An error in the form of a failed system call. */
 export function staleError(message: string): Error {
-  return Object.assign(new Error(message), { code: 'ESTALE', errno: -system.errno.ESTALE })
+  return Object.assign(new Error(message), { code: 'ESTALE', errno: STALE_ERRNO })
 }

@@ -10,12 +10,11 @@
  * fails with EIO, and the process must treat the WAL as lost.
  */
 import assert from 'node:assert/strict'
-import { constants } from 'node:os'
 import { getSystemErrorName } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { DiskFault } from '../env/disk.ts'
 import type { DirectoryFence } from './directory-fence.ts'
-import type { FileIdentity } from './file-identity.ts'
+import { type FileIdentity, STALE_ERRNO } from './file-identity.ts'
 import {
   ARENA_BYTES,
   allocateLaneMemory,
@@ -221,7 +220,7 @@ class WorkerLane implements LogLane {
       if (!job.isFullySubmitted) assert(this.#waiting.shift() === job)
       const operation = this.#memory.slots[slot + FIELD_SYNC_FAILED] === 1 ? 'datasync' : 'write'
       // libuv has no name for ESTALE.
-      const isStale = errno === -constants.errno.ESTALE
+      const isStale = errno === STALE_ERRNO
       const fault = new DiskFault(operation, job.path, isStale ? 'ESTALE' : getSystemErrorName(errno))
       // Let the fence report the loss first, so that callers learn the cause.
       if (isStale && this.#fence !== undefined) void this.#fence.check().then(() => job.reject(fault))

@@ -24,6 +24,7 @@ import { type PinnedDirectory, pinDirectory } from './file-identity.ts'
 import { tryLockFile } from './file-lock.ts'
 import { readFreeSpace } from './free-space.ts'
 import { createLogLane, type LogLane } from './log-lane.ts'
+import { syncFolder } from './sync-folder.ts'
 
 export type NodeDiskOptions = {
   /** Must exist. */
@@ -138,14 +139,7 @@ class DirectoryDisk implements NodeDisk {
 
   async syncDirectory(path: string): Promise<void> {
     const target = this.#resolve('syncDirectory', path)
-    await this.#attempt('syncDirectory', path, async () => {
-      const handle = await fs.open(target, constants.O_RDONLY | constants.O_DIRECTORY)
-      try {
-        await handle.sync()
-      } finally {
-        await handle.close()
-      }
-    })
+    await this.#attempt('syncDirectory', path, () => syncFolder(target))
   }
 
   freeSpace(): Promise<FreeSpace> {

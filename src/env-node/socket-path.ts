@@ -9,7 +9,7 @@ const DIRECTORY_BYTES_MAX = 80
 /** Returns a short, absolute path of the directory, which is valid in this process until `close`. */
 export function shortenDirectory(directory: string, platform: string = process.platform): PinnedDirectory {
   const path = resolve(directory)
-  if (Buffer.byteLength(path) <= DIRECTORY_BYTES_MAX) return { path, close: () => {} }
+  if (platform === 'win32' || Buffer.byteLength(path) <= DIRECTORY_BYTES_MAX) return { path, close: () => {} }
   if (platform === 'linux') {
     const pinned = pinDirectory(path)
     if (pinned.path !== path) return pinned

@@ -12,11 +12,14 @@ import type { ByteString } from '../base/bytes.ts'
  */
 export const HIGH_WATER_BYTES = 1024 * 1024
 
-/** A `host` that starts with a slash is the path of a Unix socket, and its `port` is 0. */
+/** On Windows, named pipes take the place of Unix sockets. */
+export const PIPE_PREFIX = '\\\\.\\pipe\\'
+
+/** A `host` that starts with a slash or `PIPE_PREFIX` is the path of a Unix socket, and its `port` is 0. */
 export type Address = { readonly host: string; readonly port: number }
 
 export function isUnixSocket({ host }: Address): boolean {
-  return host.startsWith('/')
+  return host.startsWith('/') || host.startsWith(PIPE_PREFIX)
 }
 
 /** The options of a socket's `listen` or `connect`. */

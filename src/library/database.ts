@@ -207,6 +207,8 @@ function explain(error: unknown): unknown {
 }
 
 function removeTemporary(): void {
+  // Windows cannot delete the files that RocksDB still has open. The next temporary database removes the directory.
+  if (process.platform === 'win32') return
   for (const node of nodes.values()) if (node.isTemporary) remove(node)
 }
 

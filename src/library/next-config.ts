@@ -6,7 +6,7 @@
  */
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join, relative } from 'node:path'
+import { join, relative, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 type ExtendedOptions = {
@@ -17,7 +17,13 @@ type ExtendedOptions = {
 type Manifest = { readonly dependencies?: object; readonly optionalDependencies?: object }
 
 const ALL_ROUTES = '/**'
-const OWN_FILES = ['package.json', 'protocols/**/*', 'dist/**/*.{js,cjs}', 'dist/dashboard/static/*']
+const OWN_FILES = [
+  'package.json',
+  'native/*',
+  'protocols/**/*',
+  'dist/**/*.{js,cjs}',
+  'dist/dashboard/static/*',
+]
 /** Leaves out types, source maps and the addons of other operating systems. */
 const DEPENDENCY_FILES = [
   '**/*.{js,cjs,mjs,json,wasm,proto,txt,css}',
@@ -46,7 +52,9 @@ export function withHoldfast<const Config extends object>(
     config as Partial<ExtendedOptions>
   const root = realpathSync(directory)
   const isStandalone = 'output' in config && config.output === 'standalone'
-  const patterns = isStandalone ? runtimePatterns().map((pattern) => relative(root, pattern)) : []
+  const patterns = isStandalone
+    ? runtimePatterns().map((pattern) => relative(root, pattern).replaceAll(sep, '/'))
+    : []
   return {
     ...config,
     serverExternalPackages: [...serverExternalPackages, 'holdfast'],

@@ -36,7 +36,8 @@ export async function removeAbandonedDirectories(onError: (error: Error) => void
 /** A process in another PID namespace appears dead, so the directory lock decides. */
 async function removeIfUnused(directory: string): Promise<void> {
   const stats = await lstat(directory)
-  if (!stats.isDirectory() || stats.uid !== process.geteuid?.()) return
+  // Windows reports every owner as 0, and gives each user a temporary directory.
+  if (!stats.isDirectory() || stats.uid !== (process.geteuid?.() ?? 0)) return
   const names = await readdir(directory)
   if (names.includes('log') && names.includes(LOCK_FILE)) {
     const lock = await open(join(directory, LOCK_FILE), 'r+')

@@ -96,7 +96,7 @@ const indexes = new SegmentIndexes(
     builder,
     pathOf: (name) => join(directory, name),
     names: () => readdirSync(directory),
-    remove: (name) => rmSync(join(directory, name), { force: true }),
+    remove: removeIndexFile,
   },
   logger,
 )
@@ -284,4 +284,14 @@ async function stop(): Promise<void> {
   scanThreads.stop()
   await builder.close()
   port.close()
+}
+
+/** Windows cannot delete a file while an index build reads it. The next load of the shard removes the obsolete file. */
+function removeIndexFile(name: string): void {
+  try {
+    rmSync(join(directory, name), { force: true })
+  } catch (error) {
+    if (process.platform !== 'win32') throw error
+    logger.warning('an obsolete index file could not be removed', { file: name, error: error as Error })
+  }
 }

@@ -4,14 +4,11 @@
  * This file is plain JavaScript in the syntax of Node.js 12, because it must load on the versions that it rejects.
  * Callers run it before they import the rest of the program.
  */
-import nodeModule from 'node:module'
+import { loadAddon, packageRequire, usesMusl } from '../env-node/load-addon.js'
 
 const PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-x64', 'darwin-arm64']
 /** The optional dependencies that every node needs. */
 const ADDONS = ['rocksdb-native', 'fs-native-extensions', 'usearch']
-
-/** Bundlers follow a direct call of `createRequire`, and then fail on the addons. */
-const packageRequire = () => Reflect.apply(nodeModule.createRequire, null, [import.meta.url])
 
 const THIS_HOST = {
   runtime: ['Bun', 'Deno'].find((name) => name.toLowerCase() in process.versions) || 'Node.js',
@@ -20,7 +17,7 @@ const THIS_HOST = {
   platform: process.platform,
   arch: process.arch,
   resolve: (name) => packageRequire().resolve(name),
-  loadEngine: () => packageRequire()('rocksdb-native'),
+  loadEngine: () => loadAddon('rocksdb-native'),
   glibcVersion: () => process.report.getReport().header.glibcVersionRuntime,
 }
 
@@ -49,7 +46,7 @@ function findInstallationProblem(host) {
   if (missing.length === 0) return null
   // npm also omits an addon that it cannot build, and then reinstalling does not help.
   return (
-    (host.platform === 'linux' && findMissingLibrary(host.glibcVersion(), '')) ||
+    (host.platform === 'linux' && findMissingLibrary(host, '')) ||
     `Holdfast needs its optional dependencies to open a database (missing: ${missing.join(', ')}); run npm install --include=optional.`
   )
 }
@@ -65,6 +62,7 @@ function isInstalled(host, name) {
 }
 
 function findSystemProblem({ platform, arch }) {
+  if (usesMusl()) return 'Holdfast needs glibc 2.34 or later, but this system uses musl.'
   if (PLATFORMS.includes(`${platform}-${arch}`)) return null
   if (platform === 'win32') return 'Holdfast needs Linux or macOS; on Windows, run it inside WSL 2.'
   return `Holdfast needs Linux or macOS on x64 or arm64, but this is ${platform} on ${arch}.`
@@ -80,14 +78,16 @@ function findEngineProblem(host) {
     return null
   } catch (error) {
     const reason = rootCause(error)
-    const missing = host.platform === 'linux' ? findMissingLibrary(host.glibcVersion(), reason) : null
+    const missing = host.platform === 'linux' ? findMissingLibrary(host, reason) : null
     return missing || `Holdfast cannot load RocksDB (${reason}); reinstall the package on this host.`
   }
 }
 
-function findMissingLibrary(glibc, reason) {
+function findMissingLibrary(host, reason) {
+  const glibc = host.glibcVersion()
   const needsGlibc = 'Holdfast needs glibc 2.34 or later (as in Debian 12 or Ubuntu 22.04)'
-  if (glibc === undefined) return `${needsGlibc}, but this system uses another C library, such as musl.`
+  if (glibc === undefined)
+    return host.arch === 'x64' ? null : `${needsGlibc} on ${host.arch}, but this system uses musl.`
   const [major, minor] = glibc.split('.').map(Number)
   if (major === 2 && minor < 34) return `${needsGlibc}, but this system has glibc ${glibc}.`
   if (/GLIBCXX|CXXABI|libstdc\+\+/.test(reason)) {

@@ -39,7 +39,7 @@ test('an unsupported operating system or architecture is reported in the message
 })
 
 test('if the addon fails to load, the message reports the missing library', () => {
-  assert.match(problemOf('', { glibcVersion: () => undefined }), /needs glibc 2.34.*musl/)
+  assert.match(problemOf('', { arch: 'arm64', glibcVersion: () => undefined }), /needs glibc 2.34.*musl/)
   assert.match(problemOf('', { glibcVersion: () => '2.31' }), /needs glibc 2.34.*has glibc 2.31/)
   assert.match(problemOf("version `GLIBCXX_3.4.30' not found"), /needs libstdc\+\+ with GLIBCXX 3.4.30/)
   assert.match(problemOf('libatomic.so.1: cannot open shared object file'), /libatomic1/)
@@ -52,5 +52,5 @@ test('a missing addon is named, unless the C library explains its absence', () =
     if (name === 'usearch') throw Object.assign(new Error(name), { code: 'MODULE_NOT_FOUND' })
   }
   assert.match(problemOf('', { resolve }), /missing: usearch\).*--include=optional/)
-  assert.match(problemOf('', { resolve, glibcVersion: () => undefined }), /musl/)
+  assert.match(problemOf('', { resolve, arch: 'arm64', glibcVersion: () => undefined }), /musl/)
 })

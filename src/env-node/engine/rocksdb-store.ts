@@ -10,12 +10,14 @@ import assert from 'node:assert/strict'
 import type { Dirent } from 'node:fs'
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
+import type RocksDatabase from 'rocksdb-native'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { DirectoryFence } from '../directory-fence.ts'
 import { pinDirectory, type RevocablePin } from '../file-identity.ts'
 import { readFreeSpace } from '../free-space.ts'
+import { loadAddon } from '../load-addon.js'
 import { syncFolder } from '../sync-folder.ts'
 import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness } from './engine-files.ts'
 import { sumTables } from './engine-verify.ts'
@@ -194,7 +196,7 @@ class RocksStore implements EngineStore, EngineSpace {
     await checkIdentity(folder, name, witness)
     await removeLeftovers(folder)
     // Loaded lazily, because only a node that stores data needs the native library.
-    const { default: RocksDB } = await import('rocksdb-native')
+    const RocksDB = loadAddon('rocksdb-native') as typeof RocksDatabase
     const space = await readFreeSpace(folder)
     const writeBufferBytes = Math.min(this.#flushBytes * WRITE_BUFFER_FACTOR, writeBufferBytesFor(space))
     const database = new RocksDB(folder, {

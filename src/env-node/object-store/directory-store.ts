@@ -14,7 +14,7 @@ import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import type { BigIntStats } from 'node:fs'
 import * as fs from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname, join, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { type ErrorDetails, StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import {
@@ -48,7 +48,7 @@ const FOLDER_TRIES_MAX = 100
 
 /** `fence` applies only to a store inside its data directory, such as a single node's snapshots. */
 export function createDirectoryStore(directory: string, fence?: DirectoryFence): ObjectStore {
-  const isInside = fence !== undefined && `${directory}/`.startsWith(`${fence.directory}/`)
+  const isInside = fence !== undefined && (directory + sep).startsWith(fence.directory + sep)
   return new DirectoryStore(directory, isInside ? fence : undefined)
 }
 

@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { StorageError } from '../../base/errors/errors.ts'
-import { parseObjectUrl } from './object-url.ts'
+import { isDirectoryPath, parseObjectUrl } from './object-url.ts'
+
+test('a drive letter begins a path only on Windows', () => {
+  const texts = ['', 'a', './a:b', 's3://a', 'file:///C:/a', 'C:\\a', 'c:/a']
+  const pathsOn = (platform: string): string[] => texts.filter((text) => isDirectoryPath(text, platform))
+  assert.deepEqual(pathsOn('linux'), ['a', './a:b'])
+  assert.deepEqual(pathsOn('win32'), ['a', './a:b', 'C:\\a', 'c:/a'])
+})
 
 test('parses the URL of each kind of store', () => {
   assert.deepEqual(parseObjectUrl('file:///mnt/my%20backups/'), {

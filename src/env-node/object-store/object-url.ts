@@ -9,6 +9,7 @@
  * Credentials are not allowed, because URLs end up in process lists, configuration files and logs. They come
  * from each service's standard sources instead. Errors never repeat a secret from the URL.
  */
+import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { storageError } from '../../base/errors/errors.ts'
 import { assertObjectName } from '../../env/object-store.ts'
@@ -44,6 +45,11 @@ const FORMS = 'file:///folder, s3://bucket/prefix, azure://container/prefix?acco
 const HOST_LABEL = /^[a-zA-Z0-9-]+$/
 const BUCKET = /^[a-zA-Z0-9][a-zA-Z0-9._-]{1,221}$/
 
+/** Tells a directory path from a URL. On Windows, a drive letter is not a scheme. */
+export function isDirectoryPath(text: string, platform: string = process.platform): boolean {
+  return text !== '' && !(platform === 'win32' ? /^[^/\\]{2,}:/ : /^[^/]*:/).test(text)
+}
+
 /** Throws `invalidConfiguration` for an invalid URL. */
 export function parseObjectUrl(text: string): ObjectPlace {
   const url = URL.canParse(text) ? new URL(text) : null
@@ -56,7 +62,10 @@ export function parseObjectUrl(text: string): ObjectPlace {
 function parseFolder(url: URL): DirectoryPlace {
   if (url.search !== '') throw refuse('file: a directory has no parameters')
   if (url.host !== '') throw refuse('file: the URL needs three slashes and an absolute path')
+  if (process.platform === 'win32' && !/^\/[a-z]:/i.test(url.pathname))
+    throw refuse('file: the path must begin with a drive letter, as in file:///C:/backups')
   const path = fileURLToPath(url)
+  if (process.platform === 'win32') return { kind: 'directory', directory: resolve(path) }
   return { kind: 'directory', directory: path.length > 1 ? path.replace(/\/+$/, '') : path }
 }
 

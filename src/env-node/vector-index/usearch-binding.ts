@@ -2,11 +2,12 @@
  * The part of usearch that Holdfast uses. Loading the addon and every call into it are guarded against process exit
  * (exit-gate.ts).
  */
-import { createRequire } from 'node:module'
+import { relative } from 'node:path'
 import type * as Usearch from 'usearch'
 import { nativeCall } from '../exit-gate.ts'
+import { loadAddon } from '../load-addon.js'
 
-const usearch = nativeCall(() => createRequire(import.meta.url)('usearch') as typeof Usearch)
+const usearch = nativeCall(() => loadAddon('usearch') as typeof Usearch)
 
 export const MetricKind: typeof Usearch.MetricKind = usearch.MetricKind
 export const ScalarKind: typeof Usearch.ScalarKind = usearch.ScalarKind
@@ -39,14 +40,21 @@ export class Index {
   }
 
   save(file: string): void {
-    nativeCall(() => this.#native.save(file))
+    nativeCall(() => this.#native.save(nativePath(file)))
   }
 
   load(file: string): void {
-    nativeCall(() => this.#native.load(file))
+    nativeCall(() => this.#native.load(nativePath(file)))
   }
 
+  /** Windows cannot replace or delete a file that usearch has mapped, so there the graph is read into memory. */
   view(file: string): void {
-    nativeCall(() => this.#native.view(file))
+    if (process.platform === 'win32') this.load(file)
+    else nativeCall(() => this.#native.view(file))
   }
+}
+
+/** On Windows, usearch opens only ASCII paths. A relative path omits the usual other characters: those of the user's name. */
+function nativePath(file: string): string {
+  return process.platform === 'win32' && /\P{ASCII}/u.test(file) ? relative('.', file) : file
 }

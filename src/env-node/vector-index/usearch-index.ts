@@ -12,7 +12,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync } from 'node:fs'
+import { renameSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { threadId } from 'node:worker_threads'
 import type { BatchMatches, Matches } from 'usearch'
@@ -31,6 +31,7 @@ import {
   settingsFor,
   type VectorBatch,
 } from '../../env/nearest-index.ts'
+import { syncFolderBlocking } from '../sync-folder.ts'
 import { calibrate, isCalibrationDue } from './calibration.ts'
 import { checkIndexFile, checksumOf, type IndexTuning, sealIndexFile } from './index-file.ts'
 import { ProductSpace } from './product-space.ts'
@@ -80,7 +81,7 @@ function build(
       shape.count !== options.base?.shape.count && (isBlurred || quantizer?.fits(shape.count) === false)
     if (isDistorted) rmSync(temporary)
     else renameSync(temporary, file)
-    syncFolderOf(file)
+    syncFolderBlocking(path.dirname(file))
     return { sizeBytes, selfRecall: recall, isDistorted }
   } catch (error) {
     rmSync(temporary, { force: true })
@@ -354,14 +355,5 @@ function saveEmpty(folder: string): void {
     renameSync(temporary, path.join(folder, EMPTY))
   } finally {
     rmSync(temporary, { force: true })
-  }
-}
-
-function syncFolderOf(file: string): void {
-  const descriptor = openSync(path.dirname(file), 'r')
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
   }
 }

@@ -7,6 +7,7 @@ import type { Endpoints } from '../../api/api.ts'
 import type { Operations } from '../../api/operations/table.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEADLINE_MS_MAX, DEFAULT_POLICY } from '../../client/policy.ts'
+import { isDirectoryPath } from '../../env-node/object-store/object-url.ts'
 import { connectLocally } from '../../runtime/sharing/local-sockets.ts'
 import { RemoteTransport } from '../remote/remote-transport.ts'
 import { type Candidate, Election } from './election.ts'
@@ -74,6 +75,6 @@ export class SharedTransport extends RemoteTransport {
 /** The node's process may have another working directory. The node reports invalid options. */
 function withAbsolutePath(options: unknown, property: string): unknown {
   const location = (options as Record<string, unknown> | null | undefined)?.[property]
-  const isPath = typeof location === 'string' && location !== '' && !/^[^/]*:/.test(location)
+  const isPath = typeof location === 'string' && isDirectoryPath(location)
   return isPath ? { ...(options as object), [property]: resolve(location) } : options
 }

@@ -10,7 +10,7 @@ import { pathToFileURL } from 'node:url'
 import { isNodeId, type NodeId } from '../../base/ids.ts'
 import { isZone } from '../../cluster/catalog.ts'
 import { type Address, isUnixSocket } from '../../env/network.ts'
-import { parseObjectUrl } from '../../env-node/object-store/object-url.ts'
+import { isDirectoryPath, parseObjectUrl } from '../../env-node/object-store/object-url.ts'
 import { parseNotificationFlags } from '../../redis/keyspace-notifications.ts'
 import { BackupKey } from '../../storage/objects/backup-key.ts'
 import { parseDuration, parseSize, showDuration, showSize } from './quantities.ts'
@@ -241,7 +241,7 @@ export function sizeKind(minBytes: number, maxBytes: number): ValueKind<number> 
 
 /** Converts a directory path to a `file:` URL. Text with a scheme is returned unchanged. */
 export function toStoreUrl(text: string): string {
-  return text === '' || /^[^/]*:/.test(text) ? text : pathToFileURL(text).href
+  return isDirectoryPath(text) ? pathToFileURL(text).href : text
 }
 
 function isObjectUrl(text: string): boolean {

@@ -5,7 +5,7 @@
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
 import { once } from 'node:events'
-import { mkdir, rename, rm } from 'node:fs/promises'
+import { rename, rm, writeFile } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { HttpHandler } from '../../env/http.ts'
@@ -19,7 +19,13 @@ import type { RunningNode } from '../../server/node-options.ts'
 import { createMilvusService } from '../../server/vector/milvus/milvus-service.ts'
 import { listenMilvus } from '../listen-milvus.ts'
 import type { ListenerLimits } from '../listener-limits.ts'
-import { type Greeting, SOCKET_DIRECTORY, type SocketName, socketAddress } from './local-sockets.ts'
+import {
+  createSocketDirectory,
+  type Greeting,
+  SOCKET_DIRECTORY,
+  type SocketName,
+  socketAddress,
+} from './local-sockets.ts'
 
 /**
  * The sockets are bound here, and published together by a rename. Closing a socket unlinks the path to which it was bound, so a
@@ -49,8 +55,9 @@ export async function listenLocally(
   const addressOf = (name: SocketName): Address => socketAddress(staging, name)
   const onAcceptFault = (error: Error): void =>
     logger.warning('a connection could not be accepted', { error })
+  await hideFromBuildTools(short.path)
   await rm(staging, RECURSIVELY)
-  await mkdir(staging, { mode: 0o700 })
+  await createSocketDirectory(staging)
 
   const network = createNodeNetwork({ limiter: limits.redis, onAcceptFault })
   const redis = await network.listen(addressOf('redis'), (connection) => node.acceptTrusted(connection))
@@ -72,6 +79,16 @@ export async function listenLocally(
   })
 }
 
+/** Tailwind scans and watches every file of a project that git does not ignore, and Turbopack then fails on a socket. */
+async function hideFromBuildTools(directory: string): Promise<void> {
+  try {
+    await writeFile(join(directory, '.gitignore'), '*\n', { flag: 'wx' })
+  } catch (error) {
+    // A node must start on a full disk.
+    if (!['EEXIST', 'ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+  }
+}
+
 /** Resolves with the function that closes the listener and its connections. */
 async function greetOn(
   path: string,
@@ -83,7 +100,10 @@ async function greetOn(
     sockets.add(socket)
     // A process that exits may reset its connection.
     socket.on('error', () => socket.destroy()).on('close', () => sockets.delete(socket))
-    socket.resume().write(`${JSON.stringify(greeting)}\n`)
+    const greet = (): void => void socket.resume().write(`${JSON.stringify(greeting)}\n`)
+    // The greeting has the password. Every user can read from a named pipe, but only its owner and administrators can write.
+    if (process.platform === 'win32') socket.once('data', greet)
+    else greet()
   })
   await once(server.listen(path), 'listening')
   server.on('error', onError)

@@ -2,17 +2,22 @@
  * The files through which processes find the node of a shared data directory, and elect its owner
  * (docs/internals/design/directory-ownership.md).
  */
-import { closeSync, openSync } from 'node:fs'
+
+import { randomUUID } from 'node:crypto'
+import { closeSync, openSync, readFileSync, statSync } from 'node:fs'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
 import type { NodeId } from '../../base/ids.ts'
-import type { Address } from '../../env/network.ts'
+import { type Address, PIPE_PREFIX } from '../../env/network.ts'
 import { tryLockFile, unlockFile } from '../../env-node/file-lock.ts'
 import { shortenDirectory } from '../../env-node/socket-path.ts'
 
 export const SOCKET_DIRECTORY = '.sockets'
 export const ELECTION_FILE = '.election'
+/** On Windows, the only file in the socket directory: the random part of the names of the pipes. */
+const PIPE_FILE = 'pipe'
 
 export type SocketName = 'owner' | 'redis' | 'milvus' | 'http'
 
@@ -30,10 +35,28 @@ export type Greeting = {
 export type Owner = { readonly greeting: Greeting; readonly socket: Socket }
 
 /** The errors of a socket that is missing, stale, closing or has a full backlog. */
-const NOT_SERVING: readonly unknown[] = ['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ECONNRESET', 'EAGAIN']
+const NOT_SERVING: readonly unknown[] = ['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ECONNRESET', 'EAGAIN', 'EPIPE']
 
+export async function createSocketDirectory(path: string): Promise<void> {
+  await mkdir(path, { mode: 0o700 })
+  if (process.platform === 'win32') await writeFile(join(path, PIPE_FILE), randomUUID())
+}
+
+/** `socketDirectory` may also be the parent of another socket's address. */
 export function socketAddress(socketDirectory: string, name: SocketName): Address {
-  return { host: join(socketDirectory, name), port: 0 }
+  const namesPipes = process.platform === 'win32' && !socketDirectory.startsWith(PIPE_PREFIX)
+  return { host: join(namesPipes ? pipesOf(socketDirectory) : socketDirectory, name), port: 0 }
+}
+
+/** The name includes the file's ID, so that a copy of the data directory does not lead to the original's node. */
+function pipesOf(socketDirectory: string): string {
+  const file = join(socketDirectory, PIPE_FILE)
+  try {
+    return `${PIPE_PREFIX}holdfast-${readFileSync(file, 'latin1')}-${statSync(file, { bigint: true }).ino}`
+  } catch {
+    // The connection to a path in the directory then reports that it is missing or inaccessible.
+    return socketDirectory
+  }
 }
 
 /** Returns a socket that is still connecting. */
@@ -41,7 +64,7 @@ export function connectLocally(directory: string, name: SocketName): Socket {
   const short = shortenDirectory(directory)
   try {
     // Node.js makes the system call before it returns.
-    return connect(join(short.path, SOCKET_DIRECTORY, name))
+    return connect(socketAddress(join(short.path, SOCKET_DIRECTORY), name).host)
   } finally {
     short.close()
   }
@@ -51,6 +74,8 @@ export function connectLocally(directory: string, name: SocketName): Socket {
 export function findOwner(directory: string, timeoutMs: number): Promise<Owner | null> {
   return new Promise<{ line: string; socket: Socket } | null>((resolve, reject) => {
     const socket = connectLocally(directory, 'owner').setEncoding('utf8')
+    // On Windows, the node greets only a client that has write access.
+    if (process.platform === 'win32') socket.write('\n')
     let line = ''
     socket.setTimeout(timeoutMs, () => socket.destroy())
     socket.on('error', reject).on('close', () => resolve(null))
@@ -66,7 +91,8 @@ export function findOwner(directory: string, timeoutMs: number): Promise<Owner |
 
 /** Returns the function that releases the election lock, or null if another thread or process holds it. */
 export function tryElectionLock(directory: string): (() => void) | null {
-  const descriptor = openSync(join(directory, ELECTION_FILE), 'a', 0o600)
+  // Windows does not lock a file that is open only for appending.
+  const descriptor = openSync(join(directory, ELECTION_FILE), 'a+', 0o600)
   let result: ReturnType<typeof tryLockFile> | undefined
   try {
     result = tryLockFile(descriptor, 'exclusive')

@@ -96,7 +96,7 @@ export const TRANSACTION_CASES: Cases = {
   async 'concurrent transactions lose no update and admit no phantom'(db, reopen) {
     const rows = await db.collections.create('tx_race', COUNTERS)
     await rows.insert([{ id: 0, n: 100 }])
-    await using other = await reopen()
+    const other = await reopen()
     const race = (at: number) => {
       const handle = at % 2 === 0 ? db : other
       return Promise.all([
@@ -112,6 +112,7 @@ export const TRANSACTION_CASES: Cases = {
       ])
     }
     await Promise.all(Array.from({ length: 12 }, (_, at) => race(at)))
+    await other.close()
     assert.deepEqual(
       [await db.keys.get('tx:race'), await rows.get([0]), await rows.count()],
       ['12', [{ id: 0, n: 112 }], 4],

@@ -1,0 +1,10 @@
+/** Types of load-addon.js. */
+
+/** Resolves names as this package does. */
+export function packageRequire(): NodeJS.Require
+
+/** Returns the exports of the package. Supplies the libraries in native/ if the host needs them. */
+export function loadAddon(name: 'rocksdb-native' | 'fs-native-extensions' | 'usearch'): unknown
+
+/** Whether this process runs on musl for x64. */
+export function usesMusl(): boolean

@@ -1,0 +1,46 @@
+/** Loads the native addons. Plain JavaScript in the syntax of Node.js 12, because runtime/platform-check.js imports it. */
+import fs from 'node:fs'
+import nodeModule from 'node:module'
+import os from 'node:os'
+import path from 'node:path'
+
+let isPrepared = false
+
+/** Bundlers follow a direct call of `createRequire`, and then fail on the addons. */
+export const packageRequire = () => Reflect.apply(nodeModule.createRequire, null, [import.meta.url])
+
+export function loadAddon(name) {
+  const load = packageRequire()
+  if (!isPrepared && usesMusl()) prepareMusl(load)
+  isPrepared = true
+  try {
+    return load(name)
+  } catch (error) {
+    // The stub would hide the real library from the application's other addons, so it is only a fallback.
+    if (!String(error.cause).includes('libatomic.so.1: cannot open shared object file')) throw error
+    load(`../../native/libatomic-${process.arch}.node`)
+    return load(name)
+  }
+}
+
+/** A glibc system can have musl installed too. */
+export function usesMusl() {
+  const maps = '/proc/self/maps'
+  if (!fs.existsSync('/lib/ld-musl-x86_64.so.1') || !fs.existsSync(maps)) return false
+  return /\/ld-musl-x86_64|musl\/libc\.so/.test(fs.readFileSync(maps, 'latin1'))
+}
+
+/** Loads the glibc builds of the addons on top of native/musl.c. */
+function prepareMusl(load) {
+  const shim = { exports: {} }
+  const { RTLD_NOW, RTLD_GLOBAL } = os.constants.dlopen
+  process.dlopen(shim, load.resolve('../../native/musl-x64.node'), RTLD_NOW | RTLD_GLOBAL)
+  // On Alpine, the binding.js of these packages looks only for a musl build, which they do not have.
+  for (const name of ['fs-native-extensions', 'rocksdb-native']) {
+    const directory = path.dirname(load.resolve(name))
+    const addon = path.join(directory, `prebuilds/linux-x64/${name}.node`)
+    load(addon)
+    load.cache[path.join(directory, 'binding.js')] = load.cache[addon]
+  }
+  shim.exports()
+}

@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# Runs platform.test.ts on stand-ins for other platforms. Needs Debian 12 on x64, user namespaces and `npm run build`.
+#
+#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default, those that open() accepts
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+
+NODES=$PWD/.programs/platforms/node_modules
+TEST=(--no-warnings --test-reporter=spec --test-name-pattern="${ONLY:-.}" test/faults/platforms/platform.test.ts)
+
+# Like a slim image, but with only the libraries that Node.js itself needs.
+on_slim() {
+  local node=$NODES/$1/bin/node
+  mkdir "$TMPDIR/lib"
+  ldd "$node" | grep -o '/[^ ]*' | xargs cp -t "$TMPDIR/lib"
+  mount --bind "$TMPDIR/lib" /usr/lib/x86_64-linux-gnu
+  EXPECTED_LIBRARY=libatomic-x64.node exec "$node" "${TEST[@]}"
+}
+
+# The loaders of the addons recognise Alpine by a file in /etc.
+on_musl() {
+  local musl=$PWD/.programs/platforms/musl
+  unset NODE_EXTRA_CA_CERTS
+  mkdir "$TMPDIR/etc"
+  cp /etc/{hosts,passwd} "$TMPDIR/etc"
+  touch "$TMPDIR/etc/alpine-release"
+  echo "$musl" >"$TMPDIR/etc/ld-musl-x86_64.path"
+  mount --bind "$musl/usr/lib/x86_64-linux-musl/libc.so" /lib/ld-musl-x86_64.so.1
+  mount --bind "$TMPDIR/etc" /etc
+  # npm drops usearch if this check of its install script fails.
+  (cd node_modules/usearch && "$musl/node" ../node-gyp-build/build-test.js)
+  EXPECTED_LIBRARY=musl-x64.node exec "$musl/node" "${TEST[@]}"
+}
+
+on_windows() {
+  export WINEPREFIX=${WINEPREFIX:-$TMPDIR/wine} WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml,winemenubuilder.exe=' LC_ALL=C.UTF-8
+  trap 'wineserver --kill || true' EXIT
+  wine winecfg -v win10
+  # Node.js cannot use a Unix pipe or terminal as a standard stream under Wine.
+  local status=0
+  wine "$NODES/windows/bin/node.exe" "${TEST[@]}" </dev/null >"$TMPDIR/output" 2>&1 || status=$?
+  cat "$TMPDIR/output"
+  exit "$status"
+}
+
+if [ "${1:-}" = --inside ]; then
+  ip link set lo up
+  "on_${2%-*}" "$2"
+fi
+
+bash test/faults/platforms/setup.sh
+bash tools/build-native.sh --check
+[ $# -gt 0 ] || set -- slim-22 slim-24
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+for platform in "$@"; do
+  echo "== $platform =="
+  TMPDIR=$(mktemp -d -p "$scratch") timeout 900 unshare --map-root-user --mount --net bash test/faults/platforms/run.sh --inside "$platform"
+done
