@@ -33,6 +33,7 @@ const PURE_NODE_MODULES = '^(node:)?(assert|buffer|zlib|crypto|util)(/|$)'
 
 /** The modules of src/milvus with the rules, plans and values that the library shares. */
 const SHARED_WITH_MILVUS = [
+  'bytes-fields',
   'consistency',
   'data-types',
   'order-by',

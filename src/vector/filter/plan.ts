@@ -164,3 +164,14 @@ export function costOf(condition: Condition): number {
   const readsJson = 'path' in condition || ('source' in condition && condition.source.kind === 'json')
   return readsJson ? 3 : ['like', 'contains', 'listEquals'].includes(condition.kind) ? 1 : 0
 }
+
+/** The fields whose inverted index a filter reads. */
+export function matchedFields(filter: Filter | null): readonly number[] {
+  return filter === null ? [] : fieldsMatchedBy(filter.condition)
+}
+
+function fieldsMatchedBy(condition: Condition): readonly number[] {
+  if ('operands' in condition) return condition.operands.flatMap(fieldsMatchedBy)
+  if ('operand' in condition) return fieldsMatchedBy(condition.operand)
+  return condition.kind === 'textMatch' ? [condition.field] : []
+}

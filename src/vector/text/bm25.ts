@@ -5,17 +5,10 @@
  *
  * to a row's score, once for each time it occurs in the query. N, df and averageLength cover the live rows of all shards.
  */
+import type { Corpus } from './inverted-index.ts'
 import type { TermQuery } from './rank-postings.ts'
 
 export type Bm25Parameters = { readonly k1: number; readonly b: number }
-
-/** The live rows of a segment that have a value. */
-export type Corpus = {
-  readonly documentCount: number
-  readonly tokenCount: number
-  /** The number of rows that contain the term. */
-  documentFrequency(term: string): number
-}
 
 /** Plain data, because it travels between nodes. */
 export type TermStatistics = {

@@ -13,12 +13,19 @@ import { type Column, hasValue, type Rows } from '../column.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
 import type { Task } from '../task.ts'
 import { type Analyzer, analyzerOf } from './analyzer.ts'
-import type { Corpus } from './bm25.ts'
 import { DocumentRows, NONE } from './document-rows.ts'
 import { lowerBound, PostingLists, type Postings, PROBE_COST } from './posting-lists.ts'
 import { NO_TERM, TermDictionary } from './term-dictionary.ts'
 import { piecesOf } from './text-chunks.ts'
 import { withCapacity } from './with-capacity.ts'
+
+/** The live rows of a segment that have a value. */
+export type Corpus = {
+  readonly documentCount: number
+  readonly tokenCount: number
+  /** The number of rows that contain the term. */
+  documentFrequency(term: string): number
+}
 
 export type TextColumn = Extract<Column, { readonly kind: 'texts' }>
 /** Rows of a segment, with its inverted indexes by field id. */

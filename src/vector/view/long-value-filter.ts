@@ -10,7 +10,6 @@ import type { Condition, Filter, Source } from '../filter/plan.ts'
 import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
 import type { Task } from '../task.ts'
 import type { IndexedRows } from '../text/inverted-index.ts'
-import type { SegmentSnapshot } from './segment.ts'
 import { batchesOf, type SegmentColumn } from './segment-column.ts'
 
 type Columns = ReadonlyMap<number, SegmentColumn>
@@ -40,7 +39,10 @@ export class LongValueFilter {
   }
 
   /** As `evaluateInSteps`. Skips the rows that are dead even for `oldest`. */
-  *scan(oldest: SegmentSnapshot, earlier: FilterResult | undefined): Task<Uint8Array> {
+  *scan(
+    oldest: { readonly count: number; readonly alive: Uint8Array | null },
+    earlier: FilterResult | undefined,
+  ): Task<Uint8Array> {
     const { count } = this.#short
     const bitmap = new Uint8Array(Math.ceil(count / 8))
     if (earlier !== undefined) bitmap.set(earlier.bitmap)

@@ -4,7 +4,8 @@ import type { Hits } from '../distance/metric.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
 import { analyzerOf } from '../text/analyzer.ts'
-import { bm25Weigher, type Corpus, statisticsOf, type TermStatistics } from '../text/bm25.ts'
+import { bm25Weigher, statisticsOf, type TermStatistics } from '../text/bm25.ts'
+import type { Corpus } from '../text/inverted-index.ts'
 import {
   bytesAt,
   forEachDimension,

@@ -11,7 +11,7 @@ import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
 import { evaluateFilter, evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
-import type { Filter } from '../filter/plan.ts'
+import { type Filter, matchedFields } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../record-batch.ts'
@@ -21,7 +21,6 @@ import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inv
 import type { Choice } from './choice.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
-import { matchedFields } from './text-indexer.ts'
 
 /** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20

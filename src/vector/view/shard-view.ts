@@ -4,6 +4,7 @@
  *
  * Pure and synchronous. A read sees every batch applied before its first step, and no part of a later one.
  */
+
 import assert from 'node:assert/strict'
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
@@ -12,6 +13,7 @@ import { rowsOfBits, setBits } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
+import { matchedFields } from '../filter/plan.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
 import { type PlainBatch, plainBatches, type StoredBatch } from '../record-batch.ts'
 import { encodeRows } from '../rows-codec.ts'
@@ -34,7 +36,7 @@ import type { Proposer, SearchRequest } from './search-segment.ts'
 import { Segment } from './segment.ts'
 import { type CompactionListener, SegmentCompactor } from './segment-compactor.ts'
 import { ShardRead } from './shard-read.ts'
-import { matchedFields, TextIndexer } from './text-indexer.ts'
+import { TextIndexer } from './text-indexer.ts'
 
 /** A segment is compacted once it has this many dead rows, and at least as many dead rows as live ones. */
 const DEAD_ROWS_MIN = 1_024

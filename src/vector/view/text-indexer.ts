@@ -4,7 +4,6 @@
  * Failure model: if an analyzer library or memory is missing, reads that need the index fail and the background work pauses until
  * one of them succeeds. Writes and other reads continue.
  */
-import type { Condition, Filter } from '../filter/plan.ts'
 import type { MemoryCheck } from '../scalar-index/scalar-index.ts'
 import type { Task } from '../task.ts'
 import type { InvertedIndex } from '../text/inverted-index.ts'
@@ -85,15 +84,4 @@ export class TextIndexer {
     this.#processedRows += index.analyzedCount - analyzedCount
     this.#paused.delete(index)
   }
-}
-
-/** The fields whose inverted index a filter reads. */
-export function matchedFields(filter: Filter | null): readonly number[] {
-  return filter === null ? [] : fieldsMatchedBy(filter.condition)
-}
-
-function fieldsMatchedBy(condition: Condition): readonly number[] {
-  if ('operands' in condition) return condition.operands.flatMap(fieldsMatchedBy)
-  if ('operand' in condition) return fieldsMatchedBy(condition.operand)
-  return condition.kind === 'textMatch' ? [condition.field] : []
 }
