@@ -332,6 +332,30 @@ test('a slow transaction commits while other clients keep writing its row', () =
     }
   }))
 
+test('a slow transaction commits while pipelined commits keep writing its row and another', () =>
+  runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect, wait }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.collections.create('rows', COUNTERS)
+    const writer = { isStopped: false }
+    const writing = (async () => {
+      for (let n = 0; !writer.isStopped; await wait(50))
+        await other
+          .atomic()
+          .upsertRows(rows, [{ id: ++n % 2, n }])
+          .commit()
+    })()
+    const attempts = await db.transaction(async (tx) => {
+      const found = await tx.collection(rows).get([1])
+      await wait(300)
+      await tx.collection(rows).upsert(found)
+      return tx.attempt
+    })
+    writer.isStopped = true
+    await writing
+    // One commit bypasses the first reservation.
+    assert.equal(attempts, 5)
+  }))
+
 test('a slow transaction commits while commands, commits and transactions keep writing its key', () =>
   runConnected({ seed: 'busy key', nodes: 2, node }, async ({ cluster, connect, wait }) => {
     const [db, other] = [await connect(), await connect()]

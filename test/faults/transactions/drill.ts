@@ -32,6 +32,7 @@ const counts = { races: 0, transfers: 0, audits: 0, edits: 0, jobs: 0, jobConfli
 const balances = range(ACCOUNT_COUNT).map(() => OPENING_BALANCE)
 /** The last acknowledged edit of each document that exists. */
 const edits = new Map<number, number>()
+const jobErrors: unknown[] = []
 const stopping = new AbortController()
 
 const cluster = await startCluster({ nodes: 3 })
@@ -135,7 +136,7 @@ function startWorker(): void {
       }, DEADLINE)
       counts.jobs += 1
     },
-    { concurrency: 8 },
+    { concurrency: 8, onError: (error) => jobErrors.push(error) },
   )
 }
 
@@ -174,6 +175,9 @@ async function verify(): Promise<void> {
     assert.equal(failed, 0, 'a job failed')
     return waiting + delayed + active === 0
   })
+  // A lease can expire during an outage, but no job may starve.
+  for (const error of jobErrors)
+    if (!(error instanceof HoldfastError && error.code === 'leaseLost')) throw error
   assert.equal((await users.count()) + (await guests.count()), counts.races)
   assert.deepEqual(
     await accounts.get(range(ACCOUNT_COUNT)),

@@ -41,8 +41,8 @@ type Part = ShardWrite & { readonly replan: () => Promise<ShardWrite> }
 
 /** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
 export class CollectionWriter {
-  /** The shards on which this gateway's latest atomic commit bypassed a reservation. */
-  readonly contendedShards: Set<ByteString> = new Set()
+  /** The shards in which a commit has met a reservation, and the time until which their commits are not pipelined. */
+  readonly contendedShards: Map<ByteString, number> = new Map()
   /** Orders the catalog changes that writes make, by collection. */
   readonly catalogChanges: Latches = new Latches()
   readonly #sources: ShardWriterSources

@@ -52,6 +52,8 @@ type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
 /** `results` are the outputs of the statements. A transaction that `isStale` has written nothing. */
 export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
 
+/** As long as the longest lease on a reservation. */
+const CONTENDED_MS = 5_000
 const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
 const NOTHING: Sent = { kind: 'committed', shardReplies: [], replies: [] }
 
@@ -198,7 +200,10 @@ class Committer {
     const outcome = await sent
     if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
     if (outcome.kind === 'committed') {
-      trackContention(call, writes, outcome.shardReplies)
+      markContended(
+        call,
+        writes.filter((_, at) => bypassedReservation(outcome.shardReplies[at] ?? '')),
+      )
       const [first] = outcome.shardReplies.map(parseGuardedOutcome)
       return {
         result: { outcome, note: first === undefined ? note : 'note' in first ? first.note : undefined },
@@ -214,6 +219,7 @@ class Committer {
         message: 'a constraint was added during the commit, so nothing was written',
         hint: 'Try again.',
       })
+    if (kind === 'reserved') markContended(call, writes)
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }
@@ -246,29 +252,28 @@ function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
 
 /**
  * Whether later commands may follow the commit into the log before its outcome is known. It must then never be planned again, so
- * it bypasses row reservations. After a shard reports that, its next commit honours them, so that no update starves.
+ * it bypasses row reservations. After a shard reports that, its commits honour them for `CONTENDED_MS`, so that no update starves.
  */
 function mayPipeline(
-  { writer, clusterVersion }: Call,
+  { writer, clusterVersion, clock }: Call,
   { position, hasFilter }: CommitRequest,
   writes: readonly ShardWrite[],
 ): boolean {
   if (position === undefined || hasFilter === true) return false
   if (writes.length > 0 && clusterVersion() < FEATURE_VERSIONS.reservationReport) return false
   return writes.every(
-    ({ shard, guards }) => guards.unchangedSince === undefined && !writer.contendedShards.has(shard),
+    ({ shard, guards }) =>
+      guards.unchangedSince === undefined && (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),
   )
 }
 
-function trackContention(
-  { writer }: Call,
-  writes: readonly ShardWrite[],
-  replies: readonly ByteString[],
-): void {
-  for (const [at, { shard }] of writes.entries()) {
-    if (bypassedReservation(replies[at] ?? '')) writer.contendedShards.add(shard)
-    else writer.contendedShards.delete(shard)
-  }
+/** One commit that meets no reservation does not end the contention: it may have written other rows, or run between two owners. */
+function markContended({ writer, clock }: Call, writes: readonly ShardWrite[]): void {
+  if (writes.length === 0) return
+  const nowMs = clock.monotonicMs()
+  for (const [shard, untilMs] of writer.contendedShards)
+    if (untilMs <= nowMs) writer.contendedShards.delete(shard)
+  for (const { shard } of writes) writer.contendedShards.set(shard, nowMs + CONTENDED_MS)
 }
 
 function validate(call: Call, request: CommitRequest): void {
