@@ -12,6 +12,7 @@ import { invalidArgument } from '../api/arguments.ts'
 import { type ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
+import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from './transport.ts'
@@ -37,7 +38,12 @@ export class NodeThread implements Transport {
   constructor(source: URL, onLog: (entry: LogEntry) => void) {
     this.#onLog = onLog
     // The application's flags, such as --input-type and --import, are not meant for this thread.
-    this.#worker = new Worker(source, { name: 'holdfast-node', execArgv: [], env: threadEnvironment() })
+    this.#worker = new Worker(source, {
+      name: 'holdfast-node',
+      execArgv: [],
+      env: threadEnvironment(),
+      resourceLimits: WORKER_LIMITS,
+    })
     this.#worker.on('message', (message: FromWorker) => this.#receive(message))
     this.#worker.on('error', (error: Error) => {
       this.#hasThrown = true

@@ -17,6 +17,7 @@ import type { Logger } from '../env/logger.ts'
 import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { guardExit } from '../env-node/exit-gate.ts'
 import type { FileIdentity } from '../env-node/file-identity.ts'
+import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/vector/collections/collection-views.ts'
 import { isLongSearch, searchInSlices } from '../server/vector/collections/search-in-slices.ts'
@@ -252,7 +253,10 @@ export class ThreadViews implements CollectionViews {
 
   #start(): Worker {
     guardExit()
-    const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), { workerData: this.#data })
+    const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), {
+      workerData: this.#data,
+      resourceLimits: WORKER_LIMITS,
+    })
     worker.on('message', (answers: readonly FromCollectionsThread[]) => {
       // Ignore replies during shutdown. The pending requests fail with a temporary error when the worker exits.
       if (this.#isClosing) return

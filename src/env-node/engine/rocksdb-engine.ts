@@ -44,6 +44,7 @@ import type { CompactionOutcome, EngineUsage } from '../../env/engine-space.ts'
 import type { DirectoryFence } from '../directory-fence.ts'
 import { hasWitness, listFiles, sizeOf, sumManifest, type Witness, writeWitness } from './engine-files.ts'
 import { sumTables, VerifyCount, verifyIdentity, verifyLog, verifyTables } from './engine-verify.ts'
+import { freeBuffer } from './free-buffer.ts'
 import { faultOf } from './rocksdb-fault.ts'
 import { readMany, readRange } from './rocksdb-reader.ts'
 import {
@@ -276,9 +277,8 @@ export class RocksEngine implements Engine {
   }
 
   /** Yields to the event loop within a large batch, because each operation is a native call. */
-  async #encode(operations: readonly EngineOperation[], bytes: number): Promise<RocksWriteBatch> {
+  async #encode(operations: readonly EngineOperation[], encoder: BatchBuffer): Promise<RocksWriteBatch> {
     const batch = this.#database.write({ capacity: operations.length, autoDestroy: true })
-    const encoder = new BatchBuffer(bytes)
     let count = 0
     for (const operation of operations) {
       if (++count % OPERATIONS_PER_TURN === 0) await nextTurn()
@@ -296,7 +296,8 @@ export class RocksEngine implements Engine {
     bytes: number,
     deletedRanges: readonly Pick<KeyRange, 'from' | 'to'>[],
   ): Promise<void> {
-    const batch = await this.#encode(operations, bytes)
+    const encoder = new BatchBuffer(bytes)
+    const batch = await this.#encode(operations, encoder)
     if (before !== null) await before
     if (this.#exclusiveFlush !== null) await this.#exclusiveFlush
     if (this.#mayStall) {
@@ -311,6 +312,7 @@ export class RocksEngine implements Engine {
     }
     try {
       await batch.flush()
+      encoder.free()
       // Only a write appends to the WAL, and the next one waits for this one.
       if (this.#options.isTemporary) await releasePreallocation(this.#options.folder, /\.log$/)
       for (const { from, to } of deletedRanges) {
@@ -531,6 +533,11 @@ class BatchBuffer {
     this.#buffer.latin1Write(bytes, from, bytes.length)
     // Constructing a view costs half as much as `subarray`. The offset is valid because an unpooled buffer starts at offset 0.
     return new Uint8Array(this.#memory, from, bytes.length)
+  }
+
+  /** RocksDB must have finished the write. */
+  free(): void {
+    freeBuffer(this.#buffer)
   }
 }
 

@@ -9,6 +9,7 @@ import { Buffer } from 'node:buffer'
 import type RocksDB from 'rocksdb-native'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
+import { freeBuffer } from './free-buffer.ts'
 
 /**
  * The maximum number of keys per native call. Each key blocks the event loop for about 4 µs to convert its argument and
@@ -51,7 +52,14 @@ async function readOnce(
   for (let at = from; at < to; at++) reads.push(batch.get(Buffer.from(keys[at] as ByteString, 'latin1')))
   batch.tryFlush()
   const found = await Promise.all(reads)
-  return found.map((value) => (value === null ? null : bufferToBytes(value)))
+  return found.map((value) => (value === null ? null : takeBytes(value)))
+}
+
+/** The binding allocates a buffer for each value. */
+function takeBytes(value: Buffer): ByteString {
+  const bytes = bufferToBytes(value)
+  freeBuffer(value)
+  return bytes
 }
 
 export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[]> {
@@ -69,9 +77,9 @@ export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[
     const iterator = database.iterator({ ...bounds, limit }, { capacity })
     iterator
       .on('data', ({ key, value }) => {
-        if (bytes > bytesMax) return
-        records.push({ key: bufferToBytes(key), value: bufferToBytes(value) })
+        if (bytes > bytesMax) return freeBuffer(value)
         bytes += key.length + value.length
+        records.push({ key: bufferToBytes(key), value: takeBytes(value) })
         if (bytes > bytesMax) iterator.destroy()
       })
       .on('error', (error) => {
