@@ -1,6 +1,7 @@
 /**
  * Keeps a shard's compaction ahead of its writes, or else each compaction would find more records than the last. An outpaced
- * compaction stops pausing. If that does not suffice, this node delays its replies to the writers.
+ * compaction stops pausing. If it still falls behind, and those writes make the next one due at once, this node delays its replies
+ * to the writers. New rows make no compaction due, so a bulk load is not delayed.
  */
 import type { Clock } from '../../../../env/clock.ts'
 import { RUN_RECORDS_MAX } from '../../../../vector/shard/execute-shard.ts'
@@ -12,21 +13,26 @@ const LEAD_FACTOR = 4
 /** Writers wait once they have appended this share of the compacted runs, in addition to the shard's live size. */
 const APPENDED_SHARE_MAX = 1 / 2
 const SLACK_RUNS_MIN = 4
-/** A stalled compaction must not fail a write. */
+/** A slow compaction must not fail a write. */
 const DELAY_MS_MAX = 500
+/** A compaction that completes no run for this long is blocked by something other than the writers. */
+const STALLED_MS = 2_000
 
 type RecordTotals = { readonly records: number; readonly bytes: number }
 
 export class CompactionPace {
-  readonly #clock: Pick<Clock, 'setTimer'>
+  readonly #clock: Pick<Clock, 'setTimer' | 'monotonicMs'>
   readonly #waiting = new Set<() => void>()
   /** Both are counted in runs, since the compaction began. */
   #appended = 0
   #compacted = 0
   /** Infinite unless a full compaction is running. */
   #slack = Number.POSITIVE_INFINITY
+  /** A full compaction ended too far behind, and another has been due ever since. */
+  #hasBacklog = false
+  #progressMs = 0
 
-  constructor(clock: Pick<Clock, 'setTimer'>) {
+  constructor(clock: Pick<Clock, 'setTimer' | 'monotonicMs'>) {
     this.#clock = clock
   }
 
@@ -42,13 +48,20 @@ export class CompactionPace {
   async during<Result>(live: RecordTotals | null, compact: () => Promise<Result>): Promise<Result> {
     this.#appended = 0
     this.#compacted = 0
+    this.#progressMs = this.#clock.monotonicMs()
     if (live !== null) this.#slack = Math.max(SLACK_RUNS_MIN, runsOf(live))
     try {
       return await compact()
     } finally {
+      this.#hasBacklog ||= this.#isTooFarBehind
       this.#slack = Number.POSITIVE_INFINITY
       this.#resume()
     }
+  }
+
+  /** Call when no full compaction is due. */
+  onCaughtUp(): void {
+    this.#hasBacklog = false
   }
 
   onAppended(bytes: number): void {
@@ -57,12 +70,14 @@ export class CompactionPace {
 
   onCompacted(run: RecordTotals): void {
     this.#compacted += runsOf(run)
+    this.#progressMs = this.#clock.monotonicMs()
     this.#resume()
   }
 
   /** Resolves when a writer may continue. Null if it need not wait. */
   delay(): Promise<void> | null {
-    if (!this.#isTooFarBehind) return null
+    if (!this.#hasBacklog || !this.#isTooFarBehind) return null
+    if (this.#clock.monotonicMs() - this.#progressMs >= STALLED_MS) return null
     return new Promise((resolve) => {
       const end = (): void => {
         timer.cancel()

@@ -143,6 +143,7 @@ export class CompactionScheduler {
     const isFullDue = isRequested || isBulky || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, status.rowCount))
     // Visit the shard again, because the compaction may be interrupted.
     if (isFullDue) this.#schedule.add(feed.shard)
+    else feed.pace.onCaughtUp()
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
       loose.take()
