@@ -38,7 +38,7 @@ export type IndexLabels = {
 export type IndexedField = { readonly segment: Segment; readonly keyField: Field; readonly field: Field }
 
 /** A new bitmap of the live rows that have a vector. */
-export function indexableRows({ segment, field }: IndexedField): Uint8Array {
+export function indexableRows({ segment, field }: Omit<IndexedField, 'keyField'>): Uint8Array {
   const all = new Uint8Array(Math.ceil(segment.count / 8))
   const vectors = segment.vectorsOf(field.id)
   if (vectors === null) return all

@@ -125,6 +125,14 @@ export class Segment {
     return true
   }
 
+  /** The space that the existing rows would take in the vector tables that `rows` are the first to need. */
+  paddingBytesFor({ columns }: Rows): number {
+    let width = 0
+    for (const [id, column] of columns)
+      if (column.kind === 'vectors' && !this.#vectors.has(id) && !this.#early.has(id)) width += column.width
+    return width * this.#count
+  }
+
   get memoryBytes(): number {
     let bytes = this.#alive.byteLength + this.#partitions.byteLength + this.#seconds.byteLength
     for (const column of this.#scalars.values()) bytes += column.memoryBytes

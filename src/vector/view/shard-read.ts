@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict'
 import { countBits, intersect } from '../bitmap.ts'
 import type { Column } from '../column.ts'
-import { BLOCK_ROWS } from '../filter/blocks.ts'
 import { type KeyColumn, keyColumn } from '../scalar-index/key-column.ts'
 import type { IndexTarget } from '../scalar-index/key-ranges.ts'
 import { allOf, type Restriction } from '../scalar-index/restriction.ts'
@@ -126,10 +125,15 @@ export class ShardRead {
     for (const name of own.indexNames) this.trace.indexes.push(name)
     this.trace.rowsExamined += own.count
     const rows = liveRowsOf(own, this.snapshots[number] as SegmentSnapshot)
+    const segment = this.segments[number] as Segment
+    const onDisk = (this.choice.filter?.fields ?? []).filter(
+      (id) => !lookup.isExact && segment.longBytesOf(id) > 0,
+    )
     let count = 0
-    for (let from = 0; from < rows.length; from += BLOCK_ROWS) {
-      if (from > 0) yield
-      const selected = this.select(number, rows.subarray(from, from + BLOCK_ROWS), lookup.isExact)
+    let steps = 0
+    for (const batch of segment.batchesOf(onDisk, rows)) {
+      if (steps++ > 0) yield
+      const selected = this.select(number, batch, lookup.isExact)
       rows.set(selected, count)
       count += selected.length
     }

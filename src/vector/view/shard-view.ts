@@ -40,6 +40,8 @@ import { TextIndexer } from './text-indexer.ts'
 
 /** A segment is compacted once it has this many dead rows, and at least as many dead rows as live ones. */
 const DEAD_ROWS_MIN = 1_024
+/** The first vector of an optional field starts a new segment if the rows before it would need more space than this. */
+const PADDING_BYTES_MAX = 16 * 1024 * 1024
 
 export class ShardView {
   #schema: Schema
@@ -218,7 +220,7 @@ export class ShardView {
     const batches = plainBatches(batch)
     const rowCount = batches.reduce((sum, one) => sum + (one.kind === 'rows' ? one.rows.count : 0), 0)
     // The rows of a record stay in one segment, because row numbers are tracked per record.
-    const segment = rowCount === 0 ? null : this.#segmentFor(rowCount)
+    const segment = rowCount === 0 ? null : this.#segmentFor(rowCount, batches)
     const first = segment?.count ?? 0
     for (const one of batches) this.#applyPlain(one)
     if (segment !== null) this.#origins.add(sequence, time, this.#segments.length - 1, first + rowCount)
@@ -339,11 +341,14 @@ export class ShardView {
     else this.#expire(batch.beforeSeconds)
   }
 
-  #segmentFor(rows: number): Segment {
+  #segmentFor(rows: number, batches: readonly PlainBatch[]): Segment {
     const last = this.#segments.at(-1)
+    const wastesSpace = batches.some(
+      (one) => one.kind === 'rows' && (last?.paddingBytesFor(one.rows) ?? 0) > PADDING_BYTES_MAX,
+    )
     const planned = this.#plannedStarts.findLast((start) => start <= this.#sequence)
     if (planned !== undefined) this.#plannedStarts = this.#plannedStarts.filter((start) => start > planned)
-    else if (last?.hasCapacityFor(rows, this.#plannedStarts.length > 0) === true) return last
+    else if (!wastesSpace && last?.hasCapacityFor(rows, this.#plannedStarts.length > 0) === true) return last
     const next = new Segment(this.#arena, this.#schema, this.#storage)
     this.#segmentStarts.push(planned ?? (last === undefined ? 0 : this.#sequence))
     this.#segments.push(next)

@@ -6,6 +6,7 @@ import { createScheduler } from '../../../../../sim/world/scheduler.ts'
 import { makeField, tableOf } from '../../../../../test/support/vector/arbitrary-rows.ts'
 import {
   definitionOf,
+  denseSearch,
   HostedShard,
   rowsOf,
   SHARD,
@@ -140,6 +141,38 @@ test('long values leave memory when the disk has space, and no read or index bri
   for (const filter of ['text is not null', 'text_match(text, "w3")', 'text like "%3%" and id % 50 == 1'])
     shard.ask(query(filter, []))
   assert.equal(reads, 1)
+})
+
+test('a filter yields between the long values of the rows that an index lists', () => {
+  const { shard } = onDisk([], () => null)
+  shard.apply(insertion([0, 1, 2, 3], () => 'x'.repeat(2 ** 20)))
+  const request = query('id in [0, 1, 2, 3] and body like "%3"')
+  assert(
+    [...shard.host.read({ shard: SHARD, request, sinceSeconds: 0, checkCancelled: () => {} })].length >= 3,
+  )
+})
+
+test('the first optional vector of a large table allocates nothing for the other rows', () => {
+  const vector = makeField(104, 'vector', DataType.floatVector, { dimension: 4_096, isNullable: true })
+  const fields = [...FIELDS.slice(0, 1), vector]
+  const shard = new HostedShard(definitionOf({ fields }, []))
+  const keys = Array.from({ length: 5_000 }, (_, id) => ({ id: BigInt(id) }))
+  const embedded = { id: 1n, vector: vectorOf(1).repeat(vector.dimension) }
+  shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields.slice(0, 1), keys) })
+  shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields, [embedded]) })
+  assert(shard.host.memory.heldBytes < 4_000_000)
+  const hits = shard.ask({
+    ...denseSearch(vector, 0, where('')),
+    queries: new Uint8Array(4 * vector.dimension),
+  })
+  const read = shard.ask(query('id < 2', [vector.id]))
+  assert(hits.kind === 'hits' && read.kind === 'rows')
+  assert.deepEqual(hits.counts, [1])
+  assert.deepEqual(tableOf(read.rows), tableOf(rowsOf(fields, [{ id: 0n }, embedded])))
+  assert.deepEqual(shard.ask({ kind: 'count', choice: where('vector is null') }), {
+    kind: 'count',
+    count: 4_999,
+  })
 })
 
 for (const isCorrupt of [false, true])

@@ -1,7 +1,9 @@
 /** Compares indexed reads, some of them suspended across writes, with plain scans. `SEEDS=N` runs more seeds. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createSimLog } from '../../../../../sim/world/logger.ts'
 import { createSimRandom, type SimRandom } from '../../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../../sim/world/scheduler.ts'
 import { makeField, tableOf, type Value } from '../../../../../test/support/vector/arbitrary-rows.ts'
 import {
   definitionOf,
@@ -13,6 +15,7 @@ import {
   vectorOf,
   where,
 } from '../../../../../test/support/vector/hosted-shard.ts'
+import { MemoryVectorFile } from '../../../../../test/support/vector/memory-vector-file.ts'
 import { sliceRows } from '../../../../vector/gather-rows.ts'
 import type { RecordBatch } from '../../../../vector/record-batch.ts'
 import { DataType, type Field } from '../../../../vector/schema.ts'
@@ -21,6 +24,8 @@ import { encodePosition } from '../../../../vector/view/order-position.ts'
 import { type OrderKey, withKeyOrder } from '../../../../vector/view/row-order.ts'
 import { Segment } from '../../../../vector/view/segment.ts'
 import type { RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
+import { VectorFiles } from './vector-files.ts'
+import { ViewHost } from './view-host.ts'
 
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
 const ROUNDS = 30
@@ -337,7 +342,11 @@ for (let seed = 1; seed <= SEEDS; seed++)
     const workload = new Workload(random, seed % 2 === 0 ? DataType.int64 : DataType.varChar)
     const schema = { fields: [...workload.stored, TERMS] }
     const plain = new HostedShard(definitionOf(schema, []))
-    let indexed = new HostedShard(definitionOf(schema, INDEXED))
+    const logger = createSimLog(createScheduler()).logger('node')
+    const files = new VectorFiles(() => new MemoryVectorFile(() => null), logger, 0, 14)
+    // Some seeds keep most strings and JSON values in files.
+    const host = new ViewHost(null, null, seed % 4 < 2 ? files : null)
+    let indexed = new HostedShard(definitionOf(schema, INDEXED), host)
     const log: RecordBatch[] = []
     const used = new Set<string>()
     let reads: Task<void>[] = []

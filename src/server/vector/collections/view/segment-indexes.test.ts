@@ -50,6 +50,20 @@ test('an index is built once inserts stop, and proposes only live rows', async (
   view.free()
 })
 
+test('rows without a vector do not make an index due', () => {
+  const keys = makeColumn(
+    KEY,
+    Array.from({ length: ROWS }, (_, id) => BigInt(id)),
+  )
+  const rows = { count: ROWS, columns: new Map([[KEY.id, keys]]) }
+  const { indexes } = createWorld().begin([
+    insertion(0, 1),
+    { kind: 'rows', partition: 0, rows },
+    insertion(0, 1),
+  ])
+  assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 0 }])
+})
+
 test('an index survives a restart after compaction has merged, reordered and removed rows', async () => {
   const world = createWorld()
   await world.buildOnce([insertion(0, 1), insertion(1, 100), insertion(100, 300), deletion(0, 2)])

@@ -13,6 +13,7 @@ import type { ByteString } from '../../../../base/bytes.ts'
 import { isCorruption, storageError, toStorageError } from '../../../../base/errors/errors.ts'
 import type { Logger } from '../../../../env/logger.ts'
 import type { IndexBuilder, IndexShape, NearestIndex, NearestIndexes } from '../../../../env/nearest-index.ts'
+import { countBits } from '../../../../vector/bitmap.ts'
 import type { Metric } from '../../../../vector/distance/metric.ts'
 import { toNumbers } from '../../../../vector/distance/to-numbers.ts'
 import type { Field } from '../../../../vector/schema.ts'
@@ -20,6 +21,7 @@ import { finish, runWhile, type Task } from '../../../../vector/task.ts'
 import {
   type IndexedField,
   type IndexLabels,
+  indexableRows,
   matchLabels,
   rowNumberLabels,
   unmatchedLabels,
@@ -400,10 +402,14 @@ export class SegmentIndexes {
   }
 
   #needsIndex(segment: Segment, { field }: Graph): boolean {
-    return (
-      segment.vectorsOf(field.id) !== null &&
-      segment.aliveCount * field.dimension >= this.#thresholds.restNumbersMin
-    )
+    const vectors = segment.vectorsOf(field.id)
+    if (vectors === null) return false
+    // The first build trains the quantiser, so rows without a vector must not make it due.
+    const count =
+      vectors.present === null
+        ? segment.aliveCount
+        : countBits(indexableRows({ segment, field }), segment.count)
+    return count * field.dimension >= this.#thresholds.restNumbersMin
   }
 
   #isDue(segment: Segment, index: OpenIndex | null, graph: Graph, rowsPerPoll: number): boolean {
