@@ -41,6 +41,7 @@ type Origin = {
   readonly movesFirst?: boolean
   readonly plan?: RestorePlan
   readonly keepMs?: number
+  readonly intervalMs?: number
   readonly archives?: boolean
   readonly backsUp?: boolean
   readonly holdClusterVersion?: number
@@ -60,12 +61,14 @@ export class SharedStore {
       fileId = seed,
       plan,
       keepMs = NO_SCHEDULE.keepMs,
+      intervalMs = NO_SCHEDULE.intervalMs,
     } = origin
     const { archives = true, backsUp = true, holdClusterVersion } = origin
     const scheduled = {
       ...NO_SCHEDULE,
       to: 'sim://objects',
       keepMs,
+      intervalMs,
       ...(archives && { archive: { intervalMs: 200 } }),
     }
     const cluster = createSimCluster({

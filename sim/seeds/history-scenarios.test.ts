@@ -69,29 +69,47 @@ for (const isCopy of [true, false])
     },
   )
 
+test('scheduled backups continue while the archive of the parent is unreadable', async () => {
+  const store = new SharedStore()
+  const id = await store.backUp(await store.start())
+  const restored = await store.start({ plan: await store.plan(id), intervalMs: 5_000 })
+  const restoredId = await store.backUp(restored)
+  store.bucket.setFaults(({ name }) => (name.includes(id) ? { kind: 'error', error: 'accessDenied' } : null))
+  const count = (await store.backups(restoredId)).length
+  await store.run(restored, 30_000)
+  assert((await store.backups(restoredId)).length >= count + 2)
+})
+
 for (const isRunning of [false, true])
   test(
     isRunning
       ? 'an idle original shows that it is running, so its copy alerts and expires nothing'
-      : 'a copy expires the history of its stopped original after the retention period',
+      : 'a copy expires the old backups of its stopped original, but keeps its final state',
     async () => {
       const store = new SharedStore()
       const original = await store.start({ keepMs: 90_000 })
       const id = await store.backUp(original)
+      await store.write(original)
+      await store.backUp(original)
+      const finalValue = await store.write(original)
       await store.run(original, 11_000)
+      const backups = await store.backups(id)
       const disks = original.scenario.cluster.nodes.map((node) => node.copyDisk())
       const copy = await store.start({ disks, keepMs: 1 })
       const value = await store.write(copy)
       const copyId = await store.backUp(copy)
-      assert.notDeepEqual(await store.backups(id), [])
+      assert.deepEqual(await store.backups(id), backups)
       await store.run(isRunning ? original : copy, 91_000)
+      const counts = async (): Promise<number[]> => [
+        (await store.backups(id)).length,
+        store.bucket.names().filter((name) => name.includes(id)).length,
+      ]
+      const before = await counts()
       await store.backUp(copy)
       assert.deepEqual(statusOf(copy).rivalHistories, isRunning ? [id] : undefined)
-      assert.equal((await store.backups(id)).length > 0, isRunning)
-      assert.equal(
-        store.bucket.names().some((name) => name.includes(id)),
-        isRunning,
-      )
+      for (const [at, count] of (await counts()).entries())
+        assert.equal(count < (before[at] as number), !isRunning)
+      assert.equal(await store.restoredValue(await store.plan(id)), finalValue)
       assert.equal(await store.restoredValue(await store.plan(copyId)), value)
       if (!isRunning) return
       assert.deepEqual(statusOf(original).rivalHistories, [copyId])

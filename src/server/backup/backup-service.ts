@@ -342,7 +342,8 @@ export class BackupService {
       const own = manifestsOf(stored, id)
       const nowMs = clock.wallMs()
       const newest = own.filter(({ madeMs }) => madeMs < nowMs + options.intervalMs).at(-1)
-      if (newest === undefined) return 0
+      // An unreadable archive of a related history must not prevent a due backup.
+      if (newest === undefined || newest.madeMs + options.intervalMs <= nowMs) return 0
       // A backup shows that an idle cluster is still running.
       if (!(await this.#checkSuccession({ store, codec }, stored, id))) return 0
       return Math.min(newest.madeMs + options.intervalMs - nowMs, options.intervalMs)

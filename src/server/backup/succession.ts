@@ -4,12 +4,13 @@ import { removeBackups } from '../../storage/backup/backup-objects.ts'
 import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import {
   byCluster,
+  chooseExpired,
   manifestsOf,
   type StoredBackup,
   UNRECORDED_KEEP_MS,
 } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { deleteArchive } from '../archive/expire-archive.ts'
+import { expireArchive } from '../archive/expire-archive.ts'
 
 /** Manifests store these texts, so they never change. */
 export const BRANCH_REASONS = {
@@ -102,8 +103,11 @@ export function primaryOf(
 }
 
 /**
- * Deletes the histories that the cluster left when its directories were copied, once their retention period and `keepMs`
+ * Applies retention to the histories that the cluster left when its directories were copied, once their retention period and `keepMs`
  * have both passed since. It can be repeated after a crash. The next backup collects their runs.
+ *
+ * The final state of each history stays restorable, because the store cannot distinguish a move from a test copy of a cluster
+ * that is stopped or takes only manual backups.
  */
 export async function expirePredecessors(
   source: RunSource,
@@ -114,22 +118,15 @@ export async function expirePredecessors(
 ): Promise<void> {
   const family = await readFamily(source, backups, id)
   if (headsOf(family).some((one) => one.id !== id)) return
-  let hasEarlier = false
-  for (const { parent } of ancestryOf(family, id).slice(0, -1).toReversed()) {
-    const own = manifestsOf(backups, parent?.id ?? '')
-    const periodMs = Math.max(keepMs, own.at(-1)?.keepMs ?? UNRECORDED_KEEP_MS)
-    if (
-      parent?.reason !== BRANCH_REASONS.copied ||
-      Math.max(parent.timeMs, own.at(-1)?.madeMs ?? 0) >= nowMs - periodMs
-    ) {
-      hasEarlier = true
-      continue
-    }
-    await deleteArchive(source.store, parent.id, Number.POSITIVE_INFINITY)
-    // Only a manifest links this cluster to the earlier histories that remain.
-    await removeBackups(
-      source.store,
-      (hasEarlier ? own.slice(0, -1) : own).map(({ name }) => name),
-    )
+  for (const { parent } of ancestryOf(family, id).slice(0, -1)) {
+    if (parent?.reason !== BRANCH_REASONS.copied) continue
+    const own = byCluster(backups).get(parent.id) ?? []
+    const newest = own.at(-1) as StoredBackup
+    const periodMs = Math.max(keepMs, newest.manifest?.keepMs ?? UNRECORDED_KEEP_MS)
+    if (Math.max(parent.timeMs, newest.madeMs) >= nowMs - periodMs) continue
+    const expired = chooseExpired(own, nowMs, periodMs, true)
+    if (expired.length === 0) continue
+    await expireArchive(source, manifestsOf(own, parent.id), nowMs - periodMs)
+    await removeBackups(source.store, expired)
   }
 }
