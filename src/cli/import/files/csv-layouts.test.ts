@@ -284,6 +284,17 @@ test('a number with grouped digits and a fraction needs no option', async () => 
   await assert.rejects(read('a.csv', 'id,n\n1,"42,599.00"\n2,"42.599,00"\n'), /--decimal-mark/)
 })
 
+test('an amount among notes does not change the numbers of other columns', async () => {
+  for (const [content, weights] of [
+    ['id,kg,note\n1,3.875,paid\n2,1.125,"1.299,00"\n3,5,open\n', [3.875, 1.125, 5]],
+    ['id;kg;note\n1;3,5;paid\n2;1,25;1,299.00\n3;5;open\n', [3.5, 1.25, 5]],
+  ] as const)
+    assert.deepEqual(
+      (await read('a.csv', content)).rows.map((row) => row['kg']),
+      weights,
+    )
+})
+
 test('a choice that release 0.4 made differently is printed with the option for the other', async () => {
   for (const [name, content, notice, option, types] of [
     ['a.csv', 'id,text,ru\n1,red fox,рыжая лиса бежит домой\n', /--bm25 text/, { bm25: 'text' }, /text_bm25/],

@@ -160,10 +160,19 @@ function tryLayout(sample: string, delimiter: string, options: TextOptions): Can
  * no such number, or has numbers in both formats.
  */
 function detectDecimalMark(layout: Layout): DecimalMark | null {
-  const marks = new Set(layout.records.flat().map((cell) => evidentMark(cell.trim())))
+  const marks = new Set(numericCells(layout).map(evidentMark))
   const hasComma = marks.has(',') || (layout.parsing.delimiter !== ',' && hasFraction(layout, ','))
   if (hasComma) return marks.has('.') || hasFraction(layout, '.') ? null : ','
   return marks.has('.') ? '.' : null
+}
+
+/** The cells of the columns that hold mostly numbers. An amount in a column of notes says nothing about the other columns. */
+function numericCells({ header, records }: Layout): string[] {
+  return header.flatMap((_, at) => {
+    const cells = records.map((record) => record[at]?.trim() ?? '').filter(Boolean)
+    const numbers = cells.filter((cell) => !/\p{L}/u.test(cell))
+    return 2 * numbers.length > cells.length ? numbers : []
+  })
 }
 
 function hasFraction({ records }: Layout, mark: DecimalMark): boolean {
