@@ -284,10 +284,8 @@ class Connection implements RedisConnection {
     const { session } = this
     const entry = table.resolve(args)
     const request = this.#replies.take()
-    const shortage = this.#admission.start(
-      request,
-      entry.kind !== 'error' && session.transaction.queues(entry),
-    )
+    const isQueued = entry.kind !== 'error' && session.transaction.queues(entry)
+    const shortage = this.#admission.start(request, args[0] as ByteString, isQueued)
     server.counters.commandsProcessed++
     this.#isSilent = session.replies !== 'on'
     if (session.replies === 'skip') session.replies = 'on'

@@ -39,7 +39,7 @@ test('a refused request is discarded wherever its chunks end, and the next one i
     for (let at = 0; at < input.length; at += chunkBytes) {
       parser.append(input.subarray(at, at + chunkBytes))
       for (let words = parser.next(); words !== null; words = parser.next()) {
-        outcomes.push(admission.start(0, false) === null ? words : `${words[0]} refused`)
+        outcomes.push(admission.start(0, words[0] as string, false) === null ? words : `${words[0]} refused`)
         admission.end(0)
       }
       admission.update()

@@ -4,6 +4,8 @@
  *
  * Failure model: the rest of a refused request is discarded as it arrives, and the connection stays usable.
  */
+
+import type { ByteString } from '../base/bytes.ts'
 import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import {
   holdRequest,
@@ -61,8 +63,9 @@ export class RequestAdmission {
   }
 
   /** Call for each parsed request. Returns why it must not execute; its arguments are then incomplete. */
-  start(request: number, isQueued: boolean): StorageError | null {
-    const refusal = this.#refusal
+  start(request: number, name: ByteString, isQueued: boolean): StorageError | null {
+    // The refusal may be that of the queued commands, which these two drop.
+    const refusal = this.#refusal === null || /^(discard|reset)$/i.test(name) ? null : this.#refusal
     this.#refusal = null
     if (this.#arriving === null || isQueued) return refusal
     this.#executing.set(request, this.#arriving)

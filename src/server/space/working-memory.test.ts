@@ -86,9 +86,17 @@ test('neither calls that both grow, nor a stalled or cancelled call, block the q
   assert.equal(second.state, 'running')
 })
 
-test('the offers to concurrent reads never exceed the available memory', () => {
+test('the offers to concurrent reads leave half of the memory', () => {
   const { start } = createWorld()
   const offers = Array.from({ length: 100 }, () => start(0).lease.offer('result'))
   assert.equal(offers[0], 25 * MIB)
-  assert(offers.reduce((sum, bytes) => sum + bytes) <= 100 * MIB)
+  assert(offers.reduce((sum, bytes) => sum + bytes) <= 50 * MIB)
+})
+
+test('a call that can never fit does not wait for running calls', async () => {
+  const { start, pass } = createWorld()
+  const [, large, small] = [start(10), start(200), start(10)]
+  await pass()
+  assert.match(large.state, /too large/)
+  assert.equal(small.state, 'running')
 })

@@ -26,8 +26,8 @@ const POLL_MS = 100
 const STALLED_MS = 10_000
 /** After a call has ended, this long may pass until its reply is sent, its write is flushed and other threads have collected. */
 const SETTLE_MS = 1_000
-/** The share of the spare memory that a result of unknown size may use without asking again. */
-const OFFERED_SHARE = 1 / 4
+/** The share of the room that all offers may take, so that reads that wait for a load cannot starve it. Each takes half of what is left. */
+const OFFERED_SHARE = 1 / 2
 /** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
 const ROOM_SHARE_MIN = 1 / 2
 
@@ -89,7 +89,8 @@ export class WorkingMemory implements MemoryLeases {
       costs,
       hold: (part, bytes) => this.#hold(account, part, bytes),
       offer: (part) => {
-        const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(this.#spareBytes() * OFFERED_SHARE))
+        const unofferedBytes = this.#spareBytes() - roomOf(this.#sample) * (1 - OFFERED_SHARE)
+        const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
         this.#set(account, part, bytes)
         return bytes
       },
@@ -194,7 +195,8 @@ export class WorkingMemory implements MemoryLeases {
       return true
     }
     const canFit = neededBytes < this.#sample.limitBytes
-    if (canFit && runningBytes > 0) return false
+    const mayFitLater = neededBytes <= roomOf(this.#sample) + runningBytes + stoppedBytes
+    if (canFit && mayFitLater && runningBytes > 0) return false
     if (canFit && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
       this.#garbage.collect()
       this.#collectedMs = this.#sources.clock.monotonicMs()
