@@ -307,7 +307,7 @@ export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf
    * item of an array.
    *
    * @example
-   * const groups = await notes.countBy('tags', { where: { views: { gt: 20 } }, limit: 10 })
+   * const groups = await notes.countBy('views', { where: { text: { contains: 'raft' } }, limit: 10 })
    * @throws The errors of `count`; `parameterInvalid` above 100,000 distinct values.
    */
   countBy<Name extends keyof Targets<RowOf<O>>>(

@@ -102,7 +102,7 @@ type AnyWhere = { readonly [name: string]: AnyCondition | AnyWhere | readonly An
  * `or` and `not`. An `undefined` value is an error.
  *
  * @example
- * await notes.query({ where: { views: { gte: 20 }, or: [{ tags: null }, { tags: { contains: 'raft' } }] } })
+ * await notes.query({ where: { views: { gte: 20 }, or: [{ id: 1 }, { text: { contains: 'raft' } }] } })
  */
 export type Where<R = Row> = string extends keyof R
   ? AnyWhere
