@@ -56,7 +56,8 @@ if (application.logger.hasErrors() || application.logger.hasWarnings()) process.
 
 const sources = reflections
   .map((reflection) => project.getSymbolIdFromReflection(reflection))
-  .filter((symbol) => symbol?.packageName === 'holdfast')
+  // A symbol that the compiler synthesizes has no file.
+  .filter((symbol) => symbol?.packageName === 'holdfast' && symbol.packagePath.endsWith('.ts'))
   .map((symbol) => symbol.packagePath)
 const others = globSync(['docs/reference/api/*', 'tools/api-reference/{*.js,package.json,typedoc.json}'], {
   cwd: PROJECT_ROOT,
