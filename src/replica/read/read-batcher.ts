@@ -25,7 +25,7 @@ export type ReadBatchCallbacks<Read> = {
    * read needed, unless the values are large.
    */
   readonly onFetched: (read: Read, view: ExecutionView) => void
-  readonly onFailed: (read: Read, error: unknown) => void
+  readonly onFailed: (read: Read, error: unknown, wasAlone: boolean) => void
 }
 
 type Waiting<Read> = { readonly read: Read; readonly keys: readonly ByteString[] }
@@ -83,7 +83,7 @@ export class ReadBatcher<Read> {
     try {
       await view.fulfil([...keys], [], lease.guard)
     } catch (error) {
-      for (const { read } of batch) this.#callbacks.onFailed(read, error)
+      for (const { read } of batch) this.#callbacks.onFailed(read, error, batch.length === 1)
       return
     } finally {
       lease.release()

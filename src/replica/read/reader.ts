@@ -151,8 +151,10 @@ export class Reader<Command, Reply> {
     this.#ioBatches = new ReadBatcher(store, world.clock, this.#memory, {
       onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
       // Each read of a batch that does not fit may fit alone.
-      onFailed: ({ read, clockMs }, error) =>
-        isMemoryRefusal(error) ? void this.#runWithFetches(read, clockMs) : this.#failRead(read, error),
+      onFailed: ({ read, clockMs }, error, wasAlone) =>
+        isMemoryRefusal(error) && !wasAlone
+          ? void this.#runWithFetches(read, clockMs)
+          : this.#failRead(read, error),
     })
     this.#walker = new LongReadRunner(machine, store, world.clock, this.#memory, {
       onEnd: (read, end) =>

@@ -44,12 +44,15 @@ type Account = {
   activeMs: number
   waitCount: number
   isReleased: boolean
+  wasRefused?: true
 }
 
 type Wait = PromiseWithResolvers<void> & {
   readonly account: Account
   readonly part: unknown
   readonly bytes: number
+  /** Garbage was collected for this wait after the last call had settled. */
+  hasCollected?: boolean
 }
 
 export class WorkingMemory implements MemoryLeases {
@@ -138,8 +141,10 @@ export class WorkingMemory implements MemoryLeases {
     for (const wait of this.#waits) if (wait.account === account) wait.reject(storageError('cancelled'))
     this.#waits = this.#waits.filter((wait) => wait.account !== account)
     this.#heldBytes -= account.bytes
+    // A refused call leaves only garbage, so the next one need not wait for it to settle.
+    if (account.wasRefused) this.#collectedMs = Number.NEGATIVE_INFINITY
     // Ignore small calls, or steady traffic would postpone every refusal.
-    if (account.bytes > roomOf(this.#sample) / 16) this.#releasedMs = this.#sources.clock.monotonicMs()
+    else if (account.bytes > roomOf(this.#sample) / 16) this.#releasedMs = this.#sources.clock.monotonicMs()
     this.#addGarbage(account.bytes)
   }
 
@@ -197,12 +202,14 @@ export class WorkingMemory implements MemoryLeases {
     const canFit = neededBytes < this.#sample.limitBytes
     const mayFitLater = neededBytes <= roomOf(this.#sample) + runningBytes + stoppedBytes
     if (canFit && mayFitLater && runningBytes > 0) return false
-    if (canFit && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
+    if (canFit && !wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
       this.#garbage.collect()
       this.#collectedMs = this.#sources.clock.monotonicMs()
+      wait.hasCollected = nowMs - this.#releasedMs >= SETTLE_MS
       return false
     }
     if (canFit && nowMs - this.#releasedMs < SETTLE_MS) return false
+    account.wasRefused = true
     wait.reject(refusal(neededBytes, stoppedBytes, this.#sample))
     return true
   }
