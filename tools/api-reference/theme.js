@@ -36,11 +36,13 @@ class CompactTheme extends MarkdownTheme {
   }
 }
 
-/** The default router also reserves an unused anchor for `Queue.stats`, which breaks the links to `QueueStats`. */
+/** The default router also reserves an unused anchor for `Queue.stats`, signatures and `json` properties, which breaks links to `QueueStats` and `Json`. */
 class HeadingRouter extends ModuleRouter {
   buildAnchors(target, page) {
-    if (!(target.kindOf(ReflectionKind.Method) && page.kindOf(ReflectionKind.Module)))
-      super.buildAnchors(target, page)
+    const isUnused =
+      target.kindOf([ReflectionKind.Method, ReflectionKind.CallSignature]) ||
+      (target.kindOf(ReflectionKind.Property) && target.name === 'json')
+    if (!(isUnused && page.kindOf(ReflectionKind.Module))) super.buildAnchors(target, page)
   }
 }
 
