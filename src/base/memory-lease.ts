@@ -9,7 +9,7 @@ export const MEMORY_COSTS: Readonly<
   redis: { request: 12, result: 8 },
   embedded: { request: 10, result: 8 },
   grpc: { request: 12, result: 5 },
-  rest: { request: 20, result: 24 },
+  rest: { request: 20, result: 36 },
   keys: { request: 0, result: 5 },
   load: { request: 2, result: 0 },
   peer: { request: 0, result: 7 },
