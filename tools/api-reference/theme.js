@@ -36,13 +36,22 @@ class CompactTheme extends MarkdownTheme {
   }
 }
 
-/** The default router also reserves an unused anchor for `Queue.stats`, signatures and `json` properties, which breaks links to `QueueStats` and `Json`. */
+/** The default router also reserves an unused anchor for `Queue.stats`, which breaks the links to `QueueStats`. */
 class HeadingRouter extends ModuleRouter {
   buildAnchors(target, page) {
-    const isUnused =
-      target.kindOf([ReflectionKind.Method, ReflectionKind.CallSignature]) ||
-      (target.kindOf(ReflectionKind.Property) && target.name === 'json')
-    if (!(isUnused && page.kindOf(ReflectionKind.Module))) super.buildAnchors(target, page)
+    if (!(target.kindOf(ReflectionKind.Method) && page.kindOf(ReflectionKind.Module)))
+      super.buildAnchors(target, page)
+  }
+
+  /** `Json` is the second heading of its name, after `json()`. The default router also counts members without a heading. */
+  buildPages(project) {
+    const pages = super.buildPages(project)
+    for (const [target, url] of this.fullUrls)
+      if (target.name === 'Json') {
+        this.fullUrls.set(target, url.replace(/#.*/, '#json-1'))
+        this.anchors.set(target, 'json-1')
+      }
+    return pages
   }
 }
 
