@@ -1,4 +1,8 @@
-/** `holdfast/better-auth`: a database adapter for Better Auth, with one collection for each model. See docs/guide/adapters.md. */
+/**
+ * A database adapter for Better Auth, with one collection for each model. See docs/guide/adapters.md.
+ *
+ * @module holdfast/better-auth
+ */
 import { tryGetCurrentAuthEndpointContext } from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'

@@ -1,7 +1,9 @@
 /**
- * `holdfast/langgraph`: a checkpointer for LangGraph. See docs/guide/adapters.md.
+ * A checkpointer for LangGraph. See docs/guide/adapters.md.
  *
  * Failure model: each write is one commit, so a checkpoint never lacks its values.
+ *
+ * @module holdfast/langgraph
  */
 import { isDeepStrictEqual } from 'node:util'
 import {
