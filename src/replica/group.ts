@@ -512,20 +512,25 @@ export class Group<Command, Reply> {
 
   /** Closes the engine even if an earlier step fails. */
   async #close(): Promise<void> {
+    const { logger } = this.#world
+    const isDiskFull = (error: unknown): boolean => toStorageError(error).name === 'diskFull'
+    const warn = (error: unknown): void =>
+      logger.warning('the disk is too full for a last flush; the next start replays the WAL', {
+        group: this.id,
+        error,
+      })
     try {
       await this.store.stop()
       await this.#compactor.stop()
       await this.receiver.stop()
     } catch (error) {
-      this.#world.logger.error('flushing the state failed; the next start replays the WAL', {
-        group: this.id,
-        error,
-      })
+      if (isDiskFull(error)) warn(error)
+      else
+        logger.error('flushing the state failed; the next start replays the WAL', { group: this.id, error })
     }
     await this.#engine.close().catch((error: unknown) => {
-      if (toStorageError(error).name !== 'diskFull') throw error
-      const message = 'the disk is too full for a last flush; the next start replays the WAL'
-      this.#world.logger.warning(message, { group: this.id, error })
+      if (!isDiskFull(error)) throw error
+      warn(error)
     })
   }
 
