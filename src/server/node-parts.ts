@@ -276,7 +276,7 @@ export class NodeParts implements RunningNode {
     this.#node.archiver?.start()
     this.#scrubber.start()
     this.#balance.start()
-    this.#queues.start(this.#node.world.clock, this.openKeySession(), () =>
+    this.#queues.start(this.#node.world, this.openKeySession(), () =>
       this.#node.cluster.members.filter((member) => this.#node.transport.isConnected(member)),
     )
   }

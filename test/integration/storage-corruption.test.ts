@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { runProgram } from '../../src/cli/program.ts'
+import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import { connectResp, ReplyError, type TestConnection } from '../faults/nemesis/resp-connection.ts'
 import { ANY_PORTS, readEndpointsJson, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
@@ -13,8 +14,10 @@ const KEYS = 5_000
 const HANG_TIMEOUT_MS = 60_000
 
 async function startNode(t: TestContext, directory: string): Promise<TestConnection> {
-  const node = startHoldfast(t, ['start', ...ANY_PORTS, '--data-dir', directory])
+  const node = startHoldfast(t, ['start', ...ANY_PORTS, '--data-dir', directory, '--log-level=debug'])
   await node.waitForOutput(/ is serving: /)
+  // The discovery reads every key, and could detect the corruption before SCRUB does.
+  await waitFor('queue discovery', () => (node.out() + node.err()).includes('queue discovery completed'))
   return connectResp((await readEndpointsJson(directory)).redis)
 }
 

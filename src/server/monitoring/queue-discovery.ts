@@ -5,6 +5,7 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
 import { DATABASE_COUNT } from '../../kv/databases.ts'
 import { isError } from '../../kv/reply.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
@@ -17,14 +18,21 @@ const PAUSE_MS_MAX = 5_000
 
 export class QueueDiscovery {
   readonly #clock: Clock
+  readonly #logger: Logger
   readonly #keys: KeySession
   readonly #onQueue: (key: ByteString, db: number) => void
   #timer: Timer | null = null
   #isRequested = false
   #isStopped = false
 
-  constructor(clock: Clock, keys: KeySession, onQueue: (key: ByteString, db: number) => void) {
+  constructor(
+    clock: Clock,
+    logger: Logger,
+    keys: KeySession,
+    onQueue: (key: ByteString, db: number) => void,
+  ) {
     this.#clock = clock
+    this.#logger = logger
     this.#keys = keys
     this.#onQueue = onQueue
   }
@@ -56,6 +64,7 @@ export class QueueDiscovery {
     const nextDb = next === '0' ? db + 1 : db
     if (nextDb < DATABASE_COUNT) return this.#schedule(pauseMs, nextDb, next)
     this.#timer = null
+    this.#logger.debug('queue discovery completed')
     if (this.#isRequested) this.request()
   }
 }

@@ -8,6 +8,7 @@ import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8 } from '../.
 import { showBytes, showText } from '../../base/show-bytes.ts'
 import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { isError, type MapReply } from '../../kv/reply.ts'
 import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
@@ -43,8 +44,12 @@ export class QueueMonitor {
   /** The number of schedules that the current refresh may still read. */
   #scheduleBudget = 0
 
-  start(clock: Clock, keys: KeySession, connectedPeers: () => readonly number[]): void {
-    const discovery = new QueueDiscovery(clock, keys, (key, db) => this.#track(key, db))
+  start(
+    { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
+    keys: KeySession,
+    connectedPeers: () => readonly number[],
+  ): void {
+    const discovery = new QueueDiscovery(clock, logger, keys, (key, db) => this.#track(key, db))
     let known: readonly number[] | null = null
     this.#discovery = discovery
     this.#timer = startPeriodicTask(clock, REFRESH_MS, () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -110,7 +110,8 @@ test('a vector index is built, reopened and removed', async (t) => {
   const options = { dataDir: 'vectors' }
   const vectorOf = (id: number): Float32Array =>
     Float32Array.from({ length: 512 }, (_, at) => Math.sin(id * (at + 1)))
-  const hasIndex = (): boolean => readdirSync('vectors/indexes').some((name) => /\d.*\.index$/.test(name))
+  const hasIndex = (): boolean =>
+    existsSync('vectors/indexes') && readdirSync('vectors/indexes').some((name) => /\d.*\.index$/.test(name))
   const first = await openDuring(t, options)
   const points = await first.collections.create('points', { dimension: 512 })
   await points.insert(Array.from({ length: 2_000 }, (_, at) => ({ id: at + 1, vector: vectorOf(at + 1) })))

@@ -112,6 +112,7 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
     definition: { lifeSeconds: 10 },
     merges: NO_MERGES,
     loose: { count: 0 },
+    pace: { onCaughtUp: () => {} },
   }
   const cases = [
     { ttl: '0', written: [] },
