@@ -4,9 +4,15 @@ import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import { NOT_YET_LOADED } from '../../server/vector/collections/shard-reader.ts'
 import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
-import { type Action, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
+import {
+  type Action,
+  type Call,
+  describedCollection,
+  type OfCollection,
+} from '../../server/vector/service/call.ts'
 import type { CallerContext, CollectionCalls } from '../../server/vector/service/collection-calls.ts'
 import { collectionToRead } from '../../server/vector/service/read-rows.ts'
+import { newestVersion } from '../../server/vector/service/shard-draft.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
@@ -68,7 +74,7 @@ export class CollectionCaller {
     return this.run(
       method,
       name,
-      async (call, target) => action(call, await collectionToRead(call, target)),
+      async (call, target) => readWithNewFields(call, await collectionToRead(call, target), action),
       input,
     )
   }
@@ -105,6 +111,17 @@ export class CollectionCaller {
     if (typeof name !== 'string') throw invalidArgument('a collection name must be a string')
     return { db_name: this.#database, collection_name: name }
   }
+}
+
+/** Reads again if a field was added meanwhile: the view may have returned a newer row without its value for that field. */
+export async function readWithNewFields<Result>(
+  call: Call,
+  collection: Collection,
+  action: Action<Collection, Result>,
+): Promise<Result> {
+  const result = await action(call, collection)
+  const newest = newestVersion(call, collection)
+  return newest.nextFieldId > collection.nextFieldId ? readWithNewFields(call, newest, action) : result
 }
 
 /** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */
