@@ -1,7 +1,7 @@
 /** Scalar indexes, `page` and `explain`. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import type { RowPage } from '../../../src/api/schema-types.ts'
+import type { RowPage } from 'holdfast'
 import type { Cases } from './suite.ts'
 
 const SCHEMA = { tenant: 'string', created: 'integer', meta: 'json' } as const
