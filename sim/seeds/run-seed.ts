@@ -142,6 +142,8 @@ const MAJORITY_LOSS_AT = 0.6
 /** The faults that replay earlier frames. */
 const REPEATING_KINDS: readonly FaultKind[] = ['frameFaults', 'replayConnection', 'foreignPeer']
 const CLIENTS_END_MS = 15_000
+/** Without a control quorum, a row write and its resend each wait 10 s for their refusal. */
+const CLIENTS_END_WITHOUT_QUORUM_MS = CLIENTS_END_MS + 10_000
 /** Node removals stop this long before the faults do, so that a removed node can be replaced in time. */
 const REMOVAL_MS = 20_000
 /** How long to wait for dropped collections to be deleted. A task that polls every few seconds deletes them incrementally. */
@@ -291,7 +293,7 @@ class SeedRun {
     await this.#cluster.run(durationMs * (1 - MAJORITY_LOSS_AT))
     this.#nemesis.heal()
     await this.#cluster.run(MAJORITY_LOST_MS)
-    await this.#endClients()
+    await this.#endClients(CLIENTS_END_WITHOUT_QUORUM_MS)
   }
 
   /** Heals a random majority. The other hosts stay dead, partitioned, frozen or full. */
@@ -495,7 +497,7 @@ class SeedRun {
     return node
   }
 
-  async #endClients(): Promise<void> {
+  async #endClients(timeoutMs = CLIENTS_END_MS): Promise<void> {
     const operator = this.#operator === null ? [] : [this.#operator]
     const collections = this.#collections === null ? [] : [this.#collections]
     const scripts = this.#scripts === null ? [] : [this.#scripts]
@@ -514,7 +516,7 @@ class SeedRun {
     ]
     this.#library?.stop()
     for (const client of clients) client.stop()
-    await this.#until('every client ends', CLIENTS_END_MS, Promise.all(clients.map((client) => client.done)))
+    await this.#until('every client ends', timeoutMs, Promise.all(clients.map((client) => client.done)))
   }
 
   #formed(): Promise<void> {

@@ -56,7 +56,7 @@ export class RowRaceClient extends CollectionWorkload {
       const compaction = { ...ofCollection(collection.name), collectionID: String(collection.id) }
       if (this.random.chance(COMPACTION_SHARE))
         await milvus.call(this.random.pick(nodes), 'ManualCompaction', compaction, () => null)
-      await this.#race(collection.name, key)
+      if (!this.isStopping) await this.#race(collection.name, key)
     }
   }
 

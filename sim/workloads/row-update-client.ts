@@ -61,7 +61,7 @@ export class RowUpdateClient extends CollectionWorkload {
       if (name === undefined) continue
       await Promise.all([this.#raceArray(name, key), this.#expire(name, key + 1)])
       if (!this.random.chance(RELEASE_SHARE)) continue
-      await this.#deleteWhileReleased(name, key + 2)
+      if (!this.isStopping) await this.#deleteWhileReleased(name, key + 2)
       await this.#indexJsonPaths(name)
     }
   }
