@@ -498,11 +498,8 @@ class SeedRun {
   }
 
   async #endClients(timeoutMs = CLIENTS_END_MS): Promise<void> {
-    const operator = this.#operator === null ? [] : [this.#operator]
-    const collections = this.#collections === null ? [] : [this.#collections]
-    const scripts = this.#scripts === null ? [] : [this.#scripts]
     const clients = [
-      ...scripts,
+      ...(this.#scripts === null ? [] : [this.#scripts]),
       ...(this.#bulk === null ? [] : [this.#bulk]),
       ...(this.#access === null ? [] : [this.#access]),
       ...(this.#tenants === null ? [] : [this.#tenants]),
@@ -510,8 +507,8 @@ class SeedRun {
       ...this.#serials,
       ...this.#verifiedClients,
       ...this.#limitClients,
-      ...operator,
-      ...collections,
+      ...(this.#operator === null ? [] : [this.#operator]),
+      ...(this.#collections === null ? [] : [this.#collections]),
       ...(this.#types === null ? [] : [this.#types]),
     ]
     this.#library?.stop()
