@@ -12,20 +12,20 @@ const may = {
   env: 'base',
   raft: 'base',
   kv: 'base',
-  vector: 'base',
+  collections: 'base',
   cluster: 'base',
   auth: 'base',
   storage: 'base|env',
   replica: 'base|env|raft|storage',
   redis: 'base|kv|auth',
-  milvus: 'base|vector|auth',
-  server: 'base|dashboard|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus',
+  milvus: 'base|collections|auth',
+  server: 'base|dashboard|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus',
   'env-node': 'base|env',
-  api: 'base|dashboard|env|kv|vector|auth|redis|milvus|server',
-  runtime: 'base|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus|server|env-node|api',
-  library: 'base|env|kv|vector|auth|redis|milvus|server|env-node|api|runtime|client',
+  api: 'base|dashboard|env|kv|collections|auth|redis|milvus|server',
+  runtime: 'base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|api',
+  library: 'base|env|kv|collections|auth|redis|milvus|server|env-node|api|runtime|client',
   client: 'base|env',
-  cli: 'client|base|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus|server|env-node|runtime|api|library',
+  cli: 'client|base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|runtime|api|library',
 }
 
 /** Node's modules that compute and do nothing else. */
@@ -88,16 +88,16 @@ export default {
       'the library calls the collection service, and knows no Milvus message or method',
       from('(api|library)'),
       {
-        path: '^src/(server/vector/)?milvus/',
+        path: '^src/(server/collections/)?milvus/',
         pathNot: `^src/milvus/(${SHARED_WITH_MILVUS.join('|')})[.]ts$`,
       },
     ),
     ban(
       'service-below-milvus',
       'Milvus methods call the collection service, never the reverse',
-      from('server/vector/(service|search|collections)'),
+      from('server/collections(?!/milvus/)'),
       {
-        path: '^src/(server/vector/milvus/|milvus/messages[.]ts$)',
+        path: '^src/(server/collections/milvus/|milvus/messages[.]ts$)',
       },
     ),
     ban(

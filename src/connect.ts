@@ -92,7 +92,7 @@ export type {
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from './server/vector/collections/snapshots/snapshot-info.ts'
+} from './server/collections/snapshots/snapshot-info.ts'
 
 /**
  * Connects to a server or cluster at `holdfast[s]://[user:password@]host[:port][,host[:port]...][/database]`.

@@ -33,7 +33,7 @@ const VALID_FILES: Readonly<Record<string, string>> = {
   'src/cli/main.ts':
     "import { disk } from '../env-node/disk.ts'\nimport { node } from '../server/node.ts'\nexport const main = [disk, node]\n",
   'src/milvus/messages.ts': "import '../base/ids.ts'\n",
-  'src/server/vector/milvus/method.ts': "import '../../../milvus/messages.ts'\n",
+  'src/server/collections/milvus/method.ts': "import '../../../milvus/messages.ts'\n",
   'sim/main.ts': "import { node } from '../src/server/node.ts'\nexport const sim = node\n",
 }
 
@@ -52,8 +52,8 @@ const VIOLATIONS: readonly (readonly [string, string, string])[] = [
   ['layer-server', 'src/server/node.ts', "import '../env-node/disk.ts'"],
   ['layer-env-node', 'src/env-node/disk.ts', "import '../kv/keyspace.ts'"],
   ['api-without-milvus', 'src/api/rows.ts', "import '../milvus/messages.ts'"],
-  ['api-without-milvus', 'src/api/rows.ts', "import '../server/vector/milvus/method.ts'"],
-  ['service-below-milvus', 'src/server/vector/service/call.ts', "import '../milvus/method.ts'"],
+  ['api-without-milvus', 'src/api/rows.ts', "import '../server/collections/milvus/method.ts'"],
+  ['service-below-milvus', 'src/server/collections/service/call.ts', "import '../milvus/method.ts'"],
   ['known-layer', 'src/utils/helpers.ts', "import '../base/ids.ts'"],
   [
     'io-behind-env',

@@ -23,7 +23,7 @@ export type TestSuites = {
 }
 
 /** Directories whose code runs on a simulated environment or needs none. */
-const SIMULATED = /^(sim|src\/(base|cluster|env|kv|milvus|raft|redis|replica|server|storage|vector))\//
+const SIMULATED = /^(sim|src\/(base|cluster|collections|env|kv|milvus|raft|redis|replica|server|storage))\//
 /** Signs that a test in those directories nevertheless depends on real time. */
 const REAL_TIME =
   /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/
@@ -100,15 +100,15 @@ const SLOW_UNIT_TESTS = [
   'src/server/cluster-scenarios.test.ts',
   'src/server/control/growing.test.ts',
   'src/server/moves/moving-slots.test.ts',
-  'src/server/vector/collections/compaction/compaction-scheduler.test.ts',
-  'src/server/vector/collections/view/scalar-indexes.test.ts',
-  'src/server/vector/collections/view/segment-indexes.test.ts',
+  'src/server/collections/compaction/compaction-scheduler.test.ts',
+  'src/server/collections/view/scalar-indexes.test.ts',
+  'src/server/collections/view/segment-indexes.test.ts',
   'src/storage/backup/create-backup.test.ts',
   'src/storage/log/log-crash.test.ts',
   'src/storage/log/log-scrub.test.ts',
   'src/storage/log/log-second-loss.test.ts',
-  'src/vector/distance/vector-table.test.ts',
-  'src/vector/shard/merge-run.test.ts',
+  'src/collections/distance/vector-table.test.ts',
+  'src/collections/shard/merge-run.test.ts',
 ]
 
 /** The embedded library, and a node process with a Redis client. */

@@ -19,7 +19,7 @@ const STATE_MACHINES =
 const STATE_MACHINE_LINES_MAX = 900
 const FUNCTION_LINES_MAX = 70
 /** auth/access.ts and base/memory-lease.ts only declare asynchronous interfaces that the server implements. */
-const PURE_LAYERS = /^src\/(base(?!\/memory-lease[.]ts)|raft|kv|vector|cluster|auth(?!\/access[.]ts))\//
+const PURE_LAYERS = /^src\/(base(?!\/memory-lease[.]ts)|raft|kv|collections|cluster|auth(?!\/access[.]ts))\//
 const EDGE_LAYERS = /^src\/(env-node|runtime|client|cli|adapters)\//
 /** Files that nothing imports: entry points and type declarations. */
 const ENTRY = /-worker[.]ts$|[.]d[.]ts$|^src\/dashboard\/(data-)?main[.]ts$|^src\/library\/next-config[.]ts$/

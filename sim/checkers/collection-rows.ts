@@ -4,19 +4,19 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
-import { shardPrefix } from '../../src/kv/record-keys.ts'
-import { shardOfIndexFile } from '../../src/server/vector/collections/view/index-file-name.ts'
-import type { ViewRequest } from '../../src/server/vector/collections/view-messages.ts'
-import { COLLECTIONS_KEY, decodeCollections } from '../../src/vector/catalog/catalog-records.ts'
-import type { Rows } from '../../src/vector/column.ts'
+import { COLLECTIONS_KEY, decodeCollections } from '../../src/collections/catalog/catalog-records.ts'
+import type { Rows } from '../../src/collections/column.ts'
 import {
   decodeStoredBatch,
   extractBatch,
   type PlainBatch,
   plainBatches,
-} from '../../src/vector/record-batch.ts'
-import { FIRST_FIELD_ID } from '../../src/vector/schema.ts'
-import { parseShardId, sequenceOfBatch } from '../../src/vector/shard/shard-records.ts'
+} from '../../src/collections/record-batch.ts'
+import { FIRST_FIELD_ID } from '../../src/collections/schema.ts'
+import { parseShardId, sequenceOfBatch } from '../../src/collections/shard/shard-records.ts'
+import { shardPrefix } from '../../src/kv/record-keys.ts'
+import { shardOfIndexFile } from '../../src/server/collections/view/index-file-name.ts'
+import type { ViewRequest } from '../../src/server/collections/view-messages.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Held } from './engine-records.ts'
 

@@ -14,14 +14,11 @@ import type {
   NearestIndex,
   VectorBatch,
 } from '../../src/env/nearest-index.ts'
-import {
-  type CollectionViews,
-  createLocalViews,
-} from '../../src/server/vector/collections/collection-views.ts'
-import { type IndexFolder, SegmentIndexes } from '../../src/server/vector/collections/view/segment-indexes.ts'
-import { VectorFiles } from '../../src/server/vector/collections/view/vector-files.ts'
-import { ViewHost } from '../../src/server/vector/collections/view/view-host.ts'
-import { MemoryVectorFile } from '../../test/support/vector/memory-vector-file.ts'
+import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
+import { type IndexFolder, SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
+import { VectorFiles } from '../../src/server/collections/view/vector-files.ts'
+import { ViewHost } from '../../src/server/collections/view/view-host.ts'
+import { MemoryVectorFile } from '../../test/support/collections/memory-vector-file.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const POLL_INTERVAL_MS = 250

@@ -2,7 +2,7 @@
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
 const APPLY = 'src/kv/execute-atomic.ts'
-const GATEWAY = 'src/server/vector/service/commit-plan.ts'
+const GATEWAY = 'src/server/collections/service/commit-plan.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `atomic-${name}`, source, edits, extra: 'documents' }

@@ -8,7 +8,7 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: a strongly consistent read sees every write acknowledged before it',
     edits: [
       edit(
-        'src/server/vector/collections/shard-reader.ts',
+        'src/server/collections/shard-reader.ts',
         'isStrong ? await (early ?? this.nextSequence(shard)) : 1',
         'isStrong ? Math.min(1, await (early ?? this.nextSequence(shard))) : 1',
       ),
@@ -19,7 +19,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a read returns a value from a corrupt file',
     edits: [
       edit(
-        'src/vector/view/long-values.ts',
+        'src/collections/view/long-values.ts',
         'checksum !== this.#checksums[rows[one] as number]',
         'checksum < 0',
       ),
@@ -28,24 +28,26 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'long-value-is-lost-on-a-full-disk',
     source: 'a value that could not be written to its file must stay in memory',
-    edits: [edit('src/vector/view/long-values.ts', 'new Uint8Array(bytes)', 'new Uint8Array(bytes.length)')],
+    edits: [
+      edit('src/collections/view/long-values.ts', 'new Uint8Array(bytes)', 'new Uint8Array(bytes.length)'),
+    ],
   },
   {
     name: 'deletion-reaches-later-rows',
     source: 'docs/internals/formats/collections.md: a tombstone removes the earlier rows with its key',
     edits: [
       edit(
-        'src/vector/view/shard-view.ts',
+        'src/collections/view/shard-view.ts',
         '  #time: HybridTime = 0n\n',
         '  #time: HybridTime = 0n\n  readonly #deleted: Rows[] = []\n',
       ),
       edit(
-        'src/vector/view/shard-view.ts',
+        'src/collections/view/shard-view.ts',
         '      this.#delete(batch.rows)\n',
         '      this.#delete(batch.rows)\n      this.#deleted.push(batch.rows)\n',
       ),
       edit(
-        'src/vector/view/shard-view.ts',
+        'src/collections/view/shard-view.ts',
         "    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)\n",
         "    if (batch.kind === 'rows') {\n      this.#insert(batch.rows, batch.partition)\n      for (const rows of this.#deleted.splice(0)) this.#delete(rows)\n    }\n",
       ),
@@ -55,7 +57,11 @@ const BUGS: readonly Mutant[] = [
     name: 'deletion-overlooks-new-rows',
     source: 'a delete by filter finds its rows with a read that may be stale',
     edits: [
-      edit('src/server/vector/service/shard-draft.ts', 'request, sequence, signal', 'request, 1, signal'),
+      edit(
+        'src/server/collections/service/shard-draft.ts',
+        'request, sequence, signal',
+        'request, 1, signal',
+      ),
     ],
   },
   {
@@ -63,7 +69,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a paged read of the state skips the first record of the next page',
     edits: [
       edit(
-        'src/server/vector/collections/shard-feed.ts',
+        'src/server/collections/shard-feed.ts',
         'from: this.#prefix + batchKey(next),',
         'from: this.#prefix + batchKey(next === 1 ? 1 : next + 1),',
       ),
@@ -75,7 +81,7 @@ const BUGS: readonly Mutant[] = [
       'a snapshot replaces the state, but the derived view is kept, so record batches are applied twice',
     edits: [
       edit(
-        'src/server/vector/collections/shard-feed.ts',
+        'src/server/collections/shard-feed.ts',
         '    this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
         '    if (this.#run === 1) this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
       ),
@@ -86,7 +92,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
       edit(
-        'src/server/vector/collections/shard-feeds.ts',
+        'src/server/collections/shard-feeds.ts',
         '!isWanted || this.#feeds.get(shard)?.group !== group',
         '!isWanted',
       ),
@@ -109,7 +115,7 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: a write is one log entry, with all its record batches or none',
     edits: [
       edit(
-        'src/server/vector/collections/shard-writer.ts',
+        'src/server/collections/shard-writer.ts',
         '    const { shard, batches } = write\n',
         "    for (const batch of write.batches.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodeRecordBatch(batch)], true)\n    write = { ...write, batches: write.batches.slice(0, 1) }\n    const { shard, batches } = write\n",
       ),
@@ -120,7 +126,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an incremental removal stops after its first step',
     edits: [
       edit(
-        'src/server/vector/collections/dropped-collections.ts',
+        'src/server/collections/dropped-collections.ts',
         '      if (removed < STEP_BATCHES) return true\n',
         '      if (removed <= STEP_BATCHES) return true\n',
       ),
@@ -131,7 +137,7 @@ const BUGS: readonly Mutant[] = [
     source: 'compaction drops deleted rows from segments, but an index keeps the old row positions',
     edits: [
       edit(
-        'src/server/vector/collections/view/segment-indexes.ts',
+        'src/server/collections/view/segment-indexes.ts',
         'index.renumber(segment, kept)',
         'void [index, segment, kept]',
       ),
@@ -142,7 +148,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an index covers the first rows of a segment; later rows must be scanned',
     edits: [
       edit(
-        'src/vector/view/search-segment.ts',
+        'src/collections/view/search-segment.ts',
         '  const first = indexed?.covered ?? 0\n',
         '  const first = indexed === null ? 0 : searched.count\n',
       ),
@@ -153,12 +159,12 @@ const BUGS: readonly Mutant[] = [
     source: 'a non-atomic counter update gives a concurrent reader the same IDs',
     edits: [
       edit(
-        'src/server/vector/collections/collection-catalog.ts',
+        'src/server/collections/collection-catalog.ts',
         "    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
         "    const nextRowId = (await this.read()).nextRowId + skipped + size\n    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
       ),
       edit(
-        'src/server/vector/collections/collection-catalog.ts',
+        'src/server/collections/collection-catalog.ts',
         '    const { nextRowId } = updateIn(reply).header\n',
         '',
       ),
@@ -169,7 +175,7 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a node resolves a name with a stale catalog after another collection has taken it',
     edits: [
       edit(
-        'src/server/vector/service/write-once.ts',
+        'src/server/collections/service/write-once.ts',
         '= await call.catalog.read()',
         '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
@@ -178,14 +184,14 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'strong-read-goes-by-an-old-catalog',
     source: 'Holdfast: a read returns the newest rows of the collection that previously had the name',
-    edits: [edit('src/server/vector/service/read-rows.ts', ' && !isStrongRead(known, consistency)', '')],
+    edits: [edit('src/server/collections/service/read-rows.ts', ' && !isStrongRead(known, consistency)', '')],
   },
   {
     name: 'filtered-delete-is-unguarded',
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/vector/service/shard-draft.ts',
+        'src/server/collections/service/shard-draft.ts',
         'start !== null &&',
         "start !== null && this.staged.changes()[0]?.kind !== 'delete' &&",
       ),
@@ -196,7 +202,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/vector/service/shard-draft.ts',
+        'src/server/collections/service/shard-draft.ts',
         'start !== null &&',
         "start !== null && this.staged.changes()[0]?.kind !== 'upsert' &&",
       ),
@@ -207,7 +213,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert restores the fields of a row deleted after its read',
     edits: [
       edit(
-        'src/vector/shard/written-keys.ts',
+        'src/collections/shard/written-keys.ts',
         "batch.kind === 'expiry'",
         "batch.kind === 'expiry' || batch.kind === 'deletion'",
       ),
@@ -216,14 +222,14 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'compound-index-searches-wrong-column',
     source: 'a lookup in a compound index compares its ranges with the keys of another column',
-    edits: [edit('src/vector/scalar-index/search-run.ts', 'columns[column] as', 'columns.at(-1) as')],
+    edits: [edit('src/collections/scalar-index/search-run.ts', 'columns[column] as', 'columns.at(-1) as')],
   },
   {
     name: 'retried-write-is-applied-again',
     source: 'a shard recognises a retry and still appends its record batches',
     edits: [
       edit(
-        'src/vector/shard/guarded-write.ts',
+        'src/collections/shard/guarded-write.ts',
         'earlier === null && batches.length > 0',
         'batches.length > 0',
       ),
@@ -232,9 +238,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'retried-insert-reports-new-keys',
     source: 'the retry of an autoID insert returns keys that no row has',
-    edits: [
-      edit('src/server/vector/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey'),
-    ],
+    edits: [edit('src/server/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey')],
   },
 ]
 

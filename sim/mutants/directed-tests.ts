@@ -13,7 +13,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'cannot restart a finished move',
   },
   'access-new-catalog-checked-against-old-grants': {
-    file: 'src/server/vector/milvus/rbac/authorize.test.ts',
+    file: 'src/server/collections/milvus/rbac/authorize.test.ts',
     title: 'is not checked against older grants',
   },
   'applied-while-a-snapshot-is-installed': {
@@ -57,7 +57,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'every bit flip is detected, and no corrupt frame is delivered',
   },
   'collection-snapshot-catalog-change-is-not-logged': {
-    file: 'src/server/vector/collections/collection-catalog.test.ts',
+    file: 'src/server/collections/collection-catalog.test.ts',
     title: 'a change and its distribution',
   },
   'frozen-slots-still-served': {
@@ -65,7 +65,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is served by at most one group at a time, and the other group redirects to it',
   },
   'index-outlives-its-segment': {
-    file: 'src/server/vector/collections/view/segment-indexes.test.ts',
+    file: 'src/server/collections/view/segment-indexes.test.ts',
     title: 'an index serves a compacted segment',
   },
   'last-changes-not-sent-and-not-missed': {

@@ -87,16 +87,12 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'retried-rename-fails',
     'the control group recognises the retry of a change of names',
-    edit('src/vector/catalog/change-receipts.ts', 'id === request', "id === ''"),
+    edit('src/collections/catalog/change-receipts.ts', 'id === request', "id === ''"),
   ),
   bug(
     'delete-counts-absent-rows',
     'a delete counts only the keys that have a row when it applies',
-    edit(
-      'src/server/vector/collections/view/deletion-counts.ts',
-      'count = places.size',
-      'count = keys.length',
-    ),
+    edit('src/server/collections/view/deletion-counts.ts', 'count = places.size', 'count = keys.length'),
   ),
   bug(
     'cron-tick-fires-twice',

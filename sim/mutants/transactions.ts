@@ -1,9 +1,9 @@
 /** One bug for each guard of transactions and constraints, and the bugs that the model test of rows must find. */
 import { edit, type Mutant } from './mutant.ts'
 
-const SERVICE = 'src/server/vector/service'
+const SERVICE = 'src/server/collections/service'
 const DRAFT = `${SERVICE}/shard-draft.ts`
-const GUARDS = 'src/vector/shard/guarded-write.ts'
+const GUARDS = 'src/collections/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
 function bug(
@@ -132,7 +132,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'rows-id-wraps',
     'an integer beyond 64 bits equals no Int64',
-    'src/vector/filter/compile-comparison.ts',
+    'src/collections/filter/compile-comparison.ts',
     ' && fitsInt64(BigInt(value))',
     '',
   ),

@@ -1,10 +1,10 @@
 /** A simulated cluster with an object store and one user of snapshots, and the checks that nothing is left behind. */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
+import { PINS_KEY, pinnedBelow } from '../../src/collections/shard/snapshot-steps.ts'
 import { shardPrefix } from '../../src/kv/record-keys.ts'
+import type { SnapshotOptions } from '../../src/server/collections/snapshots/snapshot-options.ts'
 import { SNAPSHOTS_KEY } from '../../src/server/control/snapshot-machine.ts'
-import type { SnapshotOptions } from '../../src/server/vector/collections/snapshots/snapshot-options.ts'
-import { PINS_KEY, pinnedBelow } from '../../src/vector/shard/snapshot-steps.ts'
 import { compareRecords } from '../checkers/collection-rows.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkProcesses } from '../checkers/leftovers.ts'

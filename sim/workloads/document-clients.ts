@@ -11,7 +11,7 @@ import { ABSENT_REVISION } from '../../src/kv/atomic-outcome.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { ConsistencyLevel } from '../../src/milvus/consistency.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest, CommitResult } from '../../src/server/vector/service/atomic-commit.ts'
+import type { CommitRequest, CommitResult } from '../../src/server/collections/service/atomic-commit.ts'
 import {
   DOCUMENTS,
   DocumentOracle,

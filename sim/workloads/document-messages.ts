@@ -3,10 +3,10 @@
 import type { Reply } from '../../src/kv/reply.ts'
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest } from '../../src/server/vector/service/atomic-commit.ts'
-import type { RowRequest } from '../../src/server/vector/service/commit-plan.ts'
-import { deleteRows } from '../../src/server/vector/service/delete-rows.ts'
-import { upsertRows } from '../../src/server/vector/service/write-rows.ts'
+import type { CommitRequest } from '../../src/server/collections/service/atomic-commit.ts'
+import type { RowRequest } from '../../src/server/collections/service/commit-plan.ts'
+import { deleteRows } from '../../src/server/collections/service/delete-rows.ts'
+import { upsertRows } from '../../src/server/collections/service/write-rows.ts'
 import {
   DOCUMENTS,
   IDS_PER_DOCUMENT,

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
+import { DataType, VALUE_BYTES_MAX } from '../../src/collections/schema.ts'
 import { sleep } from '../../src/env/clock.ts'
 import { encodeField } from '../../src/milvus/field-codec.ts'
 import type { FieldDataMessage } from '../../src/milvus/messages.ts'
-import { DataType, VALUE_BYTES_MAX } from '../../src/vector/schema.ts'
-import { makeField } from '../../test/support/vector/arbitrary-rows.ts'
+import { makeField } from '../../test/support/collections/arbitrary-rows.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
 import { CollectionWorkload } from './collection-workload.ts'

@@ -6,7 +6,7 @@ import type {
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../server/vector/collections/snapshots/snapshot-info.ts'
+} from '../server/collections/snapshots/snapshot-info.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { Keys } from './key-types.ts'
 import type { Queues } from './queue-types.ts'

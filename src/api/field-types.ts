@@ -3,7 +3,7 @@
  * values are converted for reads.
  */
 import { isUint8Array } from 'node:util/types'
-import { DataType } from '../vector/schema.ts'
+import { DataType } from '../collections/schema.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 import type { FieldType } from './schema-types.ts'
 

@@ -1,5 +1,5 @@
 /** Reads pages of rows whose sizes are not known in advance. */
-import { isResultSizeError } from '../vector/view/result-size.ts'
+import { isResultSizeError } from '../collections/view/result-size.ts'
 
 /** Calls `read` with `limit`, and again with smaller limits while the result is too large. */
 export async function readFittingPage<Page>(

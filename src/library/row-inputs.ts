@@ -6,9 +6,9 @@ import { isDate, isTypedArray } from 'node:util/types'
 import type { Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { SchemaField } from '../api/field-types.ts'
+import { DataType } from '../collections/schema.ts'
 import { narrow } from '../milvus/json/exact-json.ts'
 import { parseTimestamp } from '../milvus/timestamps.ts'
-import { DataType } from '../vector/schema.ts'
 
 /** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field. */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {

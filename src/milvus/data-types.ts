@@ -1,5 +1,5 @@
 /** Milvus' names for data types, and the message field that carries each. Used by error messages and both codecs. */
-import { DataType } from '../vector/schema.ts'
+import { DataType } from '../collections/schema.ts'
 import type { ScalarFieldMessage, VectorFieldMessage } from './messages.ts'
 
 export type ScalarKey = Exclude<keyof ScalarFieldMessage, 'valid_data'>

@@ -5,7 +5,7 @@
  */
 
 import { Buffer } from 'node:buffer'
-import type { CollectionsChange } from '../vector/catalog/change.ts'
+import type { CollectionsChange } from '../collections/catalog/change.ts'
 import {
   DataType,
   DIMENSION_MAX,
@@ -13,7 +13,7 @@ import {
   isDenseVector,
   isVector,
   type ScalarValue,
-} from '../vector/schema.ts'
+} from '../collections/schema.ts'
 import { toMilvusField } from './bytes-fields.ts'
 import { isDataType, SCALAR_KEYS, type ScalarType, typeName } from './data-types.ts'
 import type { FieldSchemaMessage, KeyValue, ValueFieldMessage } from './messages.ts'

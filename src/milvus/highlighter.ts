@@ -3,9 +3,9 @@
  *
  * Failure model: an invalid or unsupported setting is a `MilvusError` that names it.
  */
-import { type Field, fieldNamed, type Schema } from '../vector/schema.ts'
-import { isOptions } from '../vector/text/analyzer-options.ts'
-import type { HighlightStyle } from '../vector/text/highlight.ts'
+import { type Field, fieldNamed, type Schema } from '../collections/schema.ts'
+import { isOptions } from '../collections/text/analyzer-options.ts'
+import type { HighlightStyle } from '../collections/text/highlight.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'
 import { MilvusError } from './status.ts'

@@ -1,7 +1,7 @@
 /** Primary keys in the form of replies and searches by id: integers or strings. */
 import assert from 'node:assert/strict'
-import type { Column } from '../vector/column.ts'
-import { DataType, type Field } from '../vector/schema.ts'
+import type { Column } from '../collections/column.ts'
+import { DataType, type Field } from '../collections/schema.ts'
 import type { IdsMessage } from './messages.ts'
 import { packLongs, unpackLongs } from './packed.ts'
 import { MilvusError } from './status.ts'

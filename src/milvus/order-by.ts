@@ -1,11 +1,11 @@
 /** Parses `order_by_fields`: `price:desc,meta["year"]:asc:nulls_first`. As in PostgreSQL, nulls sort as the largest value by default. */
 
-import { findField } from '../vector/filter/compile-operands.ts'
-import { FilterError } from '../vector/filter/filter-error.ts'
-import { importedName } from '../vector/filter/imported-columns.ts'
-import { parseSyntax } from '../vector/filter/parse-syntax.ts'
-import { DataType, isComparable, type Schema } from '../vector/schema.ts'
-import type { OrderKey } from '../vector/view/row-order.ts'
+import { findField } from '../collections/filter/compile-operands.ts'
+import { FilterError } from '../collections/filter/filter-error.ts'
+import { importedName } from '../collections/filter/imported-columns.ts'
+import { parseSyntax } from '../collections/filter/parse-syntax.ts'
+import { DataType, isComparable, type Schema } from '../collections/schema.ts'
+import type { OrderKey } from '../collections/view/row-order.ts'
 import { typeName } from './data-types.ts'
 import type { Parameters } from './parameters.ts'
 import { MilvusError } from './status.ts'

@@ -14,7 +14,7 @@ import {
   fieldOfColumn,
   type Schema,
   storedSchema,
-} from '../vector/schema.ts'
+} from '../collections/schema.ts'
 import { MilvusError } from './status.ts'
 import type { TimeFormat } from './time-format.ts'
 

@@ -2,9 +2,9 @@
  * Properties of collections and databases. Holdfast applies the properties that it supports, stores those that only tune
  * Milvus' internals, and rejects those that it cannot ignore without changing what clients see.
  */
-import type { Collection, Properties } from '../vector/catalog/collections.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../vector/catalog/row-life.ts'
-import { UTC } from '../vector/filter/time-zone.ts'
+import type { Collection, Properties } from '../collections/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../collections/catalog/row-life.ts'
+import { UTC } from '../collections/filter/time-zone.ts'
 import type { KeyValue } from './messages.ts'
 import { MilvusError } from './status.ts'
 import { checkTimeZone } from './time-format.ts'

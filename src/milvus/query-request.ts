@@ -4,8 +4,8 @@
  * Failure model: the same as for searches (search-request.ts).
  */
 
-import { UTC } from '../vector/filter/time-zone.ts'
-import type { Schema } from '../vector/schema.ts'
+import { UTC } from '../collections/filter/time-zone.ts'
+import type { Schema } from '../collections/schema.ts'
 import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue, TemplateValueMessage } from './messages.ts'

@@ -4,8 +4,8 @@
  * Failure model: a wrong type or dimension is a `MilvusError` that states the expected one.
  */
 import { isUtf8 } from 'node:buffer'
-import type { Column } from '../vector/column.ts'
-import { DataType, type Field, vectorBytes } from '../vector/schema.ts'
+import type { Column } from '../collections/column.ts'
+import { DataType, type Field, vectorBytes } from '../collections/schema.ts'
 import { typeName } from './data-types.ts'
 import { QUERY_TEXTS_BYTES_MAX } from './read-plans.ts'
 import { MilvusError } from './status.ts'

@@ -1,11 +1,11 @@
 /** Validated queries and searches, as the Milvus decoders and the library pass them to the collection service. */
 
-import type { Column } from '../vector/column.ts'
-import { TIME_ZONE_TEMPLATE } from '../vector/filter/parse-syntax.ts'
-import type { Filter as CompiledFilter } from '../vector/filter/plan.ts'
-import { UTC } from '../vector/filter/time-zone.ts'
-import type { Field, ScalarValue } from '../vector/schema.ts'
-import type { OrderKey } from '../vector/view/row-order.ts'
+import type { Column } from '../collections/column.ts'
+import { TIME_ZONE_TEMPLATE } from '../collections/filter/parse-syntax.ts'
+import type { Filter as CompiledFilter } from '../collections/filter/plan.ts'
+import { UTC } from '../collections/filter/time-zone.ts'
+import type { Field, ScalarValue } from '../collections/schema.ts'
+import type { OrderKey } from '../collections/view/row-order.ts'
 import type { ConsistencyLevel } from './consistency.ts'
 import type { OutputFields } from './output-fields.ts'
 import { MilvusError } from './status.ts'

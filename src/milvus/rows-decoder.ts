@@ -8,8 +8,8 @@
  * vectors share memory with the message.
  */
 import { Buffer } from 'node:buffer'
-import type { Column, Rows } from '../vector/column.ts'
-import { rowsBytes } from '../vector/rows-codec.ts'
+import type { Column, Rows } from '../collections/column.ts'
+import { rowsBytes } from '../collections/rows-codec.ts'
 import {
   DYNAMIC_FIELD_NAME,
   type Field,
@@ -18,7 +18,7 @@ import {
   isVector,
   type Schema,
   vectorBytes,
-} from '../vector/schema.ts'
+} from '../collections/schema.ts'
 import { typeName } from './data-types.ts'
 import type { FieldDataMessage } from './messages.ts'
 import { unpackBooleans } from './packed.ts'

@@ -8,9 +8,9 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, hasValue, type Rows } from '../vector/column.ts'
-import { pickMembers } from '../vector/json-object.ts'
-import { DataType, type Field, isVector } from '../vector/schema.ts'
+import { type Column, hasValue, type Rows } from '../collections/column.ts'
+import { pickMembers } from '../collections/json-object.ts'
+import { DataType, type Field, isVector } from '../collections/schema.ts'
 import { toBase64, toMilvusField } from './bytes-fields.ts'
 import { SCALAR_KEYS, type ScalarType, VECTOR_KEYS, type VectorType } from './data-types.ts'
 import type { FieldDataMessage, ScalarFieldMessage, VectorFieldMessage } from './messages.ts'

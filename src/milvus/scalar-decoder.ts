@@ -4,8 +4,8 @@
  * Failure model: a value of the wrong type or out of range is a `MilvusError` that names the field and row.
  */
 import { Buffer, isUtf8 } from 'node:buffer'
-import { type Column, makeNumbers } from '../vector/column.ts'
-import { DataType, type Field } from '../vector/schema.ts'
+import { type Column, makeNumbers } from '../collections/column.ts'
+import { DataType, type Field } from '../collections/schema.ts'
 import { fromBase64 } from './bytes-fields.ts'
 import { SCALAR_KEYS, type ScalarType } from './data-types.ts'
 import { INT_RANGES } from './field-codec.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { DataType, DYNAMIC_FIELD_NAME } from '../vector/schema.ts'
+import { DataType, DYNAMIC_FIELD_NAME } from '../collections/schema.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from './messages.ts'
 import { decodeSchema, encodeSchema } from './schema-codec.ts'
 import { MilvusError } from './status.ts'

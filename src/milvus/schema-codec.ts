@@ -5,7 +5,7 @@
  * rejected, never ignored.
  */
 
-import { FIRST_FIELD_ID, type Schema } from '../vector/schema.ts'
+import { FIRST_FIELD_ID, type Schema } from '../collections/schema.ts'
 import { decodeField, encodeField } from './field-codec.ts'
 import type { CollectionSchemaMessage } from './messages.ts'
 import { checkFields, checkName, makeDynamicField } from './schema-rules.ts'

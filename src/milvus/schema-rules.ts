@@ -4,7 +4,7 @@
  * Failure model: a violation is a `MilvusError` that says what to change.
  */
 
-import { FIELDS_MAX } from '../vector/catalog/change-collections.ts'
+import { FIELDS_MAX } from '../collections/catalog/change-collections.ts'
 import {
   ANALYZER_REVISION_MAX,
   type AnalyzerRevision,
@@ -15,9 +15,9 @@ import {
   isVector,
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
-} from '../vector/schema.ts'
-import { type Analyzer, analyzerOf } from '../vector/text/analyzer.ts'
-import { AnalyzerError } from '../vector/text/analyzer-options.ts'
+} from '../collections/schema.ts'
+import { type Analyzer, analyzerOf } from '../collections/text/analyzer.ts'
+import { AnalyzerError } from '../collections/text/analyzer-options.ts'
 import { BASE64_LENGTH_MAX, isBase64Field } from './bytes-fields.ts'
 import { type FailureKind, MilvusError } from './status.ts'
 

@@ -4,10 +4,10 @@
  *
  * Failure model: an invalid or unsupported function is a `MilvusError` that names the parameter.
  */
-import { FilterError } from '../vector/filter/filter-error.ts'
-import { compileFilter } from '../vector/filter/parse-filter.ts'
-import type { Condition, Filter } from '../vector/filter/plan.ts'
-import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../vector/schema.ts'
+import { FilterError } from '../collections/filter/filter-error.ts'
+import { compileFilter } from '../collections/filter/parse-filter.ts'
+import type { Condition, Filter } from '../collections/filter/plan.ts'
+import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'

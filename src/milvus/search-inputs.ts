@@ -2,8 +2,8 @@
  * Splits a Search request into its inputs (the query vectors and the filter) and its plan (everything else), which
  * applications usually repeat unchanged.
  */
-import { UTC } from '../vector/filter/time-zone.ts'
-import type { Schema } from '../vector/schema.ts'
+import { UTC } from '../collections/filter/time-zone.ts'
+import type { Schema } from '../collections/schema.ts'
 import { decodeFilter } from './filter.ts'
 import { type SearchInputs, type SearchRequest, withTimeZone } from './read-plans.ts'
 import { decodeQueries, type SearchRequestMessage } from './search-request.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { DataType, type Field, type Schema } from '../vector/schema.ts'
+import { DataType, type Field, type Schema } from '../collections/schema.ts'
 import type { KeyValue } from './messages.ts'
 import { packLongs, packNumbers } from './packed.ts'
 import { decodeQuery, type QueryRequestMessage } from './query-request.ts'

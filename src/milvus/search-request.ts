@@ -5,8 +5,15 @@
  * rejected, because ignoring them would silently give wrong results.
  */
 
-import { UTC } from '../vector/filter/time-zone.ts'
-import { DataType, type Field, fieldNamed, isVector, primaryKeyOf, type Schema } from '../vector/schema.ts'
+import { UTC } from '../collections/filter/time-zone.ts'
+import {
+  DataType,
+  type Field,
+  fieldNamed,
+  isVector,
+  primaryKeyOf,
+  type Schema,
+} from '../collections/schema.ts'
 import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import { decodeIds } from './ids.ts'

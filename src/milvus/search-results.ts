@@ -5,8 +5,8 @@
  * Failure model: inconsistent hit counts are a bug, and fail an assertion.
  */
 import assert from 'node:assert/strict'
-import type { Rows } from '../vector/column.ts'
-import { type Field, primaryKeyOf, type Schema } from '../vector/schema.ts'
+import type { Rows } from '../collections/column.ts'
+import { type Field, primaryKeyOf, type Schema } from '../collections/schema.ts'
 import { encodeIds } from './ids.ts'
 import type { FieldDataMessage, IdsMessage } from './messages.ts'
 import type { OutputFields } from './output-fields.ts'

@@ -5,8 +5,8 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, kindOf, makeNumbers, type Validity } from '../vector/column.ts'
-import { type Field, vectorBytes } from '../vector/schema.ts'
+import { type Column, kindOf, makeNumbers, type Validity } from '../collections/column.ts'
+import { type Field, vectorBytes } from '../collections/schema.ts'
 import { joinBytes } from './texts.ts'
 
 /** `valid` has one byte per row: 1 if it has a value. `column` has either all rows or only the valid ones. */

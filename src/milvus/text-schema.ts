@@ -3,7 +3,7 @@
  *
  * Failure model: an invalid or unsupported setting is a `MilvusError` that names it.
  */
-import { ANALYZER_REVISIONS, DataType, FIELD_NAME, type Field } from '../vector/schema.ts'
+import { ANALYZER_REVISIONS, DataType, FIELD_NAME, type Field } from '../collections/schema.ts'
 import type {
   CollectionSchemaMessage,
   FieldSchemaMessage,

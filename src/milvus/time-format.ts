@@ -1,5 +1,5 @@
 /** The `timezone` and `time_fields` parameters of a query or search. */
-import { isTimeZone, UTC } from '../vector/filter/time-zone.ts'
+import { isTimeZone, UTC } from '../collections/filter/time-zone.ts'
 import type { Parameters } from './parameters.ts'
 import { MilvusError } from './status.ts'
 import { TIME_PARTS, type TimePart } from './timestamps.ts'

@@ -1,5 +1,5 @@
 /** The context for decoding a column: its field and the row of each value, so that an error can name both. */
-import type { Field, Schema } from '../vector/schema.ts'
+import type { Field, Schema } from '../collections/schema.ts'
 import { typeName } from './data-types.ts'
 import { MilvusError } from './status.ts'
 

@@ -5,8 +5,8 @@
  * field and the row.
  */
 import { Buffer } from 'node:buffer'
-import type { Column } from '../vector/column.ts'
-import { DataType, type Field, vectorBytes } from '../vector/schema.ts'
+import type { Column } from '../collections/column.ts'
+import { DataType, type Field, vectorBytes } from '../collections/schema.ts'
 import { VECTOR_KEYS, type VectorType } from './data-types.ts'
 import type { VectorFieldMessage } from './messages.ts'
 import { MilvusError } from './status.ts'

@@ -6,14 +6,20 @@ import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
-import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.ts'
-import { definitionOf, rowsOf, SHARD, storedBatch, where } from '../../test/support/vector/hosted-shard.ts'
-import { joinHits } from '../server/vector/collections/merge-replies.ts'
-import { formatIndexFile, hexOfShard } from '../server/vector/collections/view/index-file-name.ts'
-import type { Hits } from '../server/vector/collections/view-messages.ts'
-import { encodeRecordBatch, extractBatch } from '../vector/record-batch.ts'
-import { DataType } from '../vector/schema.ts'
-import { parseShardId, shardId, u64Bytes } from '../vector/shard/shard-records.ts'
+import { makeColumn, makeField } from '../../test/support/collections/arbitrary-rows.ts'
+import {
+  definitionOf,
+  rowsOf,
+  SHARD,
+  storedBatch,
+  where,
+} from '../../test/support/collections/hosted-shard.ts'
+import { encodeRecordBatch, extractBatch } from '../collections/record-batch.ts'
+import { DataType } from '../collections/schema.ts'
+import { parseShardId, shardId, u64Bytes } from '../collections/shard/shard-records.ts'
+import { joinHits } from '../server/collections/merge-replies.ts'
+import { formatIndexFile, hexOfShard } from '../server/collections/view/index-file-name.ts'
+import type { Hits } from '../server/collections/view-messages.ts'
 import { ThreadViews } from './collections-thread.ts'
 
 function nameOf(collection: number): string {

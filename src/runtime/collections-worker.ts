@@ -1,5 +1,5 @@
 /**
- * The worker thread that holds and searches collection views (server/vector/collections/view/view-host.ts). It
+ * The worker thread that holds and searches collection views (server/collections/view/view-host.ts). It
  * handles messages in order, so a read sees every batch sent before it. A long read continues on its snapshot between
  * later messages.
  *
@@ -17,21 +17,21 @@ import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import type { ByteString } from '../base/bytes.ts'
 import { UNLEASED_BYTES_MAX } from '../base/memory-lease.ts'
+import { STAGING_BYTES } from '../collections/distance/vector-table.ts'
+import { rowsBytes } from '../collections/rows-codec.ts'
+import type { Task } from '../collections/task.ts'
+import { setLanguageLoaders } from '../collections/text/language-libraries.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
 import { createVectorFile } from '../env-node/vector-index/vector-file.ts'
+import { isVectorFile } from '../server/collections/view/index-file-name.ts'
+import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
+import { VectorFiles } from '../server/collections/view/vector-files.ts'
+import { type Prepared, type Read, ViewHost } from '../server/collections/view/view-host.ts'
 import { GarbageMeter } from '../server/space/garbage-meter.ts'
-import { isVectorFile } from '../server/vector/collections/view/index-file-name.ts'
-import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
-import { VectorFiles } from '../server/vector/collections/view/vector-files.ts'
-import { type Prepared, type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
-import { STAGING_BYTES } from '../vector/distance/vector-table.ts'
-import { rowsBytes } from '../vector/rows-codec.ts'
-import type { Task } from '../vector/task.ts'
-import { setLanguageLoaders } from '../vector/text/language-libraries.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
 import type {
   CollectionsThreadData,

@@ -11,7 +11,7 @@ import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits
 import { type Endpoint, listenShared, type SharedPort } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import { PermissionDenied } from '../milvus/status.ts'
-import type { MilvusService } from '../server/vector/milvus/milvus-service.ts'
+import type { MilvusService } from '../server/collections/milvus/milvus-service.ts'
 
 const SERVING = 1
 const NOT_SERVING = 2

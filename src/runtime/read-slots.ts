@@ -7,15 +7,15 @@
  * the two threads.
  *
  *   request   f64 × 3: `sinceSeconds`, query bytes, JSON bytes; the query vector; the rest of the request as JSON
- *   reply     f64 × 3: length of the rest, 1 for hits or 0 for rows, unused; rows (vector/rows-codec.ts); f32 scores
+ *   reply     f64 × 3: length of the rest, 1 for hits or 0 for rows, unused; rows (collections/rows-codec.ts); f32 scores
  */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
 import { fromWideJson, toWideJson } from '../base/wide-json.ts'
-import type { Read } from '../server/vector/collections/view/view-host.ts'
-import type { ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
-import type { TemplateValue } from '../vector/filter/parse-syntax.ts'
-import { decodeRows, rowsBytes, writeRows } from '../vector/rows-codec.ts'
+import type { TemplateValue } from '../collections/filter/parse-syntax.ts'
+import { decodeRows, rowsBytes, writeRows } from '../collections/rows-codec.ts'
+import type { Read } from '../server/collections/view/view-host.ts'
+import type { ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 
 /** The number of slots. Unused slots cost no memory, because only the pages that reads have used are resident. */
 const SLOT_COUNT = 64

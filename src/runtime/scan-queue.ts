@@ -6,7 +6,7 @@
  * Failure model: a call that throws, or that does not finish in time, fails the scan.
  */
 import assert from 'node:assert/strict'
-import { type Kernel, LANE_COUNT } from '../vector/distance/region.ts'
+import { type Kernel, LANE_COUNT } from '../collections/distance/region.ts'
 
 type Arguments = Parameters<Kernel['score']>
 

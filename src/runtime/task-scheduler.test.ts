@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Task } from '../vector/task.ts'
+import type { Task } from '../collections/task.ts'
 import { TaskScheduler } from './task-scheduler.ts'
 
 test('a task of a few slices overtakes any number of long ones, which end in order', async (t) => {

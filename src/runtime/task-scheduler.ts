@@ -3,7 +3,7 @@
  * one. If it outlasts its time slice, it continues in later iterations of the event loop.
  */
 import { Queue } from '../base/queue.ts'
-import type { Task } from '../vector/task.ts'
+import type { Task } from '../collections/task.ts'
 
 const SLICE_MS = 1
 /** The longest time that a stream of messages can keep suspended tasks from running. */

@@ -1,9 +1,10 @@
 /** Keeps the search thread within its memory budget, and returns the memory that it frees to the operating system. */
+
+import type { MemoryCheck } from '../collections/scalar-index/scalar-index.ts'
 import type { Logger } from '../env/logger.ts'
 import { type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
-import type { ViewHost } from '../server/vector/collections/view/view-host.ts'
-import type { MemoryPressure, ViewMemory } from '../server/vector/collections/view/view-memory.ts'
-import type { MemoryCheck } from '../vector/scalar-index/scalar-index.ts'
+import type { ViewHost } from '../server/collections/view/view-host.ts'
+import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
 
 const MIB = 1024 * 1024
 /** The reserve covers a smaller compaction. */

@@ -55,7 +55,7 @@ test('profiles show the code that a loaded node runs, in the main and search thr
   for (const [words, file, load, expected] of [
     ['cpu', 'main.cpuprofile', write, /"nodes":.*src\/replica\/.*"timeDeltas":\[\d/],
     ['heap', 'main.heapprofile', write, /"head":.*src\/(kv|replica|redis)\/.*"samples":\[\{/],
-    ['cpu --thread search', 'search.cpuprofile', search, /"nodes":.*src\/vector\/view\//],
+    ['cpu --thread search', 'search.cpuprofile', search, /"nodes":.*src\/collections\/view\//],
   ] as const) {
     let isDone = false
     const profiling = cli(`profile ${words} --duration 1s -o ${file}`).finally(() => {

@@ -6,10 +6,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { MilvusClient } from '@zilliz/milvus2-sdk-node'
-import type {
-  RestoreInfo,
-  SnapshotInfo,
-} from '../../src/server/vector/collections/snapshots/snapshot-info.ts'
+import type { RestoreInfo, SnapshotInfo } from '../../src/server/collections/snapshots/snapshot-info.ts'
 import { checkCollections } from '../compatibility/fixtures/collections.ts'
 import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import { occupyPort, runHoldfast, startHoldfast, temporaryDirectory } from './holdfast-process.ts'

@@ -8,8 +8,11 @@ import { createMemoryAccess } from '../../sim/access/memory-access.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { listenMilvus } from '../../src/runtime/listen-milvus.ts'
-import { createMilvusService, type MilvusService } from '../../src/server/vector/milvus/milvus-service.ts'
-import { createCollectionCalls } from '../../src/server/vector/service/collection-calls.ts'
+import {
+  createMilvusService,
+  type MilvusService,
+} from '../../src/server/collections/milvus/milvus-service.ts'
+import { createCollectionCalls } from '../../src/server/collections/service/collection-calls.ts'
 
 const host = '127.0.0.1'
 const logger = createSimLog(createScheduler()).logger('node')

@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { KeyValue } from '../../src/base/machine.ts'
+import { decodeCollections, encodeRecord } from '../../src/collections/catalog/catalog-records.ts'
+import type { CollectionsChange } from '../../src/collections/catalog/change.ts'
+import type { Collections } from '../../src/collections/catalog/collections.ts'
+import type { Field } from '../../src/collections/schema.ts'
 import {
   type ControlCommand,
   type ControlReply,
   type ControlRouter,
   createControlMachine,
 } from '../../src/server/control/control-machine.ts'
-import { decodeCollections, encodeRecord } from '../../src/vector/catalog/catalog-records.ts'
-import type { CollectionsChange } from '../../src/vector/catalog/change.ts'
-import type { Collections } from '../../src/vector/catalog/collections.ts'
-import type { Field } from '../../src/vector/schema.ts'
 
 export class ControlState {
   machineVersion: number

@@ -5,7 +5,9 @@ import { createSimRandom } from '../../sim/world/random.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
+import { NO_SNAPSHOTS } from '../../src/collections/snapshot/snapshot-state.ts'
 import { missingPasswordMetric } from '../../src/server/access/missing-password.ts'
+import { snapshotMetrics } from '../../src/server/collections/snapshots/snapshot-metrics.ts'
 import { createMeasurements, type Measurements } from '../../src/server/monitoring/measurements.ts'
 import { NodeMonitor } from '../../src/server/monitoring/node-monitor.ts'
 import type {
@@ -15,8 +17,6 @@ import type {
   NodeStatusSource,
 } from '../../src/server/monitoring/node-status.ts'
 import { queueMetrics } from '../../src/server/monitoring/queue-monitor.ts'
-import { snapshotMetrics } from '../../src/server/vector/collections/snapshots/snapshot-metrics.ts'
-import { NO_SNAPSHOTS } from '../../src/vector/snapshot/snapshot-state.ts'
 
 export const N1 = makeNodeId('n1')
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
-import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
+import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 
 test('a delete by filter through a lagging replica removes every acknowledged row', async () => {
   // Disable the cache, so that a slow engine delays every apply.

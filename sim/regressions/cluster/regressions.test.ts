@@ -22,7 +22,7 @@ import {
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
-import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
+import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 
 const SERVING_MS = 20_000
 /** Disables the cache, so every record that is not being written is read from the engine. */

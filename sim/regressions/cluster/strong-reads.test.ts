@@ -13,12 +13,12 @@ import {
   searchRequest,
   writeRequest,
 } from '../../../sim/workloads/row-messages.ts'
+import { DataType } from '../../../src/collections/schema.ts'
 import { slotOf } from '../../../src/kv/slot.ts'
+import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
-import { CollectionCatalog } from '../../../src/server/vector/collections/collection-catalog.ts'
-import { ShardReader } from '../../../src/server/vector/collections/shard-reader.ts'
-import { DataType } from '../../../src/vector/schema.ts'
-import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
+import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import { sendPlacement } from './operator.ts'
 
 type Reply = Parameters<typeof readSearchReply>[0]

@@ -1,10 +1,10 @@
 /** Builds a human-readable description of a collection: its fields, indexes and settings. */
 
+import { aliasesOf, type Collection } from '../../collections/catalog/collections.ts'
+import { type Field, isVector } from '../../collections/schema.ts'
 import { typeName } from '../../milvus/data-types.ts'
-import { callerRights, findCollection } from '../../server/vector/service/call.ts'
-import { effectiveParameters, fieldNameOf } from '../../server/vector/service/define-indexes.ts'
-import { aliasesOf, type Collection } from '../../vector/catalog/collections.ts'
-import { type Field, isVector } from '../../vector/schema.ts'
+import { callerRights, findCollection } from '../../server/collections/service/call.ts'
+import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
 import type { CollectionCaller } from '../operations/collection-caller.ts'
 
 export type FieldDescription = {

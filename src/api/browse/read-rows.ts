@@ -1,5 +1,5 @@
 /** Reads a page of rows in primary key order. No page costs more than the first, because none uses an offset. */
-import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../vector/schema.ts'
+import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import type { CollectionCaller } from '../operations/collection-caller.ts'

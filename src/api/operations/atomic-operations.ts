@@ -9,8 +9,8 @@ import {
   type ParsedTransaction,
   type ReservedPosition,
 } from '../../redis/data-request.ts'
-import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
-import type { RowRequest } from '../../server/vector/service/commit-plan.ts'
+import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
+import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'

@@ -2,18 +2,18 @@
 
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
-import { NOT_YET_LOADED } from '../../server/vector/collections/shard-reader.ts'
-import type { CommitRequest, CommitResult } from '../../server/vector/service/atomic-commit.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
 import {
   type Action,
   type Call,
   describedCollection,
   type OfCollection,
-} from '../../server/vector/service/call.ts'
-import type { CallerContext, CollectionCalls } from '../../server/vector/service/collection-calls.ts'
-import { collectionToRead } from '../../server/vector/service/read-rows.ts'
-import { newestVersion } from '../../server/vector/service/shard-draft.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
+} from '../../server/collections/service/call.ts'
+import type { CallerContext, CollectionCalls } from '../../server/collections/service/collection-calls.ts'
+import { collectionToRead } from '../../server/collections/service/read-rows.ts'
+import { newestVersion } from '../../server/collections/service/shard-draft.ts'
+import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
 import type { RequestWindow } from './request-window.ts'

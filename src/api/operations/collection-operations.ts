@@ -4,21 +4,10 @@
  * Failure model: creation is a series of idempotent steps, so calling it again completes one that a crash interrupted.
  */
 
-import { typeName } from '../../milvus/data-types.ts'
-import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
-import { authorized } from '../../server/vector/service/authorize.ts'
-import { databaseOf, describedCollection, nameOf } from '../../server/vector/service/call.ts'
-import {
-  addField,
-  defineCollection,
-  visibleCollections,
-} from '../../server/vector/service/define-collections.ts'
-import { requireTransactions } from '../../server/vector/service/define-constraints.ts'
-import { defineIndex } from '../../server/vector/service/define-indexes.ts'
-import { type Collection, collectionNamed } from '../../vector/catalog/collections.ts'
-import { GRAPH_PARAMETERS, graphParameter } from '../../vector/catalog/graph-parameters.ts'
-import { HASH_TAG_PROPERTY } from '../../vector/catalog/hash-tag.ts'
-import { MMAP_PROPERTY, metricOf } from '../../vector/catalog/index-types.ts'
+import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
+import { GRAPH_PARAMETERS, graphParameter } from '../../collections/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
+import { MMAP_PROPERTY, metricOf } from '../../collections/catalog/index-types.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -26,7 +15,18 @@ import {
   fieldNamed,
   primaryKeyOf,
   type Schema,
-} from '../../vector/schema.ts'
+} from '../../collections/schema.ts'
+import { typeName } from '../../milvus/data-types.ts'
+import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import { authorized } from '../../server/collections/service/authorize.ts'
+import { databaseOf, describedCollection, nameOf } from '../../server/collections/service/call.ts'
+import {
+  addField,
+  defineCollection,
+  visibleCollections,
+} from '../../server/collections/service/define-collections.ts'
+import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
+import { defineIndex } from '../../server/collections/service/define-indexes.ts'
 import type { SchemaField } from '../field-types.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import type { CollectionCaller } from './collection-caller.ts'

@@ -1,15 +1,8 @@
 /** Validates the options of `create()`, and derives the collection's fields from them. */
 
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import {
-  checkFieldName,
-  checkFields,
-  MAX_CAPACITY_MAX,
-  makeDynamicField,
-  requireAnalyzer,
-} from '../../milvus/schema-rules.ts'
-import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../vector/catalog/graph-parameters.ts'
-import { isHashTag } from '../../vector/catalog/hash-tag.ts'
+import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../collections/catalog/graph-parameters.ts'
+import { isHashTag } from '../../collections/catalog/hash-tag.ts'
 import {
   DataType,
   DIMENSION_MAX,
@@ -18,7 +11,14 @@ import {
   type Schema,
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
-} from '../../vector/schema.ts'
+} from '../../collections/schema.ts'
+import {
+  checkFieldName,
+  checkFields,
+  MAX_CAPACITY_MAX,
+  makeDynamicField,
+  requireAnalyzer,
+} from '../../milvus/schema-rules.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
 import type { CollectionOptions } from '../value-types.ts'

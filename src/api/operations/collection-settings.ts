@@ -1,11 +1,11 @@
 /** The options of `create()` that change an existing collection. Each needs its privilege only if it changes something. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import { MMAP_PROPERTY } from '../../collections/catalog/index-types.ts'
+import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import { isEnabled } from '../../milvus/properties.ts'
-import { nameOf, requireVersion } from '../../server/vector/service/call.ts'
-import { addField } from '../../server/vector/service/define-collections.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
-import { MMAP_PROPERTY } from '../../vector/catalog/index-types.ts'
-import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../vector/schema.ts'
+import { nameOf, requireVersion } from '../../server/collections/service/call.ts'
+import { addField } from '../../server/collections/service/define-collections.ts'
 import type { CollectionCaller } from './collection-caller.ts'
 import { type Definition, hasShortStrings, schemaOf } from './collection-schema.ts'
 

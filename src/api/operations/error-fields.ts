@@ -1,7 +1,7 @@
 /** Converts what an operation throws to the fields of a `HoldfastError`. */
 import { toStorageError } from '../../base/errors/errors.ts'
 import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
-import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
+import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {

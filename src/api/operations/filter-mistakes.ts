@@ -1,11 +1,12 @@
 /** Refuses filter expressions that are valid, but match other rows than the application can have meant. */
+
+import { FilterError } from '../../collections/filter/filter-error.ts'
+import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
+import { preparedSyntax } from '../../collections/filter/prepared-syntax.ts'
+import { TokenReader } from '../../collections/filter/read-tokens.ts'
+import type { Syntax } from '../../collections/filter/syntax.ts'
+import { DataType, type Schema } from '../../collections/schema.ts'
 import type { Filter } from '../../milvus/read-plans.ts'
-import { FilterError } from '../../vector/filter/filter-error.ts'
-import type { FilterTemplates } from '../../vector/filter/parse-filter.ts'
-import { preparedSyntax } from '../../vector/filter/prepared-syntax.ts'
-import { TokenReader } from '../../vector/filter/read-tokens.ts'
-import type { Syntax } from '../../vector/filter/syntax.ts'
-import { DataType, type Schema } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
 
 /** Unix times in seconds since 2001, and in milliseconds until 2286. As microseconds, all are in the first months of 1970. */

@@ -3,14 +3,9 @@
  * template, never as text. Anything that could widen the match by accident, such as `undefined`, is refused.
  */
 import { isDate } from 'node:util/types'
-import { showValue } from '../../milvus/json/bad-value.ts'
-import { narrow } from '../../milvus/json/exact-json.ts'
-import { resolveFieldPath } from '../../milvus/order-by.ts'
-import type { Filter, FilterValue } from '../../milvus/read-plans.ts'
-import { parseTimestamp } from '../../milvus/timestamps.ts'
-import { kindOfValue } from '../../vector/filter/compile-comparison.ts'
-import { nearNames } from '../../vector/filter/filter-error.ts'
-import { WHERE_TEMPLATE } from '../../vector/filter/parse-syntax.ts'
+import { kindOfValue } from '../../collections/filter/compile-comparison.ts'
+import { nearNames } from '../../collections/filter/filter-error.ts'
+import { WHERE_TEMPLATE } from '../../collections/filter/parse-syntax.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -19,7 +14,12 @@ import {
   isComparable,
   type ScalarValue,
   type Schema,
-} from '../../vector/schema.ts'
+} from '../../collections/schema.ts'
+import { showValue } from '../../milvus/json/bad-value.ts'
+import { narrow } from '../../milvus/json/exact-json.ts'
+import { resolveFieldPath } from '../../milvus/order-by.ts'
+import type { Filter, FilterValue } from '../../milvus/read-plans.ts'
+import { parseTimestamp } from '../../milvus/timestamps.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { withoutDate } from './row-encoding.ts'
 

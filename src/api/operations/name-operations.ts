@@ -1,5 +1,6 @@
 /** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { collectionWithId } from '../../collections/catalog/collections.ts'
 import { checkName } from '../../milvus/schema-rules.ts'
 import {
   type Call,
@@ -7,9 +8,8 @@ import {
   databaseOf,
   nameOf,
   requireVersion,
-} from '../../server/vector/service/call.ts'
-import { changeReceipt } from '../../server/vector/service/request-tags.ts'
-import { collectionWithId } from '../../vector/catalog/collections.ts'
+} from '../../server/collections/service/call.ts'
+import { changeReceipt } from '../../server/collections/service/request-tags.ts'
 import type { Collections } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import type { CollectionCaller } from './collection-caller.ts'

@@ -7,11 +7,11 @@
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { isString, listOf } from '../../base/json-shape.ts'
-import { type Collection, fieldWithId } from '../../vector/catalog/collections.ts'
-import type { Rows } from '../../vector/column.ts'
-import { type Field, primaryKeyOf } from '../../vector/schema.ts'
-import { encodePosition, isOrderValueOf } from '../../vector/view/order-position.ts'
-import { type OrderKey, withKeyOrder } from '../../vector/view/row-order.ts'
+import { type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
+import type { Rows } from '../../collections/column.ts'
+import { type Field, primaryKeyOf } from '../../collections/schema.ts'
+import { encodePosition, isOrderValueOf } from '../../collections/view/order-position.ts'
+import { type OrderKey, withKeyOrder } from '../../collections/view/row-order.ts'
 import { invalidArgument } from '../arguments.ts'
 
 const HASH_CHARS = 6

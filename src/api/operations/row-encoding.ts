@@ -5,12 +5,6 @@
  */
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray, isUint8Array } from 'node:util/types'
-import { typeName } from '../../milvus/data-types.ts'
-import { BadValue } from '../../milvus/json/bad-value.ts'
-import { type Scalar, toScalar } from '../../milvus/json/scalar-values.ts'
-import { rowsFromValues } from '../../milvus/json/value-columns.ts'
-import { vectorToBytes } from '../../milvus/json/vector-values.ts'
-import type { RowSource } from '../../server/vector/service/write-rows.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -18,7 +12,13 @@ import {
   isVector,
   type Schema,
   vectorBytes,
-} from '../../vector/schema.ts'
+} from '../../collections/schema.ts'
+import { typeName } from '../../milvus/data-types.ts'
+import { BadValue } from '../../milvus/json/bad-value.ts'
+import { type Scalar, toScalar } from '../../milvus/json/scalar-values.ts'
+import { rowsFromValues } from '../../milvus/json/value-columns.ts'
+import { vectorToBytes } from '../../milvus/json/vector-values.ts'
+import type { RowSource } from '../../server/collections/service/write-rows.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'

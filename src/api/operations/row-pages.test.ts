@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { refusalOf } from '../../collections/view/result-size.ts'
 import { MilvusError } from '../../milvus/status.ts'
-import { refusalOf } from '../../vector/view/result-size.ts'
 import type { QueryOptions, Row } from '../api.ts'
 import { type Page, readPage } from './row-pages.ts'
 

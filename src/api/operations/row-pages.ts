@@ -1,5 +1,5 @@
 /** The pages of `scan()`. They follow the primary key, so the node keeps no state and any node can serve the next one. */
-import { isResultSizeError } from '../../vector/view/result-size.ts'
+import { isResultSizeError } from '../../collections/view/result-size.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { sizeOf } from './value-size.ts'

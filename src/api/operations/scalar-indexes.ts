@@ -4,6 +4,16 @@
  */
 
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { type Collection, fieldWithId, type Index } from '../../collections/catalog/collections.ts'
+import {
+  type CompoundIndex,
+  checkColumns,
+  compoundIndexesOf,
+  propertyOfIndex,
+} from '../../collections/catalog/compound-indexes.ts'
+import { constraintsOf, uniqueOn } from '../../collections/catalog/constraints.ts'
+import { isSamePath, pathWithin } from '../../collections/catalog/json-index-path.ts'
+import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../collections/schema.ts'
 import { typeName } from '../../milvus/data-types.ts'
 import { showValue } from '../../milvus/json/bad-value.ts'
 import { resolveFieldPath } from '../../milvus/order-by.ts'
@@ -13,19 +23,9 @@ import {
   nameOf,
   type OfCollection,
   requireVersion,
-} from '../../server/vector/service/call.ts'
-import { constrain } from '../../server/vector/service/define-constraints.ts'
-import { defineIndex, type NewIndex } from '../../server/vector/service/define-indexes.ts'
-import { type Collection, fieldWithId, type Index } from '../../vector/catalog/collections.ts'
-import {
-  type CompoundIndex,
-  checkColumns,
-  compoundIndexesOf,
-  propertyOfIndex,
-} from '../../vector/catalog/compound-indexes.ts'
-import { constraintsOf, uniqueOn } from '../../vector/catalog/constraints.ts'
-import { isSamePath, pathWithin } from '../../vector/catalog/json-index-path.ts'
-import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../vector/schema.ts'
+} from '../../server/collections/service/call.ts'
+import { constrain } from '../../server/collections/service/define-constraints.ts'
+import { defineIndex, type NewIndex } from '../../server/collections/service/define-indexes.ts'
 import { invalidArgument } from '../arguments.ts'
 
 /** Commas inside quotes belong to a JSON key. */

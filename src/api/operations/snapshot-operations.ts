@@ -1,8 +1,8 @@
 /** Snapshots and restore jobs for the library. */
 
-import type { SnapshotRef } from '../../server/vector/collections/snapshots/find-snapshots.ts'
-import type { RestoreOrigin } from '../../server/vector/collections/snapshots/snapshot-api.ts'
-import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
+import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
+import type { SnapshotRef } from '../../server/collections/snapshots/find-snapshots.ts'
+import type { RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
 import type { RestoreFrom, Snapshots } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { AdminContext } from './context.ts'

@@ -1,9 +1,10 @@
 /** The library's unique constraints. Each is named like the index that serves it. */
-import { type Call, describedCollection, type OfCollection } from '../../server/vector/service/call.ts'
-import { addUnique } from '../../server/vector/service/define-constraints.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
-import { uniqueOn } from '../../vector/catalog/constraints.ts'
-import { DataType, type Schema } from '../../vector/schema.ts'
+
+import type { Collection } from '../../collections/catalog/collections.ts'
+import { uniqueOn } from '../../collections/catalog/constraints.ts'
+import { DataType, type Schema } from '../../collections/schema.ts'
+import { type Call, describedCollection, type OfCollection } from '../../server/collections/service/call.ts'
+import { addUnique } from '../../server/collections/service/define-constraints.ts'
 import { invalidArgument } from '../arguments.ts'
 import { fieldsOfIndex, parseIndex } from './scalar-indexes.ts'
 

@@ -7,9 +7,9 @@ import {
   arbitraryRows,
   type Value,
   valuesOf,
-} from '../../../test/support/vector/arbitrary-rows.ts'
-import type { Rows } from '../../vector/column.ts'
-import { DataType } from '../../vector/schema.ts'
+} from '../../../test/support/collections/arbitrary-rows.ts'
+import type { Rows } from '../../collections/column.ts'
+import { DataType } from '../../collections/schema.ts'
 import { createArrowEncoder } from './arrow-file.ts'
 
 test('rows of all types are read back unchanged by the Arrow library', () => {

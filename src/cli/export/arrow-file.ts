@@ -37,10 +37,10 @@ import {
   TimestampMicrosecond,
   Utf8,
 } from 'apache-arrow'
+import { countBits, setBits } from '../../collections/bitmap.ts'
+import type { Column, Validity } from '../../collections/column.ts'
+import { DataType, type Field, type Schema, vectorBytes } from '../../collections/schema.ts'
 import { typeName } from '../../milvus/data-types.ts'
-import { countBits, setBits } from '../../vector/bitmap.ts'
-import type { Column, Validity } from '../../vector/column.ts'
-import { DataType, type Field, type Schema, vectorBytes } from '../../vector/schema.ts'
 import type { RowEncoder } from './row-encoder.ts'
 
 /** Each call of `encode` writes one record batch. */

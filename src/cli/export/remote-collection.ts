@@ -7,13 +7,13 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { readFittingPage } from '../../api/fitting-page.ts'
+import type { Rows } from '../../collections/column.ts'
+import { rowsBytes } from '../../collections/rows-codec.ts'
+import { primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../milvus/messages.ts'
 import { unpackLongs } from '../../milvus/packed.ts'
 import { RESULTS_MAX } from '../../milvus/read-plans.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
-import type { Rows } from '../../vector/column.ts'
-import { rowsBytes } from '../../vector/rows-codec.ts'
-import { primaryKeyOf, type Schema } from '../../vector/schema.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
 const FIRST_PAGE_ROWS = 100

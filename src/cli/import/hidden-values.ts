@@ -2,9 +2,10 @@
  * A field that was added to a collection hides older dynamic values of the same name. No write can create such values, so a copy of
  * the collection omits them.
  */
+
+import { joinObject, splitObject } from '../../collections/json-object.ts'
+import { DYNAMIC_FIELD_NAME } from '../../collections/schema.ts'
 import type { FieldDataMessage } from '../../milvus/messages.ts'
-import { joinObject, splitObject } from '../../vector/json-object.ts'
-import { DYNAMIC_FIELD_NAME } from '../../vector/schema.ts'
 import type { Batch, Target } from './source.ts'
 
 const EMPTY_OBJECT_BYTES = 2

@@ -1,5 +1,5 @@
 /** Reads everything that defines a collection from a Milvus API, to create its copy. */
-import { UNIQUE_PROPERTY } from '../../vector/catalog/constraints.ts'
+import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 

@@ -5,12 +5,12 @@
  * existing collection, rows before the invalid one may remain.
  */
 import { StorageError, storageError } from '../../base/errors/errors.ts'
+import { LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
+import { primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
 import { checkName } from '../../milvus/schema-rules.ts'
 import { MilvusError } from '../../milvus/status.ts'
-import { LIFE_PROPERTY } from '../../vector/catalog/row-life.ts'
-import { primaryKeyOf } from '../../vector/schema.ts'
 import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { createProgressBar } from '../progress-bar.ts'

@@ -1,7 +1,8 @@
 /** Prints the fields of a collection, one per line. */
+
+import { type Field, isVector } from '../../collections/schema.ts'
 import { typeName } from '../../milvus/data-types.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
-import { type Field, isVector } from '../../vector/schema.ts'
 import type { Definition } from './source.ts'
 
 export function showSchema({ schema }: Definition, name: string): string[] {

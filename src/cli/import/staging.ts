@@ -1,9 +1,9 @@
 /** A new collection is filled under a staging name and renamed at the end, so it appears atomically. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
-import { AUTO_ID_MIN_PROPERTY } from '../../server/vector/service/auto-ids.ts'
-import { UNIQUE_PROPERTY } from '../../vector/catalog/constraints.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../../server/collections/service/auto-ids.ts'
 import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'

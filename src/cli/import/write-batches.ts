@@ -5,9 +5,9 @@
  * interruption replaces the same rows.
  */
 import { Buffer } from 'node:buffer'
+import { DataType, type Field } from '../../collections/schema.ts'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
-import { AUTO_ID_MIN_LIMIT, RESERVED_KEYS_HEADER } from '../../server/vector/service/auto-ids.ts'
-import { DataType, type Field } from '../../vector/schema.ts'
+import { AUTO_ID_MIN_LIMIT, RESERVED_KEYS_HEADER } from '../../server/collections/service/auto-ids.ts'
 import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { BATCH_ROWS_MAX, type Batch, invalidInput } from './source.ts'

@@ -1,12 +1,13 @@
 /** The text output of `holdfast snapshot`. */
+
+import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
+import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
 import type {
   GarbageReport,
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/vector/collections/snapshots/snapshot-info.ts'
-import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
-import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
+} from '../../server/collections/snapshots/snapshot-info.ts'
 import { renderColumns } from '../columns.ts'
 import { counted, showBytes } from '../status/render-status.ts'
 

@@ -1,13 +1,13 @@
 /** The implementations of the `holdfast snapshot` subcommands. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { parseDuration } from '../../runtime/options/quantities.ts'
 import type {
   GarbageReport,
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/vector/collections/snapshots/snapshot-info.ts'
-import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
+} from '../../server/collections/snapshots/snapshot-info.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
 import { storeUrl } from '../target/store-location.ts'

@@ -6,7 +6,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { SnapshotSubcommand } from '../../redis/server-facts.ts'
-import type { RestoreInfo } from '../../server/vector/collections/snapshots/snapshot-info.ts'
+import type { RestoreInfo } from '../../server/collections/snapshots/snapshot-info.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'

@@ -16,16 +16,16 @@ import path from 'node:path'
 import { after, describe, it } from 'node:test'
 import { crc32 } from '../../base/checksum.ts'
 import { isCorruption } from '../../base/errors/errors.ts'
+import { toNumbers } from '../../collections/distance/to-numbers.ts'
+import { VectorArena } from '../../collections/distance/vector-arena.ts'
+import { VectorTable } from '../../collections/distance/vector-table.ts'
+import { DataType } from '../../collections/schema.ts'
 import {
   INDEX_SETTINGS,
   type IndexMetric,
   type IndexShape,
   type VectorBatch,
 } from '../../env/nearest-index.ts'
-import { toNumbers } from '../../vector/distance/to-numbers.ts'
-import { VectorArena } from '../../vector/distance/vector-arena.ts'
-import { VectorTable } from '../../vector/distance/vector-table.ts'
-import { DataType } from '../../vector/schema.ts'
 import { createIndexBuilder } from './index-builder.ts'
 import { createUsearchIndexes } from './usearch-index.ts'
 

@@ -1,4 +1,4 @@
-/** A file of original vectors (vector/distance/spilled-rows.ts), read and written through the page cache. */
+/** A file of original vectors (collections/distance/spilled-rows.ts), read and written through the page cache. */
 import { closeSync, openSync, readSync, rmSync, writeSync } from 'node:fs'
 import { storageError } from '../../base/errors/errors.ts'
 

@@ -4,7 +4,7 @@ import { invalidArgument, STATEMENTS_MAX } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Observed, Preview, Statement } from '../../api/operations/transaction-operations.ts'
 import { toWideJson } from '../../base/wide-json.ts'
-import { WatchIndex } from '../../vector/shard/watch-index.ts'
+import { WatchIndex } from '../../collections/shard/watch-index.ts'
 import type { Transport } from '../transport.ts'
 
 /** A null `row` is deleted. */

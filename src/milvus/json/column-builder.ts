@@ -1,6 +1,6 @@
 /** Collects rows of JavaScript values into the columns of a write request, for the REST API and `holdfast import`. */
 import { Buffer } from 'node:buffer'
-import { DataType, type Field, isVector } from '../../vector/schema.ts'
+import { DataType, type Field, isVector } from '../../collections/schema.ts'
 import { VECTOR_KEYS, type VectorType } from '../data-types.ts'
 import type { CollectionSchemaMessage, FieldDataMessage } from '../messages.ts'
 import { decodeSchema } from '../schema-codec.ts'

@@ -1,6 +1,6 @@
 /** Converts the columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
 import { Buffer } from 'node:buffer'
-import { type DataType, vectorBytes } from '../../vector/schema.ts'
+import { type DataType, vectorBytes } from '../../collections/schema.ts'
 import type { FieldDataMessage, IdsMessage, ScalarFieldMessage, VectorFieldMessage } from '../messages.ts'
 import { unpackBooleans, unpackDoubles, unpackFloats, unpackInts, unpackLongs } from '../packed.ts'
 import { narrow } from './exact-json.ts'

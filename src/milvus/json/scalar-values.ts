@@ -4,7 +4,7 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field } from '../../vector/schema.ts'
+import { DataType, type Field } from '../../collections/schema.ts'
 import { SCALAR_KEYS, type ScalarType, typeName } from '../data-types.ts'
 import { INT_RANGES } from '../field-codec.ts'
 import { checkJson } from '../json-values.ts'

@@ -1,9 +1,9 @@
 /** Converts stored columns to JavaScript values. Integers stay exact: those beyond 2^53 become bigints. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, hasValue, type Rows } from '../../vector/column.ts'
-import { pickMembers } from '../../vector/json-object.ts'
-import { DataType, dynamicFieldOf, type Field } from '../../vector/schema.ts'
+import { type Column, hasValue, type Rows } from '../../collections/column.ts'
+import { pickMembers } from '../../collections/json-object.ts'
+import { DataType, dynamicFieldOf, type Field } from '../../collections/schema.ts'
 import type { OutputFields } from '../output-fields.ts'
 import { formatTimestamp } from '../timestamps.ts'
 import { narrow } from './exact-json.ts'

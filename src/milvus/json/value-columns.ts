@@ -3,8 +3,8 @@
  * `decodeRows` yields for the same rows, because request tags hash them.
  */
 import { Buffer } from 'node:buffer'
-import { type Column, kindOf, makeNumbers, type Rows } from '../../vector/column.ts'
-import { DataType, type Schema, vectorBytes } from '../../vector/schema.ts'
+import { type Column, kindOf, makeNumbers, type Rows } from '../../collections/column.ts'
+import { DataType, type Schema, vectorBytes } from '../../collections/schema.ts'
 import { assembleRows, type WriteRules, withNullRows } from '../rows-decoder.ts'
 import { decodeTexts, decodeTimestamps } from '../scalar-decoder.ts'
 import { joinBytes } from '../texts.ts'

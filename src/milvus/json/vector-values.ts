@@ -1,7 +1,7 @@
 /** Converts a vector from JSON or a file reader to its bytes. Throws `BadValue`. */
 import { Buffer } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field, vectorBytes } from '../../vector/schema.ts'
+import { DataType, type Field, vectorBytes } from '../../collections/schema.ts'
 import { packNumbers } from '../packed.ts'
 import { findNotFinite, sortSparse } from '../vector-decoder.ts'
 import { BadValue, expected } from './bad-value.ts'

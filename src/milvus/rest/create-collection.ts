@@ -5,8 +5,8 @@
  * Failure model: the indexes are validated first. If a later RPC still fails, the message says that the collection exists.
  */
 import { z } from 'zod'
-import { metricsOf } from '../../vector/catalog/index-types.ts'
-import { DataType, isVector } from '../../vector/schema.ts'
+import { metricsOf } from '../../collections/catalog/index-types.ts'
+import { DataType, isVector } from '../../collections/schema.ts'
 import { typeName } from '../data-types.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from '../messages.ts'
 import { decodeSchema } from '../schema-codec.ts'

@@ -1,6 +1,6 @@
 /** REST routes that write, delete, get and query rows. */
 import { z } from 'zod'
-import { DataType, type Field, primaryKeyOf } from '../../vector/schema.ts'
+import { DataType, type Field, primaryKeyOf } from '../../collections/schema.ts'
 import { BadValue } from '../json/bad-value.ts'
 import { ColumnBuilder } from '../json/column-builder.ts'
 import { isJsonObject } from '../json/exact-json.ts'

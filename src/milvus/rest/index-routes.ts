@@ -1,8 +1,8 @@
 /** REST routes for indexes. */
 import { z } from 'zod'
-import { checkIndex } from '../../vector/catalog/index-types.ts'
-import { isSamePath } from '../../vector/catalog/json-index-path.ts'
-import { DataType, type Field } from '../../vector/schema.ts'
+import { checkIndex } from '../../collections/catalog/index-types.ts'
+import { isSamePath } from '../../collections/catalog/json-index-path.ts'
+import { DataType, type Field } from '../../collections/schema.ts'
 import { checkIndexParameters } from '../index-parameters.ts'
 import { stringifyExactJson } from '../json/exact-json.ts'
 import type { KeyValue } from '../messages.ts'

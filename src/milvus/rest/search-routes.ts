@@ -1,7 +1,7 @@
 /** REST routes for search and hybrid search. */
 import { Buffer } from 'node:buffer'
 import { z } from 'zod'
-import { DataType, type Field, primaryKeyOf } from '../../vector/schema.ts'
+import { DataType, type Field, primaryKeyOf } from '../../collections/schema.ts'
 import { BadValue, expected } from '../json/bad-value.ts'
 import { isJsonObject } from '../json/exact-json.ts'
 import { vectorToBytes } from '../json/vector-values.ts'

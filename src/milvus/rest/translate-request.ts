@@ -4,7 +4,7 @@
  * Failure model: rejects with a `RestError` for the client; any other error is a bug.
  */
 import { TextDecoder } from 'node:util'
-import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
+import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { parseExactJson, stringifyExactJson } from '../json/exact-json.ts'
 import { MilvusError, type Status } from '../status.ts'
 import { CATALOG_ROUTES } from './catalog-routes.ts'

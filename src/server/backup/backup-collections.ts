@@ -5,20 +5,20 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
-import { shardPrefix } from '../../kv/record-keys.ts'
-import { slotOf } from '../../kv/slot.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
-import type { Run } from '../../storage/objects/run-records.ts'
-import { CATALOG_RANGE, decodeCollections } from '../../vector/catalog/catalog-records.ts'
-import type { Collections } from '../../vector/catalog/collections.ts'
+import { CATALOG_RANGE, decodeCollections } from '../../collections/catalog/catalog-records.ts'
+import type { Collections } from '../../collections/catalog/collections.ts'
 import {
   batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   parseHead,
   type ShardHead,
-} from '../../vector/shard/shard-records.ts'
+} from '../../collections/shard/shard-records.ts'
+import { shardPrefix } from '../../kv/record-keys.ts'
+import { slotOf } from '../../kv/slot.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
+import type { Run } from '../../storage/objects/run-records.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
 export type BackupShard = {

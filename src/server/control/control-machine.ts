@@ -19,19 +19,19 @@ import {
   type ClusterReply,
   createClusterMachine,
 } from '../../cluster/cluster-machine.ts'
-import { exceededSize } from '../../vector/catalog/catalog-limits.ts'
-import { type CollectionsChange, type Refusal, refuse } from '../../vector/catalog/change.ts'
-import { changeCollections, notFound } from '../../vector/catalog/change-collections.ts'
-import { lookUpChange } from '../../vector/catalog/change-receipts.ts'
-import { type Collections, collectionNamed } from '../../vector/catalog/collections.ts'
-import { withFormerNames } from '../../vector/catalog/former-names.ts'
+import { exceededSize } from '../../collections/catalog/catalog-limits.ts'
+import { type CollectionsChange, type Refusal, refuse } from '../../collections/catalog/change.ts'
+import { changeCollections, notFound } from '../../collections/catalog/change-collections.ts'
+import { lookUpChange } from '../../collections/catalog/change-receipts.ts'
+import { type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
+import { withFormerNames } from '../../collections/catalog/former-names.ts'
 import {
   answer,
   type CatalogQuery,
   type CatalogReply,
   readCatalog,
-} from '../../vector/catalog/read-catalog.ts'
-import { readWorkingSet, referencesOf, writeWorkingSet } from '../../vector/catalog/working-set.ts'
+} from '../../collections/catalog/read-catalog.ts'
+import { readWorkingSet, referencesOf, writeWorkingSet } from '../../collections/catalog/working-set.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { grantMappingOf } from './grant-mapping.ts'
 import {

@@ -3,13 +3,13 @@
  * grants that name it (docs/internals/design/access-control.md). Pure.
  */
 import type { GrantMapping } from '../../auth/access-machine.ts'
-import type { CollectionsChange } from '../../vector/catalog/change.ts'
+import type { CollectionsChange } from '../../collections/catalog/change.ts'
 import {
   type Collections,
   collectionNamed,
   collectionWithId,
   databaseNamed,
-} from '../../vector/catalog/collections.ts'
+} from '../../collections/catalog/collections.ts'
 
 /**
  * Returns how the change rewrites grants, or null if it frees no name. A grant on an unused name is kept, and applies to the

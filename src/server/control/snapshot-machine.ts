@@ -1,4 +1,4 @@
-/** The part of the control group's state machine that keeps snapshots and restore jobs (vector/snapshot). */
+/** The part of the control group's state machine that keeps snapshots and restore jobs (collections/snapshot). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import {
   type Context,
@@ -10,17 +10,21 @@ import {
   type Write,
 } from '../../base/machine.ts'
 import { fromWideJson } from '../../base/wide-json.ts'
-import type { Refusal } from '../../vector/catalog/change.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
-import { type CatalogReference, readWorkingSet, writeWorkingSet } from '../../vector/catalog/working-set.ts'
-import { changeSnapshots, markDropped } from '../../vector/snapshot/change-snapshots.ts'
-import type { SnapshotChange } from '../../vector/snapshot/snapshot-change.ts'
+import type { Refusal } from '../../collections/catalog/change.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import {
+  type CatalogReference,
+  readWorkingSet,
+  writeWorkingSet,
+} from '../../collections/catalog/working-set.ts'
+import { changeSnapshots, markDropped } from '../../collections/snapshot/change-snapshots.ts'
+import type { SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
   type CollectionSnapshotState,
   decodeSnapshotState,
   encodeSnapshotState,
-} from '../../vector/snapshot/snapshot-state.ts'
+} from '../../collections/snapshot/snapshot-state.ts'
 
 export const SNAPSHOTS_KEY: ByteString = `${META_PREFIX}snapshots`
 

@@ -6,9 +6,9 @@
  */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { DashboardState, QueueView } from '../../dashboard/state.ts'
+import type { CollectionParts } from '../collections/service/call.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
-import type { CollectionParts } from '../vector/service/call.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { clusterViews } from './cluster-views.ts'
 import { Inventory } from './inventory.ts'

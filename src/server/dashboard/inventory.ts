@@ -2,11 +2,12 @@
  * Lists collections, snapshots and restore jobs from this node's copy of the catalogs, so the dashboard works without a
  * quorum. Rows are counted in the background, one collection at a time, and only while a page is open.
  */
+
+import type { Collection } from '../../collections/catalog/collections.ts'
+import { isVector } from '../../collections/schema.ts'
 import type { CollectionView, DashboardState, Listing } from '../../dashboard/state.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
-import { isVector } from '../../vector/schema.ts'
-import type { CollectionParts } from '../vector/service/call.ts'
-import { countRows } from '../vector/service/row-counts.ts'
+import type { CollectionParts } from '../collections/service/call.ts'
+import { countRows } from '../collections/service/row-counts.ts'
 
 const ITEMS_MAX = 200
 const DESCRIPTION_CHARS_MAX = 200

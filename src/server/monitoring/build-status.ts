@@ -9,11 +9,11 @@ import { groupEngineName } from '../../replica/open-group.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
+import type { CollectionCounts } from '../collections/catalog-copy.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import { countKeys } from '../redis/count-keys.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
-import type { CollectionCounts } from '../vector/collections/catalog-copy.ts'
 import type { CommitProgress } from './commit-progress.ts'
 import type {
   ClientStatus,

@@ -3,8 +3,8 @@ import { StorageError } from '../../base/errors/errors.ts'
 import { type OperationStatus, statusOf, type TimedOperation } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
 import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
-import { ChangeRefused } from '../vector/collections/collection-catalog.ts'
-import type { CallObserver } from '../vector/service/collection-calls.ts'
+import { ChangeRefused } from '../collections/collection-catalog.ts'
+import type { CallObserver } from '../collections/service/collection-calls.ts'
 import type { Measurements } from './measurements.ts'
 
 const OPERATIONS: ReadonlyMap<string, TimedOperation> = new Map([

@@ -5,6 +5,7 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import {
@@ -15,10 +16,9 @@ import {
   TOO_LARGE,
 } from '../../env/memory.ts'
 import type { Refusal } from '../../replica/space-gate.ts'
-import { parseShardId } from '../../vector/shard/shard-records.ts'
-import type { CollectionViews } from '../vector/collections/collection-views.ts'
-import type { ShardFeed } from '../vector/collections/shard-feed.ts'
-import type { ViewMemory } from '../vector/collections/view/view-memory.ts'
+import type { CollectionViews } from '../collections/collection-views.ts'
+import type { ShardFeed } from '../collections/shard-feed.ts'
+import type { ViewMemory } from '../collections/view/view-memory.ts'
 import { formatMib } from './disk-budget.ts'
 
 const MIB = 1024 * 1024

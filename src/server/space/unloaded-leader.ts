@@ -6,9 +6,9 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { ReplicaId } from '../../base/ids.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
+import type { ShardFeed } from '../collections/shard-feed.ts'
 import { successorsOf } from '../control/membership-reconciler.ts'
-import type { CollectionService } from '../vector/collections/collection-service.ts'
-import type { ShardFeed } from '../vector/collections/shard-feed.ts'
 
 const PROBE_TIMEOUT_MS = 1_000
 const PAUSE_MS = 5_000

@@ -8,15 +8,15 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { CollectionsChange } from '../../collections/catalog/change.ts'
+import { collectionVersion, fieldsVersion } from '../../collections/catalog/required-version.ts'
+import { SHORT_STRING_BYTES_MAX } from '../../collections/schema.ts'
+import type { ShardStep } from '../../collections/shard/execute-shard.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { namesDatabases } from '../../kv/command-codec.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
 import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
-import type { CollectionsChange } from '../../vector/catalog/change.ts'
-import { collectionVersion, fieldsVersion } from '../../vector/catalog/required-version.ts'
-import { SHORT_STRING_BYTES_MAX } from '../../vector/schema.ts'
-import type { ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)

@@ -1,9 +1,9 @@
 /** Connects a node's collection service to its groups and routers. */
 
 import { UNLIMITED_MEMORY } from '../../env/memory.ts'
-import { CollectionService } from '../vector/collections/collection-service.ts'
-import { createLocalViews } from '../vector/collections/collection-views.ts'
-import type { DiskPressure } from '../vector/collections/compaction/shard-compaction.ts'
+import { CollectionService } from '../collections/collection-service.ts'
+import { createLocalViews } from '../collections/collection-views.ts'
+import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import type { NodeContext } from './node-context.ts'
 
 /** Measuring free memory reads several files, which takes longer than loading a small shard. */

@@ -4,12 +4,12 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { isUnassigned } from '../../cluster/replica-moves.ts'
 import { GroupHost } from '../../replica/group-host.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
 import type { StaleDirectory } from '../discovery/stale-directory.ts'
 import { groupOptionsOf } from '../node-groups.ts'
 import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
 import type { SpaceService } from '../space/space-service.ts'
-import type { CollectionService } from '../vector/collections/collection-service.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireGroupHost(

@@ -1,9 +1,9 @@
 /** Connects a node's snapshot service to its collections, the control group and the object stores. */
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
+import { SNAPSHOT_DEFAULTS } from '../collections/snapshots/snapshot-options.ts'
+import { CollectionSnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
-import type { CollectionService } from '../vector/collections/collection-service.ts'
-import { SNAPSHOT_DEFAULTS } from '../vector/collections/snapshots/snapshot-options.ts'
-import { CollectionSnapshotService } from '../vector/collections/snapshots/snapshot-service.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireCollectionSnapshots(

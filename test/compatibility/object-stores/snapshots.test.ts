@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CreateBucketCommand, ListObjectsV2Command, S3Client } from '@aws-sdk/client-s3'
 import { askNode } from '../../../src/cli/ask-node.ts'
-import type { RestoreInfo } from '../../../src/server/vector/collections/snapshots/snapshot-info.ts'
+import type { RestoreInfo } from '../../../src/server/collections/snapshots/snapshot-info.ts'
 import type { NodeProcess } from '../../faults/nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../../faults/nemesis/real-cluster.ts'
 import { milvusAddress, succeeded } from '../../integration/milvus-client.ts'
@@ -17,7 +17,7 @@ import {
   createBulkCollection,
   encodeInserts,
   sendInserts,
-} from '../../support/vector/bulk-rows.ts'
+} from '../../support/collections/bulk-rows.ts'
 import { withClients } from '../fixtures/clients.ts'
 import { findServer, NO_SERVERS } from './servers.ts'
 

@@ -1,18 +1,18 @@
 /** Fuzzes Milvus filter expressions: the compiler throws only `FilterError`, and every compiled filter can be evaluated. */
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../../sim/world/random.ts'
-import { evaluateFilter } from '../../../src/vector/filter/evaluate-filter.ts'
-import { FilterError } from '../../../src/vector/filter/filter-error.ts'
-import { compileFilter, type FilterTemplates } from '../../../src/vector/filter/parse-filter.ts'
+import { evaluateFilter } from '../../../src/collections/filter/evaluate-filter.ts'
+import { FilterError } from '../../../src/collections/filter/filter-error.ts'
+import { compileFilter, type FilterTemplates } from '../../../src/collections/filter/parse-filter.ts'
 import {
   SEED_TEMPLATE,
   type TemplateValue,
   TIME_ZONE_TEMPLATE,
-} from '../../../src/vector/filter/parse-syntax.ts'
-import { DataType, type Field, type Schema } from '../../../src/vector/schema.ts'
-import { type IndexedRows, InvertedIndex } from '../../../src/vector/text/inverted-index.ts'
-import { SegmentColumn } from '../../../src/vector/view/segment-column.ts'
-import { ALL_FIELDS, makeColumn, makeField, type Value } from '../../support/vector/arbitrary-rows.ts'
+} from '../../../src/collections/filter/parse-syntax.ts'
+import { DataType, type Field, type Schema } from '../../../src/collections/schema.ts'
+import { type IndexedRows, InvertedIndex } from '../../../src/collections/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/collections/view/segment-column.ts'
+import { ALL_FIELDS, makeColumn, makeField, type Value } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { several } from './mutator.ts'
 

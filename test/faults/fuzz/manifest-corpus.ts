@@ -1,12 +1,12 @@
 /** Valid backup and snapshot manifests. */
 import { Buffer } from 'node:buffer'
 import type { SimRandom } from '../../../sim/world/random.ts'
-import type { CollectionSnapshotManifest } from '../../../src/server/vector/collections/snapshots/snapshot-manifest.ts'
+import type { Collection } from '../../../src/collections/catalog/collections.ts'
+import { DataType } from '../../../src/collections/schema.ts'
+import type { CollectionSnapshotManifest } from '../../../src/server/collections/snapshots/snapshot-manifest.ts'
 import type { Manifest } from '../../../src/storage/backup/manifest.ts'
 import type { Run } from '../../../src/storage/objects/run-records.ts'
-import type { Collection } from '../../../src/vector/catalog/collections.ts'
-import { DataType } from '../../../src/vector/schema.ts'
-import { ALL_FIELDS, makeField } from '../../support/vector/arbitrary-rows.ts'
+import { ALL_FIELDS, makeField } from '../../support/collections/arbitrary-rows.ts'
 import { several } from './mutator.ts'
 import { randomApplied } from './peer-corpus.ts'
 

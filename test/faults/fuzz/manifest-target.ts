@@ -13,6 +13,12 @@ import { StorageError } from '../../../src/base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../../src/base/format-versions.ts'
 import type { ExportManifest } from '../../../src/cli/export/manifest.ts'
 import { listFiles } from '../../../src/cli/import/files/list-files.ts'
+import type { Collection } from '../../../src/collections/catalog/collections.ts'
+import { metricOf, searchKindOf } from '../../../src/collections/catalog/index-types.ts'
+import { expiryFieldOf, lifeSecondsOf } from '../../../src/collections/catalog/row-life.ts'
+import { isDenseVector, isVector, primaryKeyOf, vectorBytes } from '../../../src/collections/schema.ts'
+import { InvertedIndex } from '../../../src/collections/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/collections/view/segment-column.ts'
 import { encodeSchema } from '../../../src/milvus/schema-codec.ts'
 import { refuseNewerBackup } from '../../../src/server/backup/saved-state.ts'
 import {
@@ -22,7 +28,7 @@ import {
   readSnapshotManifest,
   runsOf,
   type StoredManifest,
-} from '../../../src/server/vector/collections/snapshots/snapshot-manifest.ts'
+} from '../../../src/server/collections/snapshots/snapshot-manifest.ts'
 import {
   checkKey,
   decodeManifest,
@@ -30,13 +36,7 @@ import {
   type Manifest,
 } from '../../../src/storage/backup/manifest.ts'
 import { frameManifest } from '../../../src/storage/objects/manifest-frame.ts'
-import type { Collection } from '../../../src/vector/catalog/collections.ts'
-import { metricOf, searchKindOf } from '../../../src/vector/catalog/index-types.ts'
-import { expiryFieldOf, lifeSecondsOf } from '../../../src/vector/catalog/row-life.ts'
-import { isDenseVector, isVector, primaryKeyOf, vectorBytes } from '../../../src/vector/schema.ts'
-import { InvertedIndex } from '../../../src/vector/text/inverted-index.ts'
-import { SegmentColumn } from '../../../src/vector/view/segment-column.ts'
-import { makeColumn } from '../../support/vector/arbitrary-rows.ts'
+import { makeColumn } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { BACKUP_NAME, backupManifest, COLLECTION, snapshotManifest } from './manifest-corpus.ts'
 import type { Mutator } from './mutator.ts'

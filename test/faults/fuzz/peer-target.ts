@@ -30,19 +30,19 @@ import {
   writeError,
   writePage,
 } from '../../../src/server/backup/state-codec.ts'
+import {
+  readReply,
+  readRequest,
+  writeReply,
+  writeRequest,
+} from '../../../src/server/collections/view-codec.ts'
 import { type Answers, readAnswers, writeAnswers } from '../../../src/server/routing/forward-codec.ts'
 import {
   type ProposalAnswer,
   readProposalAnswer,
   writeProposalAnswer,
 } from '../../../src/server/routing/proposal-codec.ts'
-import {
-  readReply,
-  readRequest,
-  writeReply,
-  writeRequest,
-} from '../../../src/server/vector/collections/view-codec.ts'
-import { valuesOf } from '../../support/vector/arbitrary-rows.ts'
+import { valuesOf } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { randomBytes, randomChunks, several } from './mutator.ts'
 import * as corpus from './peer-corpus.ts'

@@ -1,6 +1,7 @@
 /** How the columns of a file relate to field names. */
+
+import { DYNAMIC_FIELD_NAME } from '../../../collections/schema.ts'
 import { NAME_CHARS_MAX } from '../../../milvus/schema-rules.ts'
-import { DYNAMIC_FIELD_NAME } from '../../../vector/schema.ts'
 
 export type NamingOptions = {
   readonly rename: ReadonlyMap<string, string>

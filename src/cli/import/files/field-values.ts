@@ -3,10 +3,10 @@
  * `BadValue`.
  */
 import { isTypedArray } from 'node:util/types'
+import { DataType, type Field, isVector } from '../../../collections/schema.ts'
 import { typeName } from '../../../milvus/data-types.ts'
 import { BadValue } from '../../../milvus/json/bad-value.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
-import { DataType, type Field, isVector } from '../../../vector/schema.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { EMPTY_TEXT, type FileReader } from '../readers/reader.ts'
 import { textOrBytes } from '../readers/typed-values.ts'

@@ -1,11 +1,11 @@
 /** `holdfast import FILE...`: turns the rows of files into batches for a collection. */
 import type { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
+import { primaryKeyOf } from '../../../collections/schema.ts'
 import { BadValue } from '../../../milvus/json/bad-value.ts'
 import { ColumnBuilder, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
 import { expandHome } from '../../../runtime/options/expand-home.ts'
-import { primaryKeyOf } from '../../../vector/schema.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../command-context.ts'
 import { createProgressBar } from '../../progress-bar.ts'
 import { reportError } from '../../report-error.ts'

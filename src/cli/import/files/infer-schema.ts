@@ -2,11 +2,8 @@
  * Infers a collection schema from files. A column gets a type only if that type stores every value without loss; notices
  * report the exceptions.
  */
-import { typeName, typeNamed } from '../../../milvus/data-types.ts'
-import { showValue } from '../../../milvus/json/bad-value.ts'
-import { encodeSchema } from '../../../milvus/schema-codec.ts'
-import { makeDynamicField } from '../../../milvus/schema-rules.ts'
-import { metricsOf } from '../../../vector/catalog/index-types.ts'
+
+import { metricsOf } from '../../../collections/catalog/index-types.ts'
 import {
   COLUMN_HINT,
   DataType,
@@ -15,7 +12,11 @@ import {
   isDenseVector,
   isUnicodeName,
   isVector,
-} from '../../../vector/schema.ts'
+} from '../../../collections/schema.ts'
+import { typeName, typeNamed } from '../../../milvus/data-types.ts'
+import { showValue } from '../../../milvus/json/bad-value.ts'
+import { encodeSchema } from '../../../milvus/schema-codec.ts'
+import { makeDynamicField } from '../../../milvus/schema-rules.ts'
 import type { ReadOptions } from '../readers/open-file.ts'
 import type { ColumnType } from '../readers/reader.ts'
 import { type Definition, invalidInput } from '../source.ts'

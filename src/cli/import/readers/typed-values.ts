@@ -1,8 +1,8 @@
 /** Shared by the readers of binary files. */
 import { Buffer, isUtf8 } from 'node:buffer'
 import type { FileHandle } from 'node:fs/promises'
+import { DataType } from '../../../collections/schema.ts'
 import { formatTimestamp, isTimestamp } from '../../../milvus/timestamps.ts'
-import { DataType } from '../../../vector/schema.ts'
 import { invalidInput } from '../source.ts'
 import type { FileReader, FileRow } from './reader.ts'
 

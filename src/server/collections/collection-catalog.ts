@@ -1,0 +1,217 @@
+/**
+ * This node's access to the catalog of databases and collections. Catalog requests are served by the control
+ * group, so clients never see a dropped object. The local copy serves stale reads and background work.
+ *
+ * Failure model: rejects with a `StorageError` if the control group is unavailable, and with `ChangeRefused`
+ * if it refuses a change.
+ */
+import assert from 'node:assert/strict'
+import { storageError } from '../../base/errors/errors.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import { toWideJson } from '../../base/wide-json.ts'
+import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catalog/catalog-records.ts'
+import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
+import type { Collections } from '../../collections/catalog/collections.ts'
+import type { Group } from '../../replica/group.ts'
+import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
+import { failureError } from '../routing/operation.ts'
+import { CatalogCopy, type CollectionCounts } from './catalog-copy.ts'
+
+const COMMAND_BYTES = 4_096
+/** The maximum size of one change as JSON. */
+const CHANGE_CHARS_MAX = 1_000_000
+/** Auto IDs are allocated from the control group in blocks of this size. */
+const ID_BLOCK = 1_000_000
+/** The changes that are safe to retry without a receipt. All others use names, which may refer to another collection on a retry. */
+const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set([
+  'allocateRowIds',
+  'forgetDropped',
+  'constrain',
+])
+
+export class ChangeRefused extends Error {
+  override readonly name = 'ChangeRefused'
+  readonly kind: RefusalKind
+
+  constructor(kind: RefusalKind, message: string) {
+    super(message)
+    this.kind = kind
+  }
+}
+
+export type CatalogSources = {
+  /** Null until the node is serving. */
+  readonly router: () => ControlRouter | null
+  /** This node's replica of the control group. */
+  readonly replica: () => Pick<Group<ControlCommand, ControlReply>, 'peek'> | null
+  /** `ids`: the collections that were created, changed or dropped. */
+  readonly onChange: (ids: readonly number[]) => void
+}
+
+export class CollectionCatalog {
+  readonly #sources: CatalogSources
+  #known = new CatalogCopy()
+  /** The local replica may have a version that no successful or running read of it covers. */
+  #isStale = false
+  #isRefreshing = false
+  #catchingUp: Promise<number> | null = null
+  /** The cached block of unused row ids, [next, end). */
+  #ids = { next: 0, end: 0 }
+  #allocating: Promise<void> | null = null
+
+  constructor(sources: CatalogSources) {
+    this.#sources = sources
+  }
+
+  /** The newest catalog that this node has seen. It may be stale. */
+  get known(): Collections {
+    return this.#known
+  }
+
+  get counts(): CollectionCounts {
+    return this.#known.counts
+  }
+
+  /** Call when the control group has applied entries. */
+  refresh(): void {
+    this.#isStale = true
+    this.retryRefresh()
+  }
+
+  /** Call periodically. A replica that cannot be read reports its own failure. */
+  retryRefresh(): void {
+    const replica = this.#sources.replica()
+    if (!this.#isStale || this.#isRefreshing || replica === null) return
+    this.#isStale = false
+    this.#isRefreshing = true
+    replica.peek(
+      { kind: 'readCollections', known: this.#known.version, mayScan: true },
+      {
+        reply: (reply) => {
+          this.#isRefreshing = false
+          this.#learn(reply)
+          this.retryRefresh()
+        },
+        fail: () => {
+          this.#isRefreshing = false
+          this.#isStale = true
+        },
+      },
+    )
+  }
+
+  /** A linearizable read. A sole voter answers it within the event loop iteration. */
+  async read(): Promise<Collections> {
+    const command: ControlCommand = { kind: 'readCollections', known: this.#known.version }
+    const reply = this.#sources.router()?.immediateReads(CONTROL_GROUP)?.read(command)
+    const version = this.#learn(reply ?? (await this.#submit(command, false)))
+    if (version > this.#known.version) await this.#catchUp(version)
+    return this.#known
+  }
+
+  /**
+   * Returns a catalog that includes the change, and possibly later ones. With `collectionId`, which needs cluster version 4,
+   * the change applies only to that collection.
+   */
+  async change(change: CollectionsChange, collectionId?: number): Promise<Collections> {
+    const version = this.#learn(await this.#propose(change, collectionId))
+    // The change has been applied, so the error must not tell the client that a retry is safe.
+    await this.#catchUp(version).catch((cause: unknown) => {
+      throw storageError('outcomeUnknown', { cause })
+    })
+    return this.#known
+  }
+
+  #propose(change: CollectionsChange, collectionId?: number): Promise<ControlReply> {
+    if (toWideJson(change).length > CHANGE_CHARS_MAX)
+      throw new ChangeRefused(
+        'invalid',
+        `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
+      )
+    return this.#submit(
+      {
+        kind: 'changeCollections',
+        change,
+        setsScope: true,
+        ...(collectionId === undefined ? {} : { collectionId }),
+      },
+      true,
+    )
+  }
+
+  /** The first of `count` consecutive unused row ids. Cached ids below `minRowId` are discarded. */
+  async allocateIds(count: number, minRowId = 0): Promise<number> {
+    while (this.#ids.end - Math.max(this.#ids.next, minRowId) < count) {
+      this.#allocating ??= this.#allocate(count, minRowId).finally(() => {
+        this.#allocating = null
+      })
+      await this.#allocating
+    }
+    const first = Math.max(this.#ids.next, minRowId)
+    this.#ids.next = first + count
+    return first
+  }
+
+  async #allocate(count: number, minRowId: number): Promise<void> {
+    const size = Math.max(ID_BLOCK, count)
+    const skipped = Math.max(0, minRowId - this.#known.nextRowId)
+    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })
+    this.#learn(reply)
+    // Take the counter from the reply: the local copy may already include another node's allocation.
+    const { nextRowId } = updateIn(reply).header
+    this.#ids = { next: nextRowId - size, end: nextRowId }
+  }
+
+  /** Concurrent callers share one read, which may transfer the whole catalog. */
+  async #catchUp(version: number): Promise<void> {
+    while (this.#known.version < version) {
+      this.#catchingUp ??= this.#submit(
+        { kind: 'readCollections', known: this.#known.version, mayScan: true },
+        false,
+      )
+        .then((reply) => this.#learn(reply))
+        .finally(() => {
+          this.#catchingUp = null
+        })
+      await this.#catchingUp
+    }
+  }
+
+  /** Applies the reply to the local copy, unless changes between the two are missing. Returns the reply's version. */
+  #learn(reply: ControlReply): number {
+    const known = this.#known.version
+    if (reply.kind === 'knownCollections') return known
+    if (reply.kind === 'collectionsVersion') return reply.version
+    if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
+    if (reply.kind === 'collections' && reply.collections.version <= known) return reply.collections.version
+    const update = updateIn(reply)
+    const { version } = update.header
+    if (version > known && (update.since ?? 0) <= known) {
+      const { copy, ids } = this.#known.updated(update)
+      this.#known = copy
+      this.#sources.onChange(ids)
+    }
+    return version
+  }
+
+  #submit(command: ControlCommand, isWrite: boolean): Promise<ControlReply> {
+    const router = this.#sources.router()
+    if (router === null) return Promise.reject(failureError({ kind: 'noLeader' }))
+    const isOnce =
+      command.kind === 'changeCollections' &&
+      !REPEATABLE.has(command.change.kind) &&
+      !('receipt' in command.change)
+    return new Promise((resolve, reject) => {
+      router.submit(
+        { group: CONTROL_GROUP, isWrite, command, bytes: COMMAND_BYTES, lane: null, isOnce },
+        { reply: resolve, fail: (failure) => reject(failureError(failure)) },
+      )
+    })
+  }
+}
+
+function updateIn(reply: ControlReply): CatalogUpdate {
+  if (reply.kind === 'collectionsUpdate') return reply
+  assert(reply.kind === 'collections', `the control group answered ${reply.kind}`)
+  return { since: null, header: headerOf(reply.collections), entries: entriesOf(reply.collections) }
+}

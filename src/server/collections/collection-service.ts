@@ -1,0 +1,194 @@
+/** A node's collection subsystem: the local catalog, the in-memory views, and the shard readers and writers. */
+
+import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
+import type { MemoryLeases } from '../../base/memory-lease.ts'
+import type { Catalog } from '../../cluster/catalog.ts'
+import { collectionWithId } from '../../collections/catalog/collections.ts'
+import { parseShardId } from '../../collections/shard/shard-records.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { Memory } from '../../env/memory.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
+import type { Random } from '../../env/random.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { Transport } from '../../replica/transport/transport.ts'
+import type { Routers } from '../routing/routers.ts'
+import { AbandonedIndexes } from './abandoned-indexes.ts'
+import { CollectionCatalog } from './collection-catalog.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { CollectionWriter } from './collection-writer.ts'
+import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
+import { FieldExpiry } from './compaction/field-expiry.ts'
+import type { DiskPressure } from './compaction/shard-compaction.ts'
+import { DroppedCollections } from './dropped-collections.ts'
+import { ShardFeeds } from './shard-feeds.ts'
+import { ShardReader } from './shard-reader.ts'
+import { ShardRouter } from './shard-router.ts'
+import { StoredCounts } from './stored-counts.ts'
+
+const CATALOG_RETRY_MS = 200
+
+export type CollectionServiceSources = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly views: CollectionViews
+  readonly disk: DiskPressure
+  readonly transport: Transport
+  readonly routers: () => Routers | null
+  readonly clusterCatalog: () => Catalog | null
+  readonly groupHere: (group: GroupId) => AnyGroup | null
+  /** The reachable replicas of the group, excluding this node. */
+  readonly othersWith: (group: GroupId) => readonly ReplicaId[]
+  /** This node has a replica of the group, or should have one. */
+  readonly isHolder: (group: GroupId) => boolean
+  readonly memory: () => Memory
+  readonly workingMemory: MemoryLeases
+}
+
+export class CollectionService {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly views: CollectionViews
+  readonly catalog: CollectionCatalog
+  readonly router: ShardRouter
+  readonly writer: CollectionWriter
+  readonly feeds: ShardFeeds
+  readonly reader: ShardReader
+  readonly clusterVersion: () => number
+  readonly #dropped: DroppedCollections
+  readonly #merges: CompactionScheduler
+  readonly #expiry: FieldExpiry
+  readonly #storedCounts: StoredCounts
+  readonly #abandoned: AbandonedIndexes
+  #catalogRetry: Timer | null = null
+
+  constructor(sources: CollectionServiceSources) {
+    const { clock, random, logger, views, routers, groupHere } = sources
+    this.clock = clock
+    this.logger = logger
+    this.views = views
+    this.random = random
+    this.catalog = new CollectionCatalog({
+      router: () => routers()?.cluster ?? null,
+      onChange: (ids) => this.feeds.update(ids),
+      replica: () => groupHere(CONTROL_GROUP),
+    })
+    this.router = new ShardRouter({
+      clock,
+      router: () => routers()?.keys ?? null,
+      catalog: sources.clusterCatalog,
+      delayOf: (shard) => this.feeds.feedOf(shard)?.pace.delay() ?? null,
+    })
+    this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
+    const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites
+    const supportsCommits = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.atomicCommits
+    this.writer = new CollectionWriter({
+      clock,
+      random,
+      router: this.router,
+      supportsGuards,
+      supportsCommits,
+    })
+    this.feeds = new ShardFeeds({
+      clock,
+      logger,
+      views,
+      collections: () => this.catalog.known,
+      groupOf: (shard) => this.router.groupOf(shard),
+      groupHere,
+      clusterCatalog: sources.clusterCatalog,
+      memory: sources.memory,
+      workingMemory: sources.workingMemory,
+    })
+    this.#storedCounts = this.#createStoredCounts(sources)
+    this.reader = this.#createReader(sources, supportsGuards)
+    const { router, feeds, catalog, reader, writer } = this
+    this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
+    this.#merges = new CompactionScheduler({
+      disk: sources.disk,
+      clock,
+      logger,
+      views,
+      router,
+      feeds,
+      catalog,
+    })
+    this.#abandoned = new AbandonedIndexes({
+      clock,
+      logger,
+      views,
+      collections: () => this.catalog.known,
+      groupOf: (shard) => this.router.groupOf(shard),
+      isHolder: sources.isHolder,
+    })
+    this.#dropped = new DroppedCollections({
+      clock,
+      logger,
+      catalog: this.catalog,
+      router: this.router,
+      isLeader: () => groupHere(CONTROL_GROUP)?.isLeader === true,
+    })
+  }
+
+  #createStoredCounts({ clock, views, groupHere }: CollectionServiceSources): StoredCounts {
+    const replicaOf = (shard: ByteString): AnyGroup | null => {
+      const group = this.router.groupOf(shard)
+      return group === null ? null : groupHere(group)
+    }
+    return new StoredCounts({ clock, views, collections: () => this.catalog.known, replicaOf })
+  }
+
+  #createReader(sources: CollectionServiceSources, supportsCancellation: () => boolean): ShardReader {
+    const { clock, logger, transport, views } = sources
+    return new ShardReader({
+      clock,
+      logger,
+      transport,
+      views,
+      feeds: this.feeds,
+      router: this.router,
+      storedCounts: this.#storedCounts,
+      supportsCancellation,
+      workingMemory: sources.workingMemory,
+      isLoaded: (shard) => {
+        const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
+        return collection !== null && collection.loaded !== null
+      },
+      collectionNameOf: (shard) =>
+        collectionWithId(this.catalog.known, parseShardId(shard).collection)?.name ?? '',
+      holdersOf: (shard: ByteString) => {
+        const group = this.router.groupOf(shard)
+        return group === null ? [] : sources.othersWith(group)
+      },
+    })
+  }
+
+  /** Call when a group has applied entries. Those of the control group may change the catalog. */
+  onApplied(group: GroupId): void {
+    if (group === CONTROL_GROUP) this.catalog.refresh()
+  }
+
+  start(): void {
+    this.#catalogRetry = startPeriodicTask(this.clock, CATALOG_RETRY_MS, () => this.catalog.retryRefresh())
+    this.feeds.start()
+    this.#dropped.start()
+    this.#merges.start()
+    this.#expiry.start()
+    this.#abandoned.start()
+  }
+
+  stop(): void {
+    this.#catalogRetry?.cancel()
+    this.reader.stop()
+    this.feeds.stop()
+    this.#dropped.stop()
+    this.#merges.stop()
+    this.#expiry.stop()
+    this.#storedCounts.stop()
+    this.#abandoned.stop()
+  }
+}

@@ -1,0 +1,65 @@
+/** The node's interface to the in-memory views that hold and search loaded shards. Calls take effect in order. */
+
+import type { ByteString } from '../../base/bytes.ts'
+import type { SegmentIndexes } from './view/segment-indexes.ts'
+import { type ShardSelection, type ShardStatus, ViewHost } from './view/view-host.ts'
+import type { MemoryPressure, ViewMemory } from './view/view-memory.ts'
+import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
+
+export interface CollectionViews {
+  open(shard: ByteString, definition: ShardDefinition): void
+  change(shard: ByteString, definition: ShardDefinition): void
+  /** Applies record batches in order, in the form that `extractBatch` returns. Takes ownership of the buffers. */
+  apply(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): void
+  /**
+   * Passes the batches of a load to an empty view in advance, so that `apply` omits the rows that later ones delete or replace.
+   * Returns the number of live rows so far.
+   */
+  survey(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): Promise<number>
+  /**
+   * Call after the last stored record. Starts the analysis of the view's texts, and resolves once its text indexes are built and its
+   * vector index files are open, or once the view is closed or lost.
+   */
+  finishLoad(shard: ByteString): Promise<void>
+  close(shard: ByteString): void
+  /** Covers every batch applied before the call. */
+  measureMemory(pressure: MemoryPressure): Promise<ViewMemory>
+  /**
+   * Sees every batch applied before the call, and omits the expired rows written before `sinceSeconds`.
+   * Rejects if the search thread dies, or with the reason of `signal` once that aborts, which also stops the
+   * work.
+   */
+  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number, signal?: AbortSignal): Promise<ViewReply>
+  /** Resolves once every batch applied before the call has been processed, even if the views were lost since. */
+  settled(): Promise<void>
+  status(selection?: ShardSelection): Promise<readonly ShardStatus[]>
+  /** Removes the index files of the matching shards. */
+  removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void>
+  /** Calls `listener` whenever all views are lost and must be reloaded. */
+  onLost(listener: () => void): void
+}
+
+/** Hosts the views on the calling thread, for tests and the simulator. */
+export function createLocalViews(
+  indexes: SegmentIndexes | null = null,
+  host: ViewHost = new ViewHost(indexes),
+): CollectionViews {
+  return {
+    open: (shard, definition) => host.open(shard, definition),
+    change: (shard, definition) => host.change(shard, definition),
+    apply: (shard, batches) => host.apply(shard, batches),
+    survey: async (shard, batches) => host.survey(shard, batches),
+    measureMemory: async ({ isShort }) => {
+      if (isShort) host.reclaimMemory(Number.POSITIVE_INFINITY)
+      return host.memory
+    },
+    finishLoad: (shard) => host.finishLoad(shard),
+    close: (shard) => host.close(shard),
+    ask: async (shard, request, sinceSeconds, signal) =>
+      host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
+    settled: async () => {},
+    status: async (selection) => host.status(selection),
+    removeIndexes: async (isAbandoned) => indexes?.removeAbandoned(isAbandoned),
+    onLost: () => {},
+  }
+}

@@ -1,0 +1,316 @@
+/** RPCs that describe, create and alter databases, collections, partitions and aliases. */
+
+import { Buffer } from 'node:buffer'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  aliasesOf,
+  type Collection,
+  type Collections,
+  collectionNamed,
+  collectionWithId,
+  databaseNamed,
+  type Properties,
+} from '../../../collections/catalog/collections.ts'
+import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
+import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
+import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
+import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
+import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
+import { checkName, makeDynamicField, maxLengthLimit } from '../../../milvus/schema-rules.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import {
+  type Call,
+  callerRights,
+  databaseOf,
+  describedCollection,
+  findCollection,
+  nameOf,
+  type OfCollection,
+  type OfDatabase,
+  requireDatabase,
+} from '../service/call.ts'
+import {
+  addField,
+  defineCollection,
+  randomRequestId,
+  visibleCollections,
+  visibleDatabases,
+} from '../service/define-collections.ts'
+import {
+  type Altered,
+  consistencyLevelOf,
+  DYNAMIC_FIELD_PROPERTY,
+  decodeProperties,
+} from './collection-settings.ts'
+import { loadedShare } from './load-methods.ts'
+import { change, type Method, OK, schemaTimestamp } from './method.ts'
+import { withUniqueProperty } from './unique-index.ts'
+
+export const createCollection: Method<
+  OfCollection & {
+    readonly schema: CollectionSchemaMessage | null
+    readonly shards_num: number
+    readonly consistency_level: number
+    readonly properties: readonly KeyValue[]
+    readonly num_partitions: string
+  }
+> = async (call, request) => {
+  const { schema: message } = request
+  if (message === null) throw new MilvusError('parameterMissing', 'a collection needs a schema')
+  await defineCollection(call, request, {
+    properties: decodeProperties(call, [...message.properties, ...request.properties]),
+    schema: (properties) =>
+      decodeSchema({
+        ...message,
+        fields: message.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
+        enable_dynamic_field: message.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
+      }).schema,
+    description: message.description,
+    shardCount: request.shards_num,
+    partitionCount: Number(request.num_partitions),
+    consistencyLevel: consistencyLevelOf(request.consistency_level),
+    requestId: requestId(call, request),
+  })
+  return OK
+}
+
+export const dropCollection: Method<OfCollection> = (call, request) =>
+  change(call, { kind: 'dropCollection', ...nameOf(call, request) })
+
+export const hasCollection: Method<OfCollection> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const { database, collection } = nameOf(call, request)
+  return {
+    status: OK,
+    value: collectionNamed(collections, database, collection) !== null,
+  }
+}
+
+export const describeCollection: Method<OfCollection & { readonly collectionID: string }> = async (
+  call,
+  request,
+) => {
+  const collections = await call.catalog.read()
+  const byId = collectionWithId(collections, Number(request.collectionID)) ?? undefined
+  const found =
+    request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
+  return describe(collections, found)
+}
+
+export const batchDescribeCollection: Method<
+  OfDatabase & { readonly collection_name: readonly string[]; readonly collectionID: readonly string[] }
+> = async (call, { db_name, collection_name: names, collectionID: ids }) => {
+  if (names.length + ids.length === 0)
+    throw new MilvusError('parameterInvalid', 'BatchDescribeCollection needs at least one collection name')
+  const wanted =
+    names.length > 0
+      ? names.map((name) => ({ db_name, collection_name: name, collectionID: '0' }))
+      : ids.map((id) => ({ db_name, collection_name: '', collectionID: id }))
+  return { status: OK, responses: await Promise.all(wanted.map((one) => describeCollection(call, one))) }
+}
+
+/** The Milvus channel name of a shard. */
+export function channelOf(collection: number, shard: number): string {
+  return `holdfast_${collection}v${shard}`
+}
+
+function describe(collections: Collections, collection: Collection): object {
+  const { id, name, database, shardCount, createdMs } = collection
+  const channels = Array.from({ length: shardCount }, (_, shard) => channelOf(id, shard))
+  return {
+    status: OK,
+    schema: encodeSchema(collection),
+    collectionID: String(id),
+    virtual_channel_names: channels,
+    physical_channel_names: channels,
+    created_timestamp: String(hybridTime(createdMs)),
+    created_utc_timestamp: String(createdMs),
+    shards_num: shardCount,
+    aliases: aliasesOf(collections, collection).map((alias) => alias.name),
+    consistency_level: collection.consistencyLevel,
+    collection_name: name,
+    properties: pairsOf(withUniqueProperty(collection)),
+    db_name: database,
+    num_partitions: String(collection.partitions.length),
+    db_id: String(databaseNamed(collections, database)?.id ?? 0),
+    update_timestamp: schemaTimestamp(collection),
+    update_timestamp_str: schemaTimestamp(collection),
+  }
+}
+
+export const showCollections: Method<
+  OfDatabase & { readonly type: number; readonly collection_names: readonly string[] }
+> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const visible = visibleCollections(call, collections, databaseOf(call, request))
+  const wanted = request.collection_names.map((name) =>
+    findCollection(collections, call, { ...request, collection_name: name }),
+  )
+  const shown = visible.filter(
+    (one) => (wanted.length === 0 || wanted.includes(one)) && (request.type === 0 || one.loaded !== null),
+  )
+  return {
+    status: OK,
+    collection_names: shown.map(({ name }) => name),
+    collection_ids: shown.map(({ id }) => String(id)),
+    created_timestamps: shown.map(({ createdMs }) => String(hybridTime(createdMs))),
+    created_utc_timestamps: shown.map(({ createdMs }) => String(createdMs)),
+    inMemory_percentages: shown.map((one) => String(loadedShare(call, one))),
+    query_service_available: shown.map(({ loaded }) => loaded !== null),
+    shards_num: shown.map(({ shardCount }) => shardCount),
+  }
+}
+
+export const alterCollectionField: Method<OfCollection & Altered & { readonly field_name: string }> = async (
+  call,
+  request,
+) => {
+  const { field_name: field, properties, delete_keys: remove } = request
+  const known = fieldNamed((await describedCollection(call, request)).schema, field)
+  const lengthMax = known === null ? VALUE_BYTES_MAX : maxLengthLimit(known)
+  const { hints, ...others } = decodeFieldChange(field, properties, remove, lengthMax)
+  // Hints have no effect, so they are dropped while earlier releases may be running, as in `storableField`.
+  const stored = hints !== undefined && call.clusterVersion() >= FEATURE_VERSIONS.fieldHints ? { hints } : {}
+  return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...others, ...stored })
+}
+
+export const addCollectionField: Method<
+  OfCollection & { readonly schema: FieldSchemaMessage | null }
+> = async (call, request) => {
+  if (request.schema === null) throw new MilvusError('parameterMissing', 'the request has no field schema')
+  const zone = timeZoneOf((await describedCollection(call, request)).properties)
+  if (request.schema.is_function_output)
+    throw new MilvusError('unimplemented', 'a function output cannot be added to an existing collection')
+  const field = request.schema.is_dynamic
+    ? makeDynamicField(0)
+    : decodeField(withDefaultInZone(request.schema, zone), 0)
+  await addField(call, request, field)
+  return OK
+}
+
+/** Clients match on this message and fall back to the older AddCollectionField. */
+export const alterCollectionSchema: Method<object> = async () => {
+  throw new MilvusError(
+    'parameterInvalid',
+    'alter collection schema operation is not supported for external collection, nor for any other here: fields can be added with AddCollectionField, and not dropped',
+  )
+}
+
+export const renameCollection: Method<
+  OfDatabase & { readonly oldName: string; readonly newName: string; readonly newDBName: string }
+> = async (call, request) => {
+  const database = databaseOf(call, request)
+  checkName('collection', request.newName, 'parameterInvalid')
+  return change(call, {
+    kind: 'renameCollection',
+    database,
+    collection: request.oldName,
+    toDatabase: request.newDBName || database,
+    to: request.newName,
+  })
+}
+
+export const createAlias: Method<OfCollection & { readonly alias: string }> = async (call, request) => {
+  checkName('collection alias', request.alias, 'parameterInvalid')
+  return change(call, { kind: 'createAlias', ...nameOf(call, request), alias: request.alias })
+}
+
+export const alterAlias: Method<OfCollection & { readonly alias: string }> = (call, request) =>
+  change(call, { kind: 'alterAlias', ...nameOf(call, request), alias: request.alias })
+
+export const dropAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
+  // Reading the catalog checks the privilege on the collection that the alias currently points to.
+  await call.catalog.read()
+  return change(call, { kind: 'dropAlias', database: databaseOf(call, request), alias: request.alias })
+}
+
+export const describeAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const database = databaseOf(call, request)
+  const collection = collectionNamed(collections, database, request.alias)
+  if (collection === null || !aliasesOf(collections, collection).some(({ name }) => name === request.alias))
+    throw new MilvusError('aliasNotFound', `alias not found[alias=${request.alias}]`)
+  return { status: OK, db_name: database, alias: request.alias, collection: collection.name }
+}
+
+export const listAliases: Method<OfCollection> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const database = databaseOf(call, request)
+  const { collection_name: name } = request
+  const isShown = (id: number): boolean =>
+    callerRights(call).allows('ListAliases', database, collectionWithId(collections, id)?.name)
+  const aliases =
+    name === ''
+      ? collections.aliases.filter((alias) => alias.database === database && isShown(alias.collection))
+      : aliasesOf(collections, await describedCollection(call, request))
+  return { status: OK, db_name: database, collection_name: name, aliases: aliases.map((alias) => alias.name) }
+}
+
+export const createDatabase: Method<OfDatabase & { readonly properties: readonly KeyValue[] }> = (
+  call,
+  request,
+) => {
+  const { db_name: database } = request
+  if (!/^[A-Za-z_]\w{0,254}$/.test(database))
+    throw new MilvusError(
+      'databaseNameInvalid',
+      `'${database}' is not a valid database name: use letters, digits and _, and do not start with a digit`,
+    )
+  return change(call, {
+    kind: 'createDatabase',
+    database,
+    properties: decodeProperties(call, request.properties),
+    request: requestId(call, request),
+  })
+}
+
+export const dropDatabase: Method<OfDatabase> = (call, { db_name: database }) =>
+  change(call, { kind: 'dropDatabase', database })
+
+export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
+  change(call, {
+    kind: 'alterDatabase',
+    database: databaseOf(call, request),
+    set: decodeProperties(call, request.properties),
+    remove: request.delete_keys,
+  })
+
+export const listDatabases: Method<object> = async (call) => {
+  const databases = await visibleDatabases(call)
+  return {
+    status: OK,
+    db_names: databases.map(({ name }) => name),
+    created_timestamp: databases.map(({ createdMs }) => String(hybridTime(createdMs))),
+    db_ids: databases.map(({ id }) => String(id)),
+  }
+}
+
+export const describeDatabase: Method<OfDatabase> = async (call, request) => {
+  const name = databaseOf(call, request)
+  const { id, createdMs, properties } = requireDatabase(await call.catalog.read(), name)
+  return {
+    status: OK,
+    db_name: name,
+    dbID: String(id),
+    created_timestamp: String(hybridTime(createdMs)),
+    properties: pairsOf(properties),
+  }
+}
+
+export function propertiesOf(pairs: readonly KeyValue[]): Properties {
+  return Object.fromEntries(pairs.map(({ key, value }) => [key, value]))
+}
+
+export function pairsOf(properties: Properties): readonly KeyValue[] {
+  return Object.entries(properties).map(([key, value]) => ({ key, value }))
+}
+
+/** Derives the request id by which the control group deduplicates retries from the client or the router. */
+function requestId(call: Call, request: object): string {
+  const [client, time] = [call.metadata('identifier'), call.metadata('client-request-unixmsec')]
+  if (client !== undefined && time !== undefined)
+    return sha256Hex(Buffer.from(`${client} ${time} ${JSON.stringify(request)}`))
+  return randomRequestId(call)
+}

@@ -1,0 +1,82 @@
+/**
+ * Validates the properties and fields that a collection is created or altered with, and interprets the properties that
+ * affect behaviour.
+ */
+
+import { withProperties } from '../../../collections/catalog/change.ts'
+import type { Properties } from '../../../collections/catalog/collections.ts'
+import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
+import { UTC } from '../../../collections/filter/time-zone.ts'
+import { dynamicFieldOf } from '../../../collections/schema.ts'
+import { ConsistencyLevel } from '../../../milvus/consistency.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
+import { checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
+import { makeDynamicField } from '../../../milvus/schema-rules.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import {
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+  requireVersion3,
+} from '../service/call.ts'
+import { checkSchemaProperties, fieldAddition } from '../service/define-collections.ts'
+import { change, type Method } from './method.ts'
+
+export type Altered = { readonly properties: readonly KeyValue[]; readonly delete_keys: readonly string[] }
+
+export const DYNAMIC_FIELD_PROPERTY = 'dynamicfield.enabled'
+
+export const alterCollection: Method<OfCollection & Altered> = async (call, request) => {
+  const { schema, properties } = await describedCollection(call, request)
+  const {
+    'collection.description': description = null,
+    consistency_level: level,
+    ...set
+  } = decodeProperties(call, request.properties)
+  checkSchemaProperties(call, schema, set)
+  if (
+    withProperties(properties, set, request.delete_keys)[HASH_TAG_PROPERTY] !== properties[HASH_TAG_PROPERTY]
+  )
+    throw new MilvusError(
+      'parameterInvalid',
+      `${HASH_TAG_PROPERTY} is fixed when a collection is created; copy the rows into a new collection to change it`,
+    )
+  const consistency = level === undefined ? {} : { consistencyLevel: consistencyLevelOf(level) }
+  const name = nameOf(call, request)
+  const hasDynamicField = dynamicFieldOf(schema) !== null
+  if (DYNAMIC_FIELD_PROPERTY in set && hasDynamicField !== isEnabled(set, DYNAMIC_FIELD_PROPERTY)) {
+    if (hasDynamicField)
+      throw new MilvusError(
+        'parameterInvalid',
+        `${DYNAMIC_FIELD_PROPERTY} cannot be turned off once it is on`,
+      )
+    await change(call, { ...fieldAddition(call, makeDynamicField(0)), ...name })
+  }
+  return change(call, {
+    kind: 'alterCollection',
+    ...name,
+    set,
+    remove: request.delete_keys,
+    description,
+    ...consistency,
+  })
+}
+
+/** Validates and decodes the properties of a collection or a database. */
+export function decodeProperties(call: Call, pairs: readonly KeyValue[]): Properties {
+  const properties = Object.fromEntries(checkProperties(pairs).map(({ key, value }) => [key, value]))
+  if (timeZoneOf(properties) !== UTC) requireVersion3(call, 'the property timezone')
+  return properties
+}
+
+/** Accepts a level's number or name. */
+export function consistencyLevelOf(given: string | number): number {
+  const levels = Object.entries(ConsistencyLevel)
+  const found = levels.find((names) => names.map(String).includes(String(given).toLowerCase()))
+  if (found !== undefined) return found[1]
+  throw new MilvusError(
+    'parameterInvalid',
+    `invalid consistency level '${given}'; use one of ${levels.map(([name]) => name).join(', ')}`,
+  )
+}

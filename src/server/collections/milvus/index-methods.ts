@@ -1,0 +1,190 @@
+/** Index RPCs. Nodes build and maintain the indexes automatically. */
+
+import { indexNamed } from '../../../collections/catalog/change-indexes.ts'
+import type { Collection, Index, Properties } from '../../../collections/catalog/collections.ts'
+import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
+import { jsonPathOf } from '../../../collections/catalog/json-index-path.ts'
+import { dynamicFieldOf, type Field, fieldNamed } from '../../../collections/schema.ts'
+import { checkIndexParameters } from '../../../milvus/index-parameters.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
+import { readParameters } from '../../../milvus/parameters.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Call, describedCollection, nameOf, type OfCollection } from '../service/call.ts'
+import { defineIndex, effectiveParameters, fieldNameOf } from '../service/define-indexes.ts'
+import { countRows } from '../service/row-counts.ts'
+import { shardsOf } from '../snapshots/snapshot-context.ts'
+import { pairsOf, propertiesOf } from './collection-methods.ts'
+import { change, type Method, OK } from './method.ts'
+import { createUniqueIndex } from './unique-index.ts'
+
+const IndexState = { inProgress: 2, finished: 3 } as const
+
+type OfIndex = OfCollection & { readonly field_name: string; readonly index_name: string }
+
+export const createIndex: Method<OfIndex & { readonly extra_params: readonly KeyValue[] }> = async (
+  call,
+  request,
+) => {
+  if (propertiesOf(request.extra_params)['index_type'] === UNIQUE_PROPERTY)
+    return createUniqueIndex(request.field_name)(call, request).then(() => OK)
+  const collection = await describedCollection(call, request)
+  const { field, parameters } = indexTarget(
+    collection,
+    request.field_name,
+    propertiesOf(request.extra_params),
+  )
+  checkIndexParameters(request.extra_params)
+  await defineIndex(call, request, collection, { field, name: request.index_name, parameters })
+  return OK
+}
+
+/**
+ * Resolves the field to index. A name that is not in the schema refers to a key of the dynamic field, if the parameters
+ * describe a JSON index.
+ */
+function indexTarget(
+  { schema, name: collection }: Collection,
+  name: string,
+  parameters: Properties,
+): { readonly field: Field; readonly parameters: Properties } {
+  const field = fieldNamed(schema, name)
+  if (field !== null) return { field, parameters }
+  const dynamic = dynamicFieldOf(schema)
+  const [root] = jsonPathOf(parameters)
+  // The library's indexes have a path and no cast type, and an import recreates them from their description.
+  if (
+    dynamic !== null &&
+    (root === name || readParameters(pairsOf(parameters)).text('json_cast_type') !== null)
+  )
+    return {
+      field: dynamic,
+      parameters: root === undefined ? { ...parameters, json_path: name } : parameters,
+    }
+  const hint = dynamic === null ? '' : '; an index on a dynamic key needs json_cast_type'
+  throw new MilvusError(
+    'requestInvalid',
+    `cannot create index on non-exist field: ${name}; collection ${collection} has ${schema.fields.map((one) => one.name).join(', ')}${hint}`,
+  )
+}
+
+export const alterIndex: Method<
+  OfIndex & { readonly extra_params: readonly KeyValue[]; readonly delete_keys: readonly string[] }
+> = async (call, request) => {
+  const type = indexNamed(await describedCollection(call, request), request.index_name)?.parameters[
+    'index_type'
+  ]
+  checkIndexParameters([{ key: 'index_type', value: type ?? '' }, ...request.extra_params])
+  return change(call, {
+    kind: 'alterIndex',
+    ...nameOf(call, request),
+    index: request.index_name,
+    set: propertiesOf(request.extra_params),
+    remove: request.delete_keys,
+  })
+}
+
+export const dropIndex: Method<OfIndex> = async (call, request) => {
+  const index =
+    request.index_name || onlyIndexName(await describedCollection(call, request), request.field_name)
+  return change(call, { kind: 'dropIndex', ...nameOf(call, request), index })
+}
+
+/**
+ * Returns the name of the only index on `field`, or on any field if `field` is empty. Returns `field` if there is no such
+ * index.
+ */
+function onlyIndexName(collection: Collection, field: string): string {
+  const found = collection.indexes.filter((index) => field === '' || fieldNameOf(collection, index) === field)
+  if (found.length > 1)
+    throw new MilvusError(
+      'parameterMissing',
+      field === ''
+        ? `collection ${collection.name} has several indexes; give index_name or field_name`
+        : `field ${field} has several indexes; give index_name`,
+    )
+  return found[0]?.name ?? field
+}
+
+export const getIndexStatistics: Method<Omit<OfIndex, 'field_name'>> = (call, request) =>
+  describeIndex(call, { ...request, field_name: '' })
+
+export const describeIndex: Method<OfIndex> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const found = indexesOf(collection, request)
+  const total = await totalRows(call, collection)
+  const described = found.map(async (index) =>
+    describe(collection, index, total, await pendingRows(call, collection, index, total)),
+  )
+  return { status: OK, index_descriptions: await Promise.all(described) }
+}
+
+export const getIndexState: Method<OfIndex> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const pending = await Promise.all(
+    indexesOf(collection, request).map((index) => pendingRows(call, collection, index)),
+  )
+  return {
+    status: OK,
+    state: pending.some((rows) => rows > 0) ? IndexState.inProgress : IndexState.finished,
+    fail_reason: '',
+  }
+}
+
+export const getIndexBuildProgress: Method<OfIndex> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const [index] = indexesOf(collection, request)
+  const total = await totalRows(call, collection)
+  const pending = index === undefined ? 0 : await pendingRows(call, collection, index, total)
+  return { status: OK, indexed_rows: String(total - pending), total_rows: String(total) }
+}
+
+/** Estimates the row count of a released collection instead of reading its rows, because clients poll index states. */
+function totalRows(call: Call, collection: Collection): Promise<number> {
+  return countRows(call, collection, undefined, collection.loaded !== null)
+}
+
+/**
+ * Counts only the shards loaded on this node. Rows too few to need an index do not count as pending. A build also covers the rows
+ * that were deleted since it began, so the count is limited to `total`.
+ */
+async function pendingRows(
+  { views }: Call,
+  { id, shardCount }: Collection,
+  { field }: Index,
+  total = Number.POSITIVE_INFINITY,
+): Promise<number> {
+  const shards = await views.status(shardsOf({ collectionId: id, shardCount }))
+  const fields = shards.flatMap(({ pending }) => pending.filter((one) => one.field === field))
+  const count = fields.reduce((sum, { rows }) => sum + rows, 0)
+  return Math.min(count, total)
+}
+
+function indexesOf(
+  collection: Collection,
+  { field_name: field, index_name: name }: OfIndex,
+): readonly Index[] {
+  const found = collection.indexes.filter(
+    (index) =>
+      (name === '' || index.name === name) && (field === '' || fieldNameOf(collection, index) === field),
+  )
+  if (found.length === 0)
+    throw new MilvusError(
+      'indexNotFound',
+      `index not found[collection=${collection.name}][index=${name || field}]`,
+    )
+  return found
+}
+
+function describe(collection: Collection, index: Index, total: number, pending: number): object {
+  return {
+    index_name: index.name,
+    indexID: String(index.id),
+    params: pairsOf(effectiveParameters(collection, index)),
+    field_name: fieldNameOf(collection, index),
+    indexed_rows: String(total - pending),
+    total_rows: String(total),
+    pending_index_rows: String(pending),
+    state: pending > 0 ? IndexState.inProgress : IndexState.finished,
+    index_state_fail_reason: '',
+  }
+}

@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { storageError } from '../../../base/errors/errors.ts'
+import { type Collections, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
+import type { Call } from '../service/call.ts'
+import { dropPartition, getLoadState } from './load-methods.ts'
+
+const SIDE = { id: 3, name: 'side' }
+
+test('an unavailable catalog is not reported as a missing collection', async () => {
+  const ask = (read: () => Promise<Collections>): Promise<object> =>
+    getLoadState({ database: 'default', catalog: { read } } as unknown as Call, {
+      db_name: '',
+      collection_name: 'rows',
+      partition_names: [],
+    })
+  assert.equal(((await ask(async () => NO_COLLECTIONS)) as { readonly state: number }).state, 0)
+  await assert.rejects(
+    ask(() => Promise.reject(storageError('groupUnavailable', {}))),
+    { name: 'groupUnavailable' },
+  )
+})
+
+test('DropPartition reports that the partition is dropped even if deleting its rows fails', async () => {
+  const refuse = () => Promise.reject(storageError('noLeader'))
+  await assert.rejects(dropSide([], refuse), /side is dropped, but its rows .*8002/)
+})
+
+test('DropPartition deletes no rows if the collection name was just reassigned to another collection', async () => {
+  await dropSide([SIDE], () => assert.fail('its rows are removed'))
+})
+
+/** `left`: the partitions that the collection has after the change. */
+function dropSide(left: readonly object[], emptyPartitions: () => Promise<void>): Promise<object> {
+  const stateWith = async (partitions: readonly object[]) => ({
+    ...NO_COLLECTIONS,
+    collections: [{ id: 2, database: 'default', name: 'rows', partitions }],
+  })
+  const catalog = { read: () => stateWith([SIDE]), change: () => stateWith(left) }
+  const call = { database: 'default', catalog, writer: { emptyPartitions } } as unknown as Call
+  return dropPartition(call, { db_name: '', collection_name: 'rows', partition_name: SIDE.name })
+}

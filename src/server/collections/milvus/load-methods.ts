@@ -1,0 +1,157 @@
+/** RPCs for partitions, and for loading and releasing collections and partitions. */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { fieldNamed } from '../../../collections/schema.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { checkPartitionName } from '../../../milvus/schema-rules.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Call, describedCollection, nameOf, type OfCollection, partitionOf } from '../service/call.ts'
+import { refuseOwnPartitions } from '../service/read-rows.ts'
+import { change, type Method, OK } from './method.ts'
+
+const LoadState = { notExist: 0, notLoad: 1, loading: 2, loaded: 3 } as const
+
+export const RESOURCE_GROUP = '__default_resource_group'
+const SHOW_IN_MEMORY = 1
+
+type LoadOptions = { readonly resource_groups?: readonly string[]; readonly load_fields?: readonly string[] }
+type OfPartition = OfCollection & { readonly partition_name: string }
+type OfPartitions = OfCollection & { readonly partition_names: readonly string[] }
+
+export const createPartition: Method<OfPartition> = async (call, request) => {
+  checkPartitionName(request.partition_name)
+  refuseOwnPartitions(await describedCollection(call, request), [request.partition_name], 'requestInvalid')
+  return change(call, {
+    kind: 'createPartition',
+    ...nameOf(call, request),
+    partition: request.partition_name,
+  })
+}
+
+export const dropPartition: Method<OfPartition> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const partition = collection.partitions.find(({ name }) => name === request.partition_name)
+  const after = await call.catalog.change({
+    kind: 'dropPartition',
+    ...nameOf(call, request),
+    partition: request.partition_name,
+  })
+  // Delete rows only if the partition is gone. If the collection name was reassigned before the change, the original collection
+  // still has it.
+  const left = collectionWithId(after, collection.id)?.partitions ?? []
+  if (partition === undefined || left.some(({ id }) => id === partition.id)) return OK
+  await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
+    if (!(error instanceof StorageError)) throw error
+    // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
+    throw new MilvusError(
+      'internal',
+      `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they are deleted with the collection`,
+    )
+  })
+  return OK
+}
+
+export const hasPartition: Method<OfPartition> = async (call, request) => {
+  const { partitions } = await describedCollection(call, request)
+  return { status: OK, value: partitions.some(({ name }) => name === request.partition_name) }
+}
+
+export const showPartitions: Method<OfPartitions & { readonly type: number }> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const wanted = request.partition_names.map((name) => partitionOf(collection, name).id)
+  const shown = collection.partitions.filter(({ id }) =>
+    wanted.length > 0
+      ? wanted.includes(id)
+      : request.type !== SHOW_IN_MEMORY || collection.loaded?.includes(id),
+  )
+  const share = loadedShare(call, collection)
+  return {
+    status: OK,
+    partition_names: shown.map(({ name }) => name),
+    partitionIDs: shown.map(({ id }) => String(id)),
+    created_timestamps: shown.map(({ createdMs }) => String(hybridTime(createdMs))),
+    created_utc_timestamps: shown.map(({ createdMs }) => String(createdMs)),
+    inMemory_percentages: shown.map(({ id }) => String(collection.loaded?.includes(id) === true ? share : 0)),
+  }
+}
+
+export const loadCollection: Method<OfCollection & LoadOptions> = (call, request) => load(call, request, null)
+
+/** `load_fields` is validated, but all fields are loaded. */
+async function load(
+  call: Call,
+  request: OfCollection & LoadOptions,
+  partitions: readonly string[] | null,
+): Promise<object> {
+  const { resource_groups: groups = [], load_fields: fields = [] } = request
+  if (groups.some((name) => name !== RESOURCE_GROUP))
+    throw new MilvusError(
+      'unimplemented',
+      'resource_groups is not supported: the cluster places replicas itself',
+    )
+  if (fields.length > 0) {
+    const { schema } = await describedCollection(call, request)
+    const unknown = fields.find((name) => fieldNamed(schema, name) === null)
+    if (unknown !== undefined)
+      throw new MilvusError(
+        'parameterInvalid',
+        `load_fields names '${unknown}', which is not a field of the collection`,
+      )
+  }
+  return change(call, { kind: 'load', ...nameOf(call, request), partitions })
+}
+
+export const releaseCollection: Method<OfCollection> = (call, request) =>
+  change(call, { kind: 'release', ...nameOf(call, request), partitions: null })
+
+export const loadPartitions: Method<OfPartitions & LoadOptions> = (call, request) =>
+  load(call, request, request.partition_names)
+
+export const releasePartitions: Method<OfPartitions> = (call, request) =>
+  change(call, { kind: 'release', ...nameOf(call, request), partitions: request.partition_names })
+
+export const getLoadingProgress: Method<OfPartitions> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const shortage = shardsOf(collection).map((shard) => call.feeds.feedOf(shard)?.shortage ?? null)
+  const found = shortage.find((one) => one !== null)
+  // Report the error, or clients would poll the progress forever.
+  if (found !== undefined && found !== null) throw found
+  const wanted = request.partition_names.map((name) => partitionOf(collection, name).id)
+  const progress = String(
+    wanted.every((id) => collection.loaded?.includes(id)) ? loadedShare(call, collection) : 0,
+  )
+  return { status: OK, progress, refresh_progress: progress }
+}
+
+export const getLoadState: Method<OfPartitions> = async (call, request) => {
+  const known = await describedCollection(call, request).catch((error: unknown) => {
+    // Only a Milvus error means that the collection is absent. Unavailability must be reported as such.
+    if (error instanceof MilvusError) return null
+    throw error
+  })
+  if (known === null) return { status: OK, state: LoadState.notExist }
+  const wanted = request.partition_names.map((name) => partitionOf(known, name).id)
+  const isAsked = known.loaded !== null && wanted.every((id) => known.loaded?.includes(id))
+  const share = loadedShare(call, known)
+  return {
+    status: OK,
+    state: isAsked ? (share === 100 ? LoadState.loaded : LoadState.loading) : LoadState.notLoad,
+  }
+}
+
+/** The percentage of this node's shards that have finished loading; 0 for a released collection. */
+export function loadedShare({ feeds }: Call, collection: Collection): number {
+  if (collection.loaded === null) return 0
+  const shards = shardsOf(collection)
+  const ready = shards
+    .map((shard) => feeds.feedOf(shard))
+    .filter((feed) => feed?.isLoaded !== false && feed?.isIndexing !== true)
+  return Math.floor((100 * ready.length) / shards.length)
+}
+
+function shardsOf({ id, shardCount }: Collection): readonly ByteString[] {
+  return Array.from({ length: shardCount }, (_, number) => shardId({ collection: id, number }))
+}

@@ -1,0 +1,25 @@
+/** The handlers of Milvus RPCs. Each decodes its request, calls the collection service, and encodes the reply. */
+
+import type { CollectionsChange } from '../../../collections/catalog/change.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { statusOf } from '../../../milvus/status.ts'
+import type { Call } from '../service/call.ts'
+
+/** An RPC handler. Request fields keep their protocol names, and each handler declares those that it reads. */
+export type Method<Request> = (call: Call, request: Request) => Promise<object>
+
+export const OK = statusOf(null)
+
+export async function change(call: Call, wanted: CollectionsChange): Promise<object> {
+  await call.catalog.change(wanted)
+  return OK
+}
+
+/**
+ * The timestamp of the collection's last change. Clients send it back with writes, to identify the schema for which they
+ * encoded the rows.
+ */
+export function schemaTimestamp({ updatedMs }: Collection): string {
+  return String(hybridTime(updatedMs))
+}

@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
+import type { Status } from '../../../milvus/status.ts'
+import type { CollectionParts } from '../service/call.ts'
+import { createCollectionCalls } from '../service/collection-calls.ts'
+import { createMilvusService } from './milvus-service.ts'
+
+test('a failed write is retryable by clients only if it was certainly not applied', async () => {
+  const logged: string[] = []
+  const insertFailingWith = (error: Error): Promise<unknown> => {
+    const catalog = { known: NO_COLLECTIONS, read: () => Promise.reject(error) }
+    const parts = {
+      catalog,
+      logger: { error: (line: string) => logged.push(line) },
+    } as unknown as CollectionParts
+    const access = createMemoryAccess()
+    const calls = createCollectionCalls(() => parts, access)
+    return createMilvusService(calls, access, parts.logger).call('Insert', {}, () => undefined)
+  }
+  const cause = storageError('noLeader')
+  await assert.rejects(insertFailingWith(cause), cause)
+  for (const [error, expected] of [
+    [storageError('partlyWritten', { cause }), /8014/],
+    [storageError('outcomeUnknown'), /8004/],
+    [new TypeError('a bug'), /8004/],
+  ] as const) {
+    const { code, retriable, reason } = (await insertFailingWith(error)) as Status
+    assert.deepEqual([code, retriable], [5, false])
+    assert.match(reason, expected)
+  }
+  assert.deepEqual(logged, ['a write failed unexpectedly'])
+})

@@ -1,0 +1,178 @@
+/**
+ * The Milvus service: dispatches calls by method name and maps their errors.
+ *
+ * Failure model: an invalid request is reported in the reply, as Milvus' clients expect. If the cluster is
+ * unavailable and nothing was written, the call itself fails, which makes clients retry. Clients retry nearly
+ * every failed call, so a write that may have been applied always reports its error in the reply.
+ */
+
+import { Buffer } from 'node:buffer'
+import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
+import { AccessRefused } from '../../../auth/edits.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { MemoryLeases } from '../../../base/memory-lease.ts'
+import type { RefusalKind } from '../../../collections/catalog/change.ts'
+import { countFilterValues } from '../../../collections/filter/limits.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { refuseFields } from '../../../milvus/request-fields.ts'
+import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
+import type { CallContext, Metadata } from '../service/call.ts'
+import { type CallerContext, type CollectionCalls, originOf } from '../service/collection-calls.ts'
+import type { Method } from './method.ts'
+import { METHODS } from './method-table.ts'
+import { EXTENSION_METHODS } from './row-ids.ts'
+
+export interface MilvusService {
+  readonly workingMemory: MemoryLeases
+  /** Authenticates and authorizes the caller. Rejects with `PermissionDenied`, or, if cancelled, with the reason of the signal. */
+  call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
+  /** As `call`, for root within the process: rejects with the error itself instead of encoding it in the reply. */
+  execute(method: string, request: unknown, metadata?: Metadata): Promise<unknown>
+  /** Returns the reply for a call that shutdown interrupts, or null if the call may fail with a retryable error instead. */
+  interrupt(method: string): object | null
+  /**
+   * Authenticates a client before its request is read. Returns the error reply if the credentials are wrong, and otherwise
+   * null.
+   */
+  refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
+}
+
+const NOT_AUTHENTICATED = new MilvusError(
+  'notAuthenticated',
+  'auth check failure: wrong user name or password; the user root has the password of the node',
+)
+
+const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
+
+const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
+  databaseNotFound: 'databaseNotFound',
+  databaseExists: 'parameterInvalid',
+  databaseNotEmpty: 'parameterInvalid',
+  collectionNotFound: 'collectionNotFound',
+  collectionExists: 'parameterInvalid',
+  partitionNotFound: 'partitionNotFound',
+  aliasNotFound: 'aliasNotFound',
+  aliasExists: 'aliasExists',
+  aliasIsCollection: 'aliasIsCollection',
+  indexNotFound: 'indexNotFound',
+  indexExists: 'indexDuplicate',
+  collectionLoaded: 'parameterInvalid',
+  snapshotNotFound: 'snapshotNotFound',
+  snapshotPinned: 'snapshotPinned',
+  limitExceeded: 'tooManyCollections',
+  invalid: 'parameterInvalid',
+}
+
+type Logins = Pick<Access, 'anonymous' | 'authenticate'>
+
+export function createMilvusService(
+  calls: CollectionCalls,
+  access: Logins,
+  logger: Pick<Logger, 'error'>,
+): MilvusService {
+  const execute = (name: string, request: unknown, context: CallerContext): Promise<object> => {
+    const method = methodNamed(name)
+    refuseFields(`${name}Request`, request)
+    return calls.run(name, request, method, context)
+  }
+  return {
+    workingMemory: calls.workingMemory,
+    execute: async (name, request, metadata) => execute(name, request, { metadata }),
+    refuse: (metadata, address) => {
+      const login = logIn(access, metadata('authorization'), originOf(address))
+      return login instanceof Promise ? login.then(refusalOf) : refusalOf(login)
+    },
+    interrupt: (name) => (ROW_WRITES.has(name) ? unknownOutcome('the node is shutting down') : null),
+    call: async (name, request, metadata, context = {}) => {
+      try {
+        const login = logIn(access, metadata('authorization'), originOf(context.address))
+        const principal = principalOf(login instanceof Promise ? await login : login)
+        if (principal instanceof MilvusError) throw principal
+        return await execute(name, request, {
+          principal,
+          metadata,
+          valueCount: countValues(request),
+          ...context,
+        })
+      } catch (error) {
+        if (context.signal?.aborted === true && error === context.signal.reason) throw error
+        if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
+        logger.error('a write failed unexpectedly', { method: name, error })
+        return unknownOutcome('an internal error occurred, which the node has logged')
+      }
+    },
+  }
+}
+
+/** `authorization` is base64 of `user:password`. */
+function logIn(access: Logins, authorization: string | undefined, origin: Origin): Login | Promise<Login> {
+  if (!authorization) {
+    const principal = access.anonymous
+    return principal === null ? { kind: 'denied' } : { kind: 'accepted', principal }
+  }
+  const token = Buffer.from(authorization, 'base64').toString('latin1')
+  const colon = token.indexOf(':')
+  // A token without a colon is an API key, which must not reach the audit log as a user name.
+  return access.authenticate(token.slice(0, Math.max(colon, 0)), token.slice(colon + 1), origin)
+}
+
+function countValues(request: unknown): number {
+  const { expr, dsl } = (request ?? {}) as { expr?: unknown; dsl?: unknown }
+  return countFilterValues(expr ?? dsl)
+}
+
+function methodNamed(name: string): Method<unknown> {
+  const method = METHODS.get(name) ?? EXTENSION_METHODS.get(name)
+  if (method !== undefined) return method as Method<unknown>
+  throw new MilvusError(
+    'unimplemented',
+    `${name} is not supported by this server; see docs/reference/milvus.md`,
+  )
+}
+
+/**
+ * Returns the authenticated principal, or the error to send in the reply. Throws a temporary error if the node cannot check
+ * credentials now.
+ */
+function principalOf(login: Login): Principal | MilvusError {
+  if (login.kind === 'denied') return NOT_AUTHENTICATED
+  if (login.kind === 'unavailable') {
+    const { error } = login
+    if (error.type === 'temporary') throw error
+    const kind = error.name === 'tooManyLogins' ? 'rateLimit' : 'internal'
+    return new MilvusError(kind, `${error.code} ${error.name}: ${error.message}. ${error.hint}`)
+  }
+  if (login.principal.status === 'suspended') throw storageError('usersUnavailable')
+  return login.principal.status === 'active' ? login.principal : NOT_AUTHENTICATED
+}
+
+function refusalOf(login: Login): object | null {
+  const principal = principalOf(login)
+  return principal instanceof MilvusError ? failedReply(principal) : null
+}
+
+function isExpected(error: unknown): boolean {
+  return [MilvusError, ChangeRefused, StorageError, PermissionDenied].some((type) => error instanceof type)
+}
+
+function unknownOutcome(reason: string): object {
+  return answerTo(
+    storageError('outcomeUnknown', { message: `the write may or may not have been applied: ${reason}.` }),
+  )
+}
+
+function answerTo(error: unknown): object {
+  if (error instanceof MilvusError) return failedReply(error)
+  if (error instanceof ChangeRefused) return failedReply(new MilvusError(REFUSALS[error.kind], error.message))
+  if (error instanceof AccessRefused)
+    return failedReply(
+      new MilvusError(error.kind === 'builtIn' ? 'notPermitted' : 'parameterInvalid', error.message),
+    )
+  // The transport reports denials, logs unexpected errors, and reports temporary ones as UNAVAILABLE.
+  if (!(error instanceof StorageError)) throw error
+  if (error.type === 'temporary' && error.name !== 'partlyWritten') throw error
+  return failedReply(
+    new MilvusError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
+  )
+}

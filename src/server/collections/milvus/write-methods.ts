@@ -1,0 +1,116 @@
+/** The RPCs Insert, Upsert, Delete and TruncateCollection. */
+
+import type { Column, Rows } from '../../../collections/column.ts'
+import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { decodeFilter } from '../../../milvus/filter.ts'
+import { encodeIds } from '../../../milvus/ids.ts'
+import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
+import { decodeRows } from '../../../milvus/rows-decoder.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { deleteRows } from '../service/delete-rows.ts'
+import type { Planner } from '../service/mutation.ts'
+import { keyColumnOf } from '../service/staged-rows.ts'
+import { writeOnce } from '../service/write-once.ts'
+import { insertRows, type RowSource, upsertRows } from '../service/write-rows.ts'
+import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
+import { type Method, OK, schemaTimestamp } from './method.ts'
+
+type WriteRequest = OfCollection & {
+  readonly partition_name: string
+  readonly fields_data: readonly FieldDataMessage[]
+  readonly num_rows: number
+  /** The schema timestamp from the client's DescribeCollection, or '0' if it sent none. */
+  readonly schema_timestamp: string
+}
+
+type DeleteRequest = OfCollection & {
+  readonly partition_name: string
+  readonly expr: string
+  readonly expr_template_values: Readonly<Record<string, TemplateValueMessage>>
+}
+
+export const insert: Method<WriteRequest> = async (call, request) => {
+  const { time, keys } = await writeRows(
+    call,
+    request,
+    insertRows(rowsOf(request), { partitionName: request.partition_name }),
+  )
+  return { ...mutation(time, keys), insert_cnt: String(keys.length) }
+}
+
+export const upsert: Method<
+  WriteRequest & {
+    readonly partial_update: boolean
+    readonly field_ops: readonly FieldOperationMessage[]
+  }
+> = async (call, request) => {
+  const { time, keys } = await writeRows(
+    call,
+    request,
+    upsertRows(rowsOf(request), {
+      partitionName: request.partition_name,
+      isPartial: request.partial_update || request.field_ops.some(({ op }) => op !== REPLACE),
+      operationsOn: (schema, rows) => decodeOperations(schema, request.field_ops, rows),
+    }),
+  )
+  const count = String(keys.length)
+  return { ...mutation(time, keys), upsert_cnt: count, insert_cnt: count, delete_cnt: count }
+}
+
+function rowsOf(request: WriteRequest): RowSource {
+  return (schema, rules) => decodeRows(schema, request, rules)
+}
+
+/** The reply lists no keys, because clients treat a reply with keys as coming from an old server. */
+export const deleteEntities: Method<DeleteRequest> = async (call, request) => {
+  const { time, count } = await writeOnce(call, request, (attempt, collection) =>
+    deleteRows(decodeFilter(request.expr, request.expr_template_values), {
+      partitionName: request.partition_name,
+    })(attempt, collection),
+  )
+  return { ...mutation(time, null), delete_cnt: String(count) }
+}
+
+export const truncateCollection: Method<OfCollection> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const partitions = collection.partitions.map(({ id }) => id)
+  await call.writer.emptyPartitions(collection, partitions)
+  return { status: OK }
+}
+
+/**
+ * Rejects rows that were encoded for an older schema; the client then fetches the schema and retries. Such
+ * rows could pass validation by accident, for example if the client sends a newly added field as a dynamic
+ * value.
+ */
+async function writeRows(
+  call: Call,
+  request: WriteRequest,
+  write: Planner,
+): Promise<{ readonly time: HybridTime; readonly keys: Column }> {
+  const { schema_timestamp: seen } = request
+  const written = await writeOnce(call, request, write, (collection) => {
+    if (seen === '0' || seen === schemaTimestamp(collection)) return collection
+    throw new MilvusError(
+      'schemaMismatch',
+      `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
+    )
+  })
+  return { time: written.time, keys: keyColumnOf(written.collection.schema, written.rows as Rows) }
+}
+
+/** `keys` are those of the written rows, in request order. */
+function mutation(time: HybridTime, keys: Column | null): object {
+  return {
+    status: OK,
+    IDs: keys === null ? {} : encodeIds(keys),
+    succ_index: Array.from({ length: keys?.length ?? 0 }, (_, row) => row),
+    err_index: [],
+    acknowledged: true,
+    insert_cnt: '0',
+    delete_cnt: '0',
+    upsert_cnt: '0',
+    timestamp: String(time),
+  }
+}

@@ -1,0 +1,126 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
+import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
+import type { Permissions, Principal } from '../../../auth/access.ts'
+import type { CollectionsChange } from '../../../collections/catalog/change.ts'
+import { changeCollections } from '../../../collections/catalog/change-collections.ts'
+import { NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
+import { DataType } from '../../../collections/schema.ts'
+import { ConsistencyLevel } from '../../../milvus/consistency.ts'
+import { packNumbers } from '../../../milvus/packed.ts'
+import { decodeSearch } from '../../../milvus/search-request.ts'
+import { PermissionDenied } from '../../../milvus/status.ts'
+import { createMilvusService } from '../milvus/milvus-service.ts'
+import type { Action, CollectionParts, OfCollection } from '../service/call.ts'
+import { createCollectionCalls } from '../service/collection-calls.ts'
+import { collectionToRead } from '../service/read-rows.ts'
+import { searchCollection } from './prepared-searches.ts'
+import type { Found } from './run-search.ts'
+
+const database = 'default'
+const MESSAGE = {
+  consistency_level: 0,
+  use_default_consistency: false,
+  partition_names: [],
+  output_fields: [],
+  dsl: '',
+  expr_template_values: {},
+  search_params: [{ key: 'topk', value: '3' }],
+  placeholder_group: {
+    placeholders: [{ type: DataType.floatVector, values: [packNumbers(Float32Array.of(1, 2))] }],
+  },
+}
+
+test('a repeated search is planned once, and again when another node has moved its alias', async () => {
+  const node = createNode()
+  const [first, second] = [await node.search('current'), await node.search('current')]
+  assert.deepEqual([first, second, node.planCount()], ['blue', 'blue', 1])
+  node.commit({ kind: 'alterAlias', database, collection: 'green', alias: 'current' })
+  assert.deepEqual(
+    [await node.search('current'), await node.search('current'), node.planCount()],
+    ['green', 'green', 2],
+  )
+  node.commit({ kind: 'release', database, collection: 'green', partitions: null })
+  await assert.rejects(node.search('current'), /collection not loaded/)
+})
+
+test('a prepared search is reused only with the permissions and catalog on which it was authorized', async () => {
+  const node = createNode()
+  const user = { name: 'reader', status: 'active' as Principal['status'], permissions: mayRead('blue') }
+  await node.search('green')
+  await assert.rejects(node.search('green', user), PermissionDenied)
+  for (const name of ['blue', 'current', 'blue', 'current'])
+    assert.equal(await node.search(name, user), 'blue')
+  await assert.rejects(node.search('blue', { ...user, status: 'revoked' }), PermissionDenied)
+  await assert.rejects(node.search('blue', { ...user, permissions: mayRead('green') }), PermissionDenied)
+  node.commit({ kind: 'alterAlias', database, collection: 'green', alias: 'current' })
+  await assert.rejects(node.search('current', user), PermissionDenied)
+})
+
+test('a search that failed on a missing partition finds it once another node has created it', async () => {
+  const node = createNode()
+  const bounded = { consistency_level: ConsistencyLevel.bounded, partition_names: ['side'] }
+  await assert.rejects(node.call(bounded), /partition not found/)
+  node.commit({ kind: 'createPartition', database, collection: 'blue', partition: 'side' })
+  await node.call(bounded)
+})
+
+function mayRead(objectName: string): Permissions {
+  const grants = [{ objectType: 'Collection', objectName, database, privilege: 'Search', grantor: 'root' }]
+  return { isAdmin: false, redisRules: [], roles: [], grants, privilegeGroups: [] }
+}
+
+/** The node learns of a committed change only through a linearizable read. */
+function createNode() {
+  let committed = NO_COLLECTIONS
+  let plans = 0
+  const commit = (change: CollectionsChange): void => {
+    const outcome = changeCollections(committed, change, 1)
+    assert('collections' in outcome)
+    committed = { ...outcome.collections, version: committed.version + 1 }
+  }
+  const fields = [
+    makeField(100, 'id', DataType.int64, { isPrimaryKey: true }),
+    makeField(101, 'place', DataType.floatVector, { dimension: 2 }),
+  ]
+  for (const collection of ['blue', 'green']) {
+    const settings = {
+      description: '',
+      shardCount: 1,
+      consistencyLevel: 0,
+      properties: {},
+      partitionCount: 0,
+    }
+    commit({ kind: 'createCollection', database, collection, fields, request: collection, ...settings })
+    commit({ kind: 'load', database, collection, partitions: null })
+  }
+  commit({ kind: 'createAlias', database, collection: 'blue', alias: 'current' })
+  const catalog = { known: committed, read: async () => Object.assign(catalog, { known: committed }).known }
+  const keys = { kind: 'longs', length: 0, validity: null, values: new BigInt64Array() }
+  const rows = { count: 0, columns: new Map([[100, keys]]) }
+  const hits = { kind: 'hits', counts: [0], scores: new Float32Array(), rows }
+  const reader = { nextSequence: async () => 1, ask: async () => hits }
+  const access = createMemoryAccess()
+  const calls = createCollectionCalls(
+    () => ({ catalog, reader, clock: { wallMs: () => 1 } }) as unknown as CollectionParts,
+    access,
+  )
+  const service = createMilvusService(calls, access, console)
+  const read: Action<OfCollection, Found> = async (call, target) =>
+    searchCollection(call, await collectionToRead(call, target), {
+      key: 'plain',
+      plan: () => {
+        plans += 1
+        return decodeSearch({ fields }, MESSAGE)
+      },
+      inputs: () => decodeSearch({ fields }, MESSAGE).search,
+    })
+  const search = async (collection_name: string, principal: Principal = access.system): Promise<string> => {
+    const { prepared } = await calls.run('Search', { db_name: '', collection_name }, read, { principal })
+    return prepared.collection.name
+  }
+  const call = (fields: object): Promise<unknown> =>
+    service.execute('Search', { ...MESSAGE, db_name: '', collection_name: 'blue', ...fields })
+  return { commit, search, call, planCount: () => plans }
+}

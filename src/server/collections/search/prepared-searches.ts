@@ -1,0 +1,35 @@
+/** An application repeats a few searches in which only the query vector and the filter change, so each is prepared once. */
+
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { SearchInputs, SearchRequest } from '../../../milvus/read-plans.ts'
+import type { Call } from '../service/call.ts'
+import { PlanCache } from '../service/plan-cache.ts'
+import { type Found, type PreparedSearch, prepareSearch, runSearch } from './run-search.ts'
+
+/** Empty inputs for a cached plan, so that the cache does not retain the real ones, which can be megabytes. */
+const NO_INPUTS: SearchInputs = {
+  queries: {
+    kind: 'keys',
+    column: { kind: 'longs', length: 0, validity: null, values: new BigInt64Array() },
+  },
+  filter: { expression: '', values: new Map() },
+}
+
+export type SearchSource = {
+  /** Equal for searches that differ only in their inputs. Null: the search is not cached. */
+  readonly key: string | null
+  /** Builds the complete search request, if no prepared search is cached. */
+  readonly plan: () => SearchRequest
+  /** Builds only the inputs, for a cached plan. */
+  readonly inputs: (plan: SearchRequest) => SearchInputs
+}
+
+const searches = new PlanCache<PreparedSearch>()
+
+export function searchCollection(call: Call, collection: Collection, source: SearchSource): Promise<Found> {
+  const cached = searches.get(collection, source.key)
+  if (cached !== undefined) return runSearch(call, cached, source.inputs(cached.plan))
+  const plan = source.plan()
+  const prepared = prepareSearch(collection, { ...plan, search: { ...plan.search, ...NO_INPUTS } })
+  return runSearch(call, searches.set(collection, source.key, prepared), plan.search)
+}

@@ -1,0 +1,341 @@
+/** Runs a search plan on a collection's shards, and ranks the hits. Searches from every protocol go through this module. */
+
+import assert from 'node:assert/strict'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { metricOf, metricsOf, searchKindOf } from '../../../collections/catalog/index-types.ts'
+import { type Column, hasValue } from '../../../collections/column.ts'
+import { isCloser, isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
+import { gatherColumn } from '../../../collections/gather-rows.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
+import { NO_ROW } from '../../../collections/view/key-index.ts'
+import type {
+  HybridSearchRequest,
+  Ranker,
+  SearchInputs,
+  SearchPlan,
+  SearchRequest,
+  VectorSearch,
+} from '../../../milvus/read-plans.ts'
+import type { ResultOptions } from '../../../milvus/search-results.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Call } from '../service/call.ts'
+import {
+  askForHits,
+  askForRows,
+  choiceOf,
+  isStrongRead,
+  placesOfKeys,
+  refuseOwnPartitions,
+  requireLoaded,
+} from '../service/read-rows.ts'
+import type { Hits } from '../view-messages.ts'
+import { fuse, isLargerFused } from './fuse-hits.ts'
+import { readOffsetPage } from './offset-pages.ts'
+import { boostFields, boostHits, orderHits, rankGroups, skipHits, sortByScore } from './reorder-hits.ts'
+import { type SearchSize, searchInBatches } from './search-batches.ts'
+import { nextPage } from './search-pages.ts'
+import { encodeQueries } from './sparse-search.ts'
+
+const ALL = Number.MAX_SAFE_INTEGER
+const EXPANSION_MAX = 32_768
+
+/** A plan that has been checked against one version of a collection. It runs with any query vectors and filter. */
+export type PreparedSearch = {
+  readonly collection: Collection
+  readonly plan: SearchRequest
+  readonly metric: Metric
+  /** The fields that the shards return. */
+  readonly fields: readonly number[]
+  readonly isStrong: boolean
+  /** True if the merged hits of the shards need no further processing. */
+  readonly isPlain: boolean
+}
+
+export type Found = {
+  readonly prepared: PreparedSearch
+  readonly hits: Hits
+  readonly iterator: ResultOptions['iterator']
+}
+
+export function prepareSearch(collection: Collection, plan: SearchRequest): PreparedSearch {
+  refuseOwnPartitions(collection, plan.partitions, 'requestInvalid')
+  requireLoaded(collection)
+  const { search, ranker, orderBy } = plan
+  const { offset, radius, groupBy, iterator, isLegacyPage, boosts } = search
+  const extras = [ranker, radius, groupBy, iterator, boosts]
+  return {
+    collection,
+    plan,
+    metric: metricFor(collection, search),
+    fields: fieldsOf(plan, [search], ranker),
+    isStrong: isStrongRead(collection, plan.consistency),
+    isPlain: offset === 0 && orderBy.length === 0 && !isLegacyPage && extras.every((extra) => extra === null),
+  }
+}
+
+export function runSearch(call: Call, prepared: PreparedSearch, inputs: SearchInputs): Promise<Found> {
+  const { kind, column } = inputs.queries
+  if (!prepared.isPlain || kind !== 'vectors' || column.kind !== 'vectors' || column.length !== 1)
+    return runInBatches(call, prepared, inputs)
+  const { collection, plan, metric, fields, isStrong } = prepared
+  const request = {
+    kind: 'search',
+    choice: choiceOf(call, collection, inputs.filter, plan.partitions),
+    field: plan.search.field.id,
+    metric,
+    queries: column.values,
+    queryCount: 1,
+    limit: plan.search.limit,
+    expansion: expansionOf(plan.search),
+    bounds: null,
+    groupBy: null,
+    fields,
+  } as const
+  return askForHits(call, collection, request, isStrong).then((hits) => ({ prepared, hits, iterator: null }))
+}
+
+async function runInBatches(
+  call: Call,
+  prepared: PreparedSearch,
+  { queries, filter }: SearchInputs,
+): Promise<Found> {
+  const { collection, plan, metric, fields } = prepared
+  const { ranker } = plan
+  const wanted = { ...plan.search, queries, filter }
+  if (wanted.iterator !== null)
+    return {
+      prepared,
+      ...(await nextPage(wanted, metric, (one) => hitsOf(call, collection, plan, one, fields))),
+    }
+  const { groupBy, limit, offset } = wanted
+  const resolved = queries.kind === 'vectors' ? wanted : await withVectors(call, collection, plan, wanted)
+  const hits = await searchInBatches(sizeOf(collection, [wanted]), async (from, count) => {
+    const batch = sliceQueries(resolved, from, count)
+    if (offset > 0 && isRankedByGraph(collection, plan)) {
+      const countedField = (groupBy?.field ?? primaryKeyOf(collection.schema)).id
+      return readOffsetPage({ limit, offset, countedField }, (depth, isFinal) =>
+        hitsOf(
+          call,
+          collection,
+          plan,
+          { ...batch, limit: depth, offset: 0 },
+          isFinal ? fields : [countedField],
+        ),
+      )
+    }
+    const found = await hitsOf(call, collection, plan, batch, fields)
+    const ranked =
+      ranker === null
+        ? found
+        : rerank(collection, [found], [metric], { ranker, groupBy, groupScorer: 'max', limit, offset })
+    return { hits: pageOf(ranked, plan, wanted), examined: found.rows.count }
+  })
+  return { prepared, hits, iterator: null }
+}
+
+/** Whether the hits may come from a graph index, and keep its order. */
+function isRankedByGraph({ indexes }: Collection, { search, ranker, orderBy }: SearchRequest): boolean {
+  if (ranker !== null || orderBy.length > 0 || search.boosts !== null || search.radius !== null) return false
+  const index = indexes.find(({ field }) => field === search.field.id)
+  return index !== undefined && searchKindOf(search.field, index.parameters) === 'graph'
+}
+
+export async function runHybridSearch(
+  call: Call,
+  collection: Collection,
+  plan: HybridSearchRequest,
+): Promise<Hits> {
+  refuseOwnPartitions(collection, plan.partitions, 'requestInvalid')
+  requireLoaded(collection)
+  const metrics = plan.searches.map((one) => metricFor(collection, one))
+  const fields = fieldsOf(plan, plan.searches, plan.ranker)
+  const searches = await Promise.all(plan.searches.map((one) => withVectors(call, collection, plan, one)))
+  return searchInBatches(sizeOf(collection, searches), async (from, count) => {
+    const lists = await Promise.all(
+      searches.map((one) => hitsOf(call, collection, plan, sliceQueries(one, from, count), fields)),
+    )
+    return {
+      hits: pageOf(rerank(collection, lists, metrics, plan), plan, plan),
+      examined: lists.reduce((sum, { rows }) => sum + rows.count, 0),
+    }
+  })
+}
+
+/** The output fields, and those that the gateway needs to group and reorder hits. */
+function fieldsOf(
+  { output, orderBy }: SearchPlan,
+  searches: readonly VectorSearch[],
+  ranker: Ranker | null,
+): readonly number[] {
+  const ids = output.fields.map(({ id }) => id)
+  for (const { field } of orderBy) ids.push(field)
+  for (const { groupBy, boosts } of searches) {
+    if (boosts !== null) ids.push(...boostFields(boosts))
+    if (groupBy !== null) ids.push(groupBy.field.id)
+  }
+  if (ranker?.kind === 'decay') ids.push(ranker.field)
+  return ids
+}
+
+/** The best `offset` plus `limit` hits or groups. */
+function rerank(
+  { schema }: Collection,
+  lists: readonly Hits[],
+  metrics: readonly Metric[],
+  {
+    ranker,
+    groupBy,
+    groupScorer,
+    limit,
+    offset,
+  }: Pick<HybridSearchRequest, 'ranker' | 'groupBy' | 'groupScorer' | 'limit' | 'offset'>,
+): Hits {
+  if (groupBy === null) return fuse(schema, lists, metrics, ranker, offset + limit)
+  const grouping = { field: groupBy.field.id, size: groupBy.size, scorer: groupScorer }
+  // Grouped hits arrive group by group, but RRF needs each hit's rank by score.
+  const ranked = lists.map((hits, at) => sortByScore(hits, isLargerCloser(metrics[at] as Metric)))
+  return rankGroups(
+    fuse(schema, ranked, metrics, ranker, ALL),
+    grouping,
+    offset + limit,
+    isLargerFused(ranker, metrics),
+  )
+}
+
+function pageOf(
+  hits: Hits,
+  { orderBy }: SearchPlan,
+  { groupBy, offset }: Pick<VectorSearch, 'groupBy' | 'offset'>,
+): Hits {
+  const groupField = groupBy?.field.id ?? null
+  return skipHits(orderHits(hits, orderBy, groupField), offset, groupField)
+}
+
+function sizeOf({ shardCount }: Collection, searches: readonly VectorSearch[]): SearchSize {
+  return {
+    queryCount: searches[0]?.queries.column.length ?? 0,
+    shardCount,
+    hitsPerQuery: searches.reduce(
+      (sum, { limit, offset, groupBy }) => sum + (limit + offset) * (groupBy?.size ?? 1),
+      0,
+    ),
+    isUniform: searches.every(({ radius }) => radius === null),
+  }
+}
+
+/** For a search by ids, fetches the query vectors up front, so that a missing id is reported before any batch runs. */
+async function withVectors(
+  call: Call,
+  collection: Collection,
+  { consistency }: SearchPlan,
+  wanted: VectorSearch,
+): Promise<VectorSearch> {
+  const column = await vectorsOf(call, collection, wanted, isStrongRead(collection, consistency))
+  return { ...wanted, queries: { kind: 'vectors', column } }
+}
+
+function sliceQueries(wanted: VectorSearch, from: number, length: number): VectorSearch {
+  const { kind, column } = wanted.queries
+  if (length === column.length) return wanted
+  const positions = Uint32Array.from({ length }, (_, at) => from + at)
+  return { ...wanted, queries: { kind, column: gatherColumn(column, positions) } }
+}
+
+/** The merged hits of all shards, including the first `offset`. */
+async function hitsOf(
+  call: Call,
+  collection: Collection,
+  { partitions, consistency }: SearchPlan,
+  wanted: VectorSearch,
+  fields: readonly number[],
+): Promise<Hits> {
+  const { field, filter, limit, offset, radius, rangeFilter, groupBy, iterator, isLegacyPage, boosts } =
+    wanted
+  const metric = metricFor(collection, wanted)
+  checkRange(metric, wanted)
+  const isStrong = isStrongRead(collection, consistency)
+  const column =
+    wanted.queries.kind === 'vectors'
+      ? wanted.queries.column
+      : await vectorsOf(call, collection, wanted, isStrong)
+  const hits = await askForHits(
+    call,
+    collection,
+    {
+      kind: 'search',
+      choice: choiceOf(call, collection, filter, partitions),
+      field: field.id,
+      metric,
+      ...encodeQueries(call, collection, field, column),
+      limit: limit + offset,
+      expansion: expansionOf(wanted),
+      bounds: radius === null && iterator === null && !isLegacyPage ? null : { radius, rangeFilter },
+      groupBy: groupBy === null ? null : { ...groupBy, field: groupBy.field.id },
+      fields,
+    },
+    isStrong,
+  )
+  return boosts === null ? hits : boostHits(hits, boosts, isLargerCloser(metric), call.random.u32())
+}
+
+/** Rejects a range whose bounds are reversed for the metric, which would be empty. Iterators may end on such a range. */
+function checkRange(metric: Metric, { radius, rangeFilter, iterator, isLegacyPage }: VectorSearch): void {
+  if (iterator !== null || isLegacyPage) return
+  if (radius === null || rangeFilter === null || !isCloser(metric, radius, rangeFilter)) return
+  const farther = isLargerCloser(metric) ? 'below' : 'above'
+  throw new MilvusError(
+    'parameterInvalid',
+    `radius ${radius} must be ${farther} range_filter ${rangeFilter}: radius is the outer bound, and with ${metric} the nearest rows have the ${isLargerCloser(metric) ? 'largest' : 'smallest'} scores`,
+  )
+}
+
+function expansionOf({ expansion }: VectorSearch): number | null {
+  return expansion !== null && expansion > 0 ? Math.min(Math.ceil(expansion), EXPANSION_MAX) : null
+}
+
+/** The request's query vectors, or the stored vectors of the ids that it names. */
+async function vectorsOf(
+  call: Call,
+  collection: Collection,
+  { queries, field }: VectorSearch,
+  isStrong: boolean,
+): Promise<Column> {
+  if (queries.kind === 'vectors') return queries.column
+  const keys = queries.column
+  const source = field.bm25?.input ?? field.id
+  const found = await askForRows(call, collection, { kind: 'keys', keys, fields: [source] }, isStrong)
+  // Each shard returns its own rows, but the hits must follow the order of the request.
+  const places = placesOfKeys(collection, found, keys)
+  const absent = places.filter((place) => place === NO_ROW).length
+  if (absent > 0)
+    throw new MilvusError('parameterInvalid', `${absent} of the ids to search by are not in the collection`)
+  const vectors = gatherColumn(
+    found.columns.get(source) ?? assert.fail('the reply lacks the requested field'),
+    places,
+  )
+  const empty = places.findIndex((_, row) => !hasValue(vectors.validity, row))
+  if (empty >= 0)
+    throw new MilvusError(
+      'parameterInvalid',
+      `a search by ids needs their vectors; the row of id number ${empty + 1} has none in '${field.name}'`,
+    )
+  return vectors
+}
+
+/** The request's metric must match the index's, so that scores always mean what the index's creator expects. */
+function metricFor(collection: Collection, { field, metric }: VectorSearch): Metric {
+  const index = collection.indexes.find((one) => one.field === field.id) ?? null
+  const own = metricOf(field, index?.parameters ?? null)
+  if (metric === null || metric === own) return own
+  if (index?.parameters['metric_type'] !== undefined)
+    throw new MilvusError(
+      'parameterInvalid',
+      `metric type not match: expected=${own}, actual=${metric}; the index of '${field.name}' has ${own}`,
+    )
+  if (!metricsOf(field).includes(metric))
+    throw new MilvusError(
+      'parameterInvalid',
+      `'${field.name}' is searched by ${metricsOf(field).join(', ')}, not by ${metric}`,
+    )
+  return metric as Metric
+}

@@ -1,0 +1,50 @@
+/** The gateway's part of sparse vector and BM25 searches: the request for the shards, and collection-wide statistics. */
+
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { bm25ParametersOf } from '../../../collections/catalog/bm25-parameters.ts'
+import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import type { Column } from '../../../collections/column.ts'
+import { type Field } from '../../../collections/schema.ts'
+import { mergeStatistics } from '../../../collections/text/bm25.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Call } from '../service/call.ts'
+import type { ViewReply, ViewRequest } from '../view-messages.ts'
+
+type Search = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/** The query part of a search request, for dense vectors, sparse vectors or texts. */
+export function encodeQueries(
+  call: Call,
+  collection: Collection,
+  field: Field,
+  column: Column,
+): Pick<Search, 'queries' | 'queryCount' | 'sparse'> {
+  if (column.kind === 'vectors') return { queries: column.values, queryCount: column.length }
+  assert(column.kind === 'texts')
+  // An older node would read the request as a dense search. A BM25 field needs no check, because it can exist only once all nodes
+  // are upgraded.
+  if (field.bm25 === undefined && call.clusterVersion() < FEATURE_VERSIONS.fullText)
+    throw new MilvusError(
+      'unimplemented',
+      `sparse vector search requires cluster version ${FEATURE_VERSIONS.fullText}; finish the upgrade first`,
+    )
+  const input = field.bm25 === undefined ? null : fieldWithId(collection, field.bm25.input)
+  const parameters = collection.indexes.find((index) => index.field === field.id)?.parameters ?? {}
+  const bm25 = input === null ? null : { ...bm25ParametersOf(parameters), input, statistics: null }
+  return { queries: column.values, queryCount: column.length, sparse: { offsets: [...column.offsets], bm25 } }
+}
+
+/** Gives a BM25 search the statistics of all shards, so that their scores are comparable. */
+export async function withStatistics(
+  request: Search,
+  askAll: (request: ViewRequest) => Promise<readonly ViewReply[]>,
+): Promise<Search> {
+  const { queries, sparse } = request
+  if (sparse === undefined || sparse.bm25 === null) return request
+  const replies = await askAll({ kind: 'termStatistics', queries, sparse })
+  const parts = replies.map((reply) =>
+    reply.kind === 'termStatistics' ? reply.statistics : assert.fail(`a shard answered ${reply.kind}`),
+  )
+  return { ...request, sparse: { ...sparse, bm25: { ...sparse.bm25, statistics: mergeStatistics(parts) } } }
+}

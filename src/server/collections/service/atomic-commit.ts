@@ -1,0 +1,313 @@
+/**
+ * Plans and sends an atomic commit or a transaction: checks, key commands and row changes in one log entry
+ * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
+ * row changes.
+ *
+ * Failure model: rejects with a `StorageError`, a `MilvusError` or `PermissionDenied`. Nothing was written unless the error
+ * is `outcomeUnknown`.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  bypassedReservation,
+  parseGuardedOutcome,
+  type Refusal,
+  type WriteGuards,
+} from '../../../collections/shard/guarded-write.ts'
+import type { ShardStep } from '../../../kv/command.ts'
+import type { CommandInfo } from '../../../kv/command-info.ts'
+import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
+import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
+import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
+import { type Attempted, type Footprint, leaseFor, type RetryGuards } from '../conflict-loop.ts'
+import { bytesOfCommand } from '../shard-router.ts'
+import { guardedStep, type ShardWrite } from '../shard-writer.ts'
+import { declareGivenKeys } from './auto-ids.ts'
+import { type Call, callerRights } from './call.ts'
+import { CommitPlan, type Resolved, type RowRequest, resolveStatements, type Verdict } from './commit-plan.ts'
+import { requireTransactions } from './define-constraints.ts'
+import { formatNote, parseNote } from './mutation.ts'
+import { changeReceipt } from './request-tags.ts'
+import type { ShardDraft } from './shard-draft.ts'
+
+export type TransactionOptions = {
+  /** Only the reads are validated, because the callback has thrown. */
+  readonly isAborted?: boolean
+  /** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. */
+  readonly priority?: { readonly owner: number; readonly attemptMs: number }
+}
+
+export type CommitRequest = Omit<Commit, 'shards' | 'omits'> & {
+  readonly rows: readonly RowRequest[]
+  /** A change has a filter or inserts rows, so the commit may have to be planned again. */
+  readonly hasFilter?: boolean
+  readonly transaction?: TransactionOptions
+}
+
+type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
+/** `results` are the outputs of the statements. A transaction that `isStale` has written nothing. */
+export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
+
+/** As long as the longest lease on a reservation. */
+const CONTENDED_MS = 5_000
+const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
+const NOTHING: Sent = { kind: 'committed', shardReplies: [], replies: [] }
+
+export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
+  validate(call, request)
+  const { outcome, note } = await new Committer(call, request).run()
+  if (outcome.kind === 'split') throw storageError('crossGroup')
+  return { ...outcome, ...parseNote<Verdict>(note) }
+}
+
+/** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
+type Ended = { readonly outcome: Sent; readonly note?: ByteString | undefined }
+
+class Committer {
+  readonly #call: Call
+  readonly #request: CommitRequest
+  readonly #receipt: string | null
+  /** The writes of the last attempt. */
+  #writes: readonly ShardWrite[] = []
+  /**
+   * A tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and write
+   * deduplication would not keep it from being applied.
+   */
+  #mayApplyLater = false
+
+  constructor(call: Call, request: CommitRequest) {
+    this.#call = call
+    this.#request = request
+    // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
+    const needsReceipt =
+      request.checks.length + request.commands.length === 0 &&
+      call.requestId !== undefined &&
+      call.clusterVersion() >= FEATURE_VERSIONS.nameChanges
+    this.#receipt = needsReceipt ? changeReceipt(call) : null
+  }
+
+  async run(): Promise<Ended> {
+    const { conflicts } = this.#call.writer
+    const { position, transaction } = this.#request
+    const owner = transaction?.priority?.owner
+    let resolved = await this.#resolve()
+    // The holder of a position or a reservation must not queue behind writes that wait for it.
+    const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
+    let attempts = 0
+    const attempt = async (guards: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> => {
+      // Every attempt resolves the collections and checks the grants again.
+      if (attempts++ > 0) resolved = await this.#resolve()
+      return resolved === null ? { refusal: 'outdated', shard: '' } : this.#attempt(resolved, guards, isSlow)
+    }
+    try {
+      return await conflicts.admit(footprints, () => conflicts.run(attempt, owner))
+    } catch (error) {
+      throw this.#mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
+    }
+  }
+
+  async #resolve(): Promise<Resolved | null> {
+    const resolved = await resolveStatements(this.#call, this.#request.rows, this.#receipt)
+    for (const { call, collection, mutation } of resolved?.statements ?? [])
+      if (mutation !== undefined) await declareGivenKeys(call, collection, mutation)
+    return resolved
+  }
+
+  async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
+    if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
+    const { position, transaction } = this.#request
+    if (footprintsOf(resolved).length > 0) await position?.earlierEnded
+    if (!(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
+    const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
+    const plan = new CommitPlan(mayWatch || mustWatch(this.#request))
+    const found = await plan.runAll(resolved.statements)
+    const verdict = transaction?.isAborted && !found.isStale ? {} : found
+    const omits = verdict.isStale
+      ? 'keys'
+      : verdict.rejection || transaction?.isAborted
+        ? 'commands'
+        : undefined
+    const note = Object.keys(verdict).length === 0 ? undefined : formatNote(verdict)
+    // Without a request ID or a reservation, the group has nothing to record about a stale attempt.
+    if (
+      verdict.isStale &&
+      this.#request.tag === null &&
+      (transaction?.priority ?? retry.reserve) === undefined
+    )
+      return { result: { outcome: NOTHING, note } }
+    const shared = {
+      ...(note !== undefined && { note }),
+      ...(this.#receipt !== null && {
+        request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
+      }),
+      ...retry,
+    }
+    const writes = await Promise.all(plan.drafts.map((draft) => this.#writeOf(draft, shared, omits)))
+    if (!writes.every((write) => write !== null)) return { refusal: 'outdated', shard: '' }
+    this.#writes = writes
+    await position?.reached
+    // A pipelined commit cannot be planned again once it is sent.
+    if (plan.drafts.some((draft) => draft.lacksConstraint)) return { refusal: 'outdated', shard: '' }
+    return this.#send(omits, note)
+  }
+
+  async #writeOf(
+    draft: ShardDraft,
+    shared: Partial<WriteGuards>,
+    omits: Commit['omits'],
+  ): Promise<ShardWrite | null> {
+    const write = await draft.toWrite()
+    if (write === null) return null
+    const { shard, batches, guards } = write
+    const priority = this.#request.transaction?.priority
+    const own = priority && { reserve: { owner: priority.owner, leaseMs: leaseFor(priority.attemptMs) } }
+    if (omits !== 'keys')
+      return { shard, batches: omits ? [] : batches, guards: { ...guards, ...shared, ...own } }
+    const holds = own !== undefined && mayDelayWrites(draft) ? keysToHold(guards) : undefined
+    return {
+      shard,
+      batches: [],
+      guards: { keyField: guards.keyField, ...shared, ...own, ...(holds && { holds }) },
+    }
+  }
+
+  /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
+  async #reserve(retry: RetryGuards): Promise<boolean> {
+    if (retry.reserve === undefined || this.#call.clusterVersion() < FEATURE_VERSIONS.transactions)
+      return true
+    const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
+      guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
+    )
+    const outcome = await sendCommit(this.#call.router, { checks: [], commands: [], shards, tag: null })
+    return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
+  }
+
+  async #send(omits: Commit['omits'], note: ByteString | undefined): Promise<Attempted<Ended>> {
+    const [call, request, writes] = [this.#call, this.#request, this.#writes]
+    const { checks, commands, tag, position } = request
+    const isPipelined = mayPipeline(call, request, writes)
+    const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
+    // Do not send an empty commit: the group would interpret it as a fence.
+    if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : commands.length) === 0)
+      return { result: { outcome: NOTHING, note } }
+    requireWithinLimit(request, shards)
+    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits })
+    if (isPipelined) position?.release()
+    const outcome = await sent
+    if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
+    if (outcome.kind === 'committed') {
+      markContended(
+        call,
+        writes.filter((_, at) => bypassedReservation(outcome.shardReplies[at] ?? '')),
+      )
+      const [first] = outcome.shardReplies.map(parseGuardedOutcome)
+      return {
+        result: { outcome, note: first === undefined ? note : 'note' in first ? first.note : undefined },
+      }
+    }
+    if (outcome.kind !== 'shardRefused') return { result: { outcome } }
+    const { kind } = parseGuardedOutcome(outcome.reply)
+    if (kind === 'dropped')
+      throw new MilvusError('collectionNotFound', 'a collection was dropped during the commit')
+    // The client retries in its ordered session, as after a change of leader.
+    if (isPipelined)
+      throw storageError('groupUnavailable', {
+        message: 'a constraint was added during the commit, so nothing was written',
+        hint: 'Try again.',
+      })
+    if (kind === 'reserved') markContended(call, writes)
+    this.#mayApplyLater ||= kind === 'reserved' && tag !== null
+    return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
+  }
+}
+
+function footprintsOf(resolved: Resolved | null): readonly Footprint[] {
+  return resolved?.statements.flatMap(({ mutation }) => mutation?.footprint ?? []) ?? []
+}
+
+/** A commit of only upserts and deletes can fall back to guarding just the rows that it writes. */
+function mustWatch({ transaction, rows }: CommitRequest): boolean {
+  return transaction !== undefined || rows.some(({ output }) => output !== undefined)
+}
+
+/** A user who may only read must not hold a reservation while application code runs. */
+function mayDelayWrites({ call, collection: { database, name } }: ShardDraft): boolean {
+  if (call.principal.permissions.isAdmin) return true
+  return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
+    callerRights(call).allows(privilege, database, name),
+  )
+}
+
+/** A reservation names only primary keys, so any other read reserves the shard. */
+function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
+  if (watches === undefined || watches === 'all') return watches
+  return watches.every(({ fields }) => fields.join() === String(keyField))
+    ? watches.flatMap(({ hashes }) => hashes)
+    : 'all'
+}
+
+/**
+ * Whether later commands may follow the commit into the log before its outcome is known. It must then never be planned again, so
+ * it bypasses row reservations. After a shard reports that, its commits honour them for `CONTENDED_MS`, so that no update starves.
+ */
+function mayPipeline(
+  { writer, clusterVersion, clock }: Call,
+  { position, hasFilter }: CommitRequest,
+  writes: readonly ShardWrite[],
+): boolean {
+  if (position === undefined || hasFilter === true) return false
+  if (writes.length > 0 && clusterVersion() < FEATURE_VERSIONS.reservationReport) return false
+  return writes.every(
+    ({ shard, guards }) =>
+      guards.unchangedSince === undefined && (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),
+  )
+}
+
+/** One commit that meets no reservation does not end the contention: it may have written other rows, or run between two owners. */
+function markContended({ writer, clock }: Call, writes: readonly ShardWrite[]): void {
+  if (writes.length === 0) return
+  const nowMs = clock.monotonicMs()
+  for (const [shard, untilMs] of writer.contendedShards)
+    if (untilMs <= nowMs) writer.contendedShards.delete(shard)
+  for (const { shard } of writes) writer.contendedShards.set(shard, nowMs + CONTENDED_MS)
+}
+
+function validate(call: Call, request: CommitRequest): void {
+  const { clusterVersion } = call
+  const { checks, commands, transaction } = request
+  if (mustWatch(request))
+    requireTransactions(call, transaction ? 'a transaction' : 'a commit that inserts or updates rows')
+  if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
+    throw storageError('clusterVersionTooLow', {
+      message: `an atomic commit requires cluster version ${FEATURE_VERSIONS.atomicCommits}, but the cluster is at version ${clusterVersion()}`,
+    })
+  requireAtMost(checks.length, WATCHED_KEYS_MAX, 'checks')
+  requireAtMost(commands.length, TRANSACTION_COMMANDS_MAX, 'commands')
+  for (const { info } of commands) {
+    const reason = reasonToExclude(info)
+    if (reason !== null)
+      throw new MilvusError(
+        'parameterInvalid',
+        `'${info.name}' cannot be part of an atomic commit: ${reason}`,
+      )
+  }
+}
+
+function reasonToExclude(info: CommandInfo): string | null {
+  // The leader replaces a command that contains a script with the script's effects, which would lose the rows.
+  if (info.docs.group === 'scripting') return 'use plain commands and checks instead of a script'
+  return isAboutAllKeys(info) || isScan(info) ? 'it spans all groups; send it separately' : null
+}
+
+function requireAtMost(count: number, max: number, what: string): void {
+  if (count > max) throw new MilvusError('parameterInvalid', `an atomic commit has at most ${max} ${what}`)
+}
+
+function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonly ShardStep[]): void {
+  const bytes = bytesOfCommand(checks, [...commands, ...shards])
+  requireAtMost(bytes, TRANSACTION_BYTES_MAX, 'bytes; split it')
+}

@@ -1,0 +1,158 @@
+/** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
+import type { Access, Origin, Principal } from '../../../auth/access.ts'
+import type { MemoryLease } from '../../../base/memory-lease.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+  type Database,
+  databaseNamed,
+  type Partition,
+  partitionNamed,
+} from '../../../collections/catalog/collections.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { CollectionCatalog } from '../collection-catalog.ts'
+import type { CollectionViews } from '../collection-views.ts'
+import type { CollectionWriter } from '../collection-writer.ts'
+import type { ShardFeeds } from '../shard-feeds.ts'
+import type { ShardReader } from '../shard-reader.ts'
+import type { ShardRouter } from '../shard-router.ts'
+import type { SnapshotApi } from '../snapshots/snapshot-api.ts'
+import type { EarlySequences } from './early-sequences.ts'
+
+export type CollectionParts = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly catalog: CollectionCatalog
+  readonly writer: CollectionWriter
+  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'nextSequence' | 'countDeleted'>
+  readonly router: ShardRouter
+  readonly feeds: ShardFeeds
+  readonly views: CollectionViews
+  readonly snapshots: SnapshotApi
+  readonly clusterVersion: () => number
+}
+
+/** Returns a header of the call. */
+export type Metadata = (name: string) => string | undefined
+
+export type CallContext = {
+  /** The client's IP address. Absent for calls from within the process. */
+  readonly address?: string | undefined
+  /** For the audit log. Default: the Milvus port and `address`. */
+  readonly origin?: Origin
+  /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
+  readonly signal?: AbortSignal | undefined
+  /** Equal in all attempts of a write. Milvus clients send it as a header instead. */
+  readonly requestId?: string | undefined
+  /** The working memory of the call, which its port releases. If it is absent, the service opens a lease. */
+  readonly lease?: MemoryLease | undefined
+  /** The number of values in the request, for `holdValues`. */
+  readonly valueCount?: number | undefined
+  /** The gRPC stream of the call. Absent for calls from within the process. */
+  readonly stream?:
+    | {
+        /** Unique among the connections of all nodes. */
+        readonly connection: string
+        /** Whether the client closed its side of the stream soon after its request. */
+        readonly isHalfClosed: () => Promise<boolean>
+      }
+    | undefined
+}
+
+export type Call = Omit<CollectionParts, 'catalog'> &
+  CallContext & {
+    /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
+    readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
+    readonly lease: MemoryLease
+    readonly access: Access
+    readonly principal: Principal
+    readonly origin: Origin
+    /** The database to use if the request names none. */
+    readonly database: string
+    readonly metadata: Metadata
+    readonly earlySequences: EarlySequences
+    /**
+     * The ID of the collection on which the call was authorized, or null if none had that name. Set for methods that forward
+     * the collection name to another component.
+     */
+    readonly authorizedId?: number | null
+  }
+
+export type OfDatabase = { readonly db_name: string }
+export type OfCollection = OfDatabase & { readonly collection_name: string }
+
+/** The caller's privileges, for methods that list only the objects that the caller may see. */
+export function callerRights({ principal }: Call): Rights {
+  return rightsOf(principal.permissions)
+}
+
+export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: OfDatabase): string {
+  return db_name === '' ? database : db_name
+}
+
+/**
+ * Resolves the name by a linearizable read. Another node may just have reassigned the name, and rows written
+ * to its previous collection would be lost (docs/internals/design/collection-names.md).
+ */
+export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
+  return findCollection(await call.catalog.read(), call, request)
+}
+
+export function findCollection(
+  collections: Collections,
+  call: Pick<Call, 'database'>,
+  request: OfCollection,
+): Collection {
+  const database = databaseOf(call, request)
+  const { collection_name: name } = request
+  requireDatabase(collections, database)
+  const found = collectionNamed(collections, database, name)
+  // Clients match on the beginning of this message.
+  if (found === null)
+    throw new MilvusError(
+      'collectionNotFound',
+      `can't find collection[database=${database}][collection=${name}]`,
+    )
+  return found
+}
+
+export function requireDatabase(collections: Collections, name: string): Database {
+  const found = databaseNamed(collections, name)
+  if (found === null) throw new MilvusError('databaseNotFound', `database not found[database=${name}]`)
+  return found
+}
+
+/** Rejects a feature below cluster version 3, because nodes before release 0.3 would ignore it and return different results. */
+export function requireVersion3(call: Call, feature: string): void {
+  requireVersion(call, 3, feature)
+}
+
+export function requireVersion({ clusterVersion }: Call, version: number, feature: string): void {
+  if (clusterVersion() < version)
+    throw new MilvusError(
+      'unimplemented',
+      `${feature} requires cluster version ${version}; finish the rolling upgrade first`,
+    )
+}
+
+export function partitionOf(collection: Collection, name: string): Partition {
+  const found = partitionNamed(collection, name)
+  if (found === null) throw new MilvusError('partitionNotFound', `partition not found[partition=${name}]`)
+  return found
+}
+
+export function nameOf(
+  call: Call,
+  request: OfCollection,
+): { readonly database: string; readonly collection: string } {
+  return { database: databaseOf(call, request), collection: request.collection_name }
+}
+
+/** The work of a call. `request` is the one that was authorized, in which an alias may have been resolved. */
+export type Action<Request, Result> = (call: Call, request: Request) => Promise<Result>

@@ -1,0 +1,156 @@
+/**
+ * The entry point of the typed collection service. Every call of the library and of the Milvus protocols passes through it
+ * once, for its privilege check, audit event and latency metric.
+ *
+ * Failure model: rejects with a `MilvusError`, `ChangeRefused`, `PermissionDenied` or `StorageError`, or with the reason of
+ * the caller's signal.
+ */
+
+import type { Access, Origin, Principal } from '../../../auth/access.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import {
+  holdValues,
+  MEMORY_COSTS,
+  type MemoryLease,
+  type MemoryLeases,
+  UNLIMITED_LEASES,
+} from '../../../base/memory-lease.ts'
+import { DEFAULT_DATABASE } from '../../../collections/catalog/collections.ts'
+import { type FailureKind, MilvusError } from '../../../milvus/status.ts'
+import { type CommitRequest, type CommitResult, commitAtomically } from './atomic-commit.ts'
+import { auditCall } from './audit-calls.ts'
+import { authorized } from './authorize.ts'
+import type { Action, Call, CallContext, CollectionParts, Metadata } from './call.ts'
+import { EarlySequences } from './early-sequences.ts'
+import { leasedReader } from './leased-reader.ts'
+
+export interface CollectionCalls {
+  readonly workingMemory: MemoryLeases
+  /** Runs `action` under the method name `method` (method-privileges.ts). `request` names the objects to authorize. */
+  run<Request, Result>(
+    method: string,
+    request: Request,
+    action: Action<Request, Result>,
+    context: CallerContext,
+  ): Promise<Result>
+  /** An atomic commit. Each row change is authorized separately. */
+  commit(request: CommitRequest, context?: CallerContext): Promise<CommitResult>
+}
+
+/** Without a principal, the caller is in the process and acts as root. */
+export type CallerContext = CallContext & {
+  readonly principal?: Principal
+  readonly metadata?: Metadata | undefined
+}
+
+/** Called when each call starts. */
+export type CallObserver = (method: string, outcome: Promise<unknown>, signal?: AbortSignal) => void
+
+const NO_METADATA: Metadata = () => undefined
+
+/**
+ * Errors that a stale local catalog can cause just after a change through another node. They occur before anything is
+ * written.
+ */
+const MISSED: ReadonlySet<FailureKind> = new Set([
+  'collectionNotLoaded',
+  'partitionNotFound',
+  'partitionNotLoaded',
+])
+
+/** `parts` returns null until the node is ready to serve requests. */
+export function createCollectionCalls(
+  parts: () => CollectionParts | null,
+  access: Access,
+  observe: CallObserver = () => {},
+  workingMemory: MemoryLeases = UNLIMITED_LEASES,
+): CollectionCalls {
+  const enter = <Result>(context: CallerContext, work: (call: Call) => Promise<Result>): Promise<Result> => {
+    const ready = parts()
+    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
+    const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
+    const call = createCall(ready, access, lease, context)
+    const outcome = holdValues(lease, context.valueCount ?? 0)?.then(() => work(call)) ?? work(call)
+    return lease === context.lease ? outcome : outcome.finally(() => lease.release())
+  }
+  return {
+    workingMemory,
+    async run(method, request, action, context) {
+      context.signal?.throwIfAborted()
+      return enter(context, (call) => {
+        const outcome = retryIfStale(authorized(method, action), call, request)
+        observe(method, outcome, context.signal)
+        auditCall(call, method, request, outcome)
+        return outcome
+      })
+    },
+    async commit(request, context = {}) {
+      const outcome = enter(context, (call) => commitAtomically(call, request))
+      observe('Commit', outcome, context.signal)
+      return outcome
+    },
+  }
+}
+
+/** Runs the action once more if it failed only because this node's catalog was stale. */
+async function retryIfStale<Request, Result>(
+  action: Action<Request, Result>,
+  call: Call,
+  request: Request,
+): Promise<Result> {
+  const { catalog } = call
+  const { version } = catalog.known
+  try {
+    return await action(call, request)
+  } catch (error) {
+    if (!(error instanceof MilvusError) || !MISSED.has(error.kind)) throw error
+    const now = await catalog.read()
+    if (now.version === version) throw error
+    return action(call, request)
+  }
+}
+
+/** Lists every field, because adding fields to a spread object takes V8's slow path. */
+function createCall(
+  parts: CollectionParts,
+  access: Access,
+  lease: MemoryLease,
+  {
+    principal = access.system,
+    metadata = NO_METADATA,
+    address,
+    origin,
+    signal,
+    requestId,
+    stream,
+  }: CallerContext,
+): Call {
+  return {
+    clock: parts.clock,
+    random: parts.random,
+    logger: parts.logger,
+    catalog: parts.catalog,
+    writer: parts.writer,
+    reader: leasedReader(parts.reader, lease),
+    lease,
+    router: parts.router,
+    feeds: parts.feeds,
+    views: parts.views,
+    snapshots: parts.snapshots,
+    clusterVersion: parts.clusterVersion,
+    database: metadata('dbname') || DEFAULT_DATABASE,
+    metadata,
+    access,
+    principal,
+    origin: origin ?? originOf(address),
+    address,
+    signal,
+    requestId,
+    stream,
+    earlySequences: new EarlySequences(),
+  }
+}
+
+export function originOf(address = ''): Origin {
+  return { protocol: 'milvus', address }
+}

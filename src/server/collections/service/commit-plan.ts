@@ -1,0 +1,182 @@
+/** Resolves the row statements of a commit or transaction, and runs them on drafts (docs/internals/design/transactions.md). */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
+import { sleep } from '../../../env/clock.ts'
+import { authorized } from './authorize.ts'
+import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
+import { type Fenced, fenceFormerTargets } from './former-targets.ts'
+import {
+  asRejection,
+  type Changed,
+  type Effect,
+  type Mutation,
+  type Planner,
+  Rejection,
+  shardNumbers,
+} from './mutation.ts'
+import { ShardDraft } from './shard-draft.ts'
+import { requireUnique } from './unique-rows.ts'
+
+/** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
+export type RowRequest = OfCollection & {
+  /** The method whose privilege the statement needs. */
+  readonly method: string
+  /** It also needs that of `Query`. */
+  readonly revealsRows?: boolean
+  readonly planner?: Planner | undefined
+  readonly read?: Action<Collection, unknown>
+  /** The result of a write, as plain data. */
+  readonly output?: (collection: Collection, changed: Changed, effects: readonly Effect[]) => unknown
+  /** In a transaction: whether this result or `Rejection` is the one that the application has seen. */
+  readonly isExpected?: (collection: Collection, outcome: unknown) => boolean
+}
+
+export type Statement = {
+  readonly request: RowRequest
+  readonly call: Call
+  readonly collection: Collection
+  readonly mutation: Mutation | undefined
+}
+
+export type Resolved = { readonly statements: readonly Statement[]; readonly catalogVersion: number } & Fenced
+
+/** `isStale`: a statement of a transaction has another result now. */
+export type Verdict = {
+  readonly results?: readonly unknown[]
+  readonly rejection?: Rejection
+  readonly isStale?: true
+}
+
+/** The statements that run in one turn of the event loop. */
+const TURN_STATEMENTS = 256
+
+/** Authorizes the statements. Null if a name may have moved between two lookups. `receipt` is needed to fence former targets. */
+export async function resolveStatements(
+  outer: Call,
+  requests: readonly RowRequest[],
+  receipt: string | null,
+): Promise<Resolved | null> {
+  const targets = new Map<string, number>()
+  const versions = new Set<number>()
+  const fences = new Map<string, Promise<Fenced | null>>()
+  const nameOf = ({ db_name, collection_name }: RowRequest): string => `${db_name}.${collection_name}`
+  type Found = Pick<Statement, 'call' | 'collection'> | null
+  const find: Action<RowRequest, Found> = async (call, request) => {
+    const [catalog, name] = [await call.catalog.read(), nameOf(request)]
+    versions.add(catalog.version)
+    if (receipt !== null && !fences.has(name))
+      fences.set(
+        name,
+        fenceFormerTargets(call, catalog, request, async () => receipt),
+      )
+    if ((await fences.get(name))?.applied !== undefined) return null
+    const collection = findCollection(catalog, call, request)
+    if ((targets.get(name) ?? collection.id) !== collection.id) return null
+    targets.set(name, collection.id)
+    return { call, collection }
+  }
+  const lookups = new Map<string, Promise<Found>>()
+  const found = await Promise.all(
+    requests.map((request) => {
+      const { method, revealsRows } = request
+      const key = `${method} ${revealsRows} ${nameOf(request)}`
+      const action = revealsRows ? authorized('Query', find) : find
+      const lookup = lookups.get(key) ?? authorized(method, action)(outer, request)
+      lookups.set(key, lookup)
+      return lookup
+    }),
+  )
+  const moved = (await Promise.all(fences.values())).filter((fenced) => fenced !== null)
+  const applied = moved.find((fenced) => fenced.applied !== undefined)?.applied
+  const catalogVersion = Math.min(...versions)
+  if (applied !== undefined) return { statements: [], catalogVersion, applied }
+  // The fences and all writes must have one catalog version.
+  if (!found.every((one) => one !== null) || (moved.length > 0 && versions.size > 1)) return null
+  const statements = found.map(({ call, collection }, at) =>
+    statementOf(call, collection, requests[at] as RowRequest),
+  )
+  return { statements, catalogVersion, applied }
+}
+
+export function statementOf(call: Call, collection: Collection, request: RowRequest): Statement {
+  return { request, call, collection, mutation: request.planner?.(call, collection) }
+}
+
+export class CommitPlan {
+  readonly #drafts = new Map<ByteString, ShardDraft>()
+  readonly #isSerializable: boolean
+
+  constructor(isSerializable: boolean) {
+    this.#isSerializable = isSerializable
+  }
+
+  /** In the order of the statements. Every attempt has the same shards, however far it gets. */
+  get drafts(): readonly ShardDraft[] {
+    return [...this.#drafts.values()]
+  }
+
+  /** Runs all statements, and then checks the unique constraints. */
+  async runAll(statements: readonly Statement[]): Promise<Verdict> {
+    for (const one of statements)
+      for (const number of one.request.read ? shardNumbers(one.collection) : (one.mutation?.shards ?? []))
+        this.#draftOf(one, number)
+    // In an atomic commit, the filter of a delete matches the rows as they were before the commit.
+    const isEarly = ({ request, mutation }: Statement): boolean =>
+      request.method === 'Delete' && request.isExpected === undefined && mutation?.footprint !== null
+    await Promise.all(statements.filter(isEarly).map((statement) => this.run(statement)))
+    const results: unknown[] = []
+    let isStale = false
+    for (const [at, statement] of statements.entries()) {
+      if (isEarly(statement)) continue
+      if ((at + 1) % TURN_STATEMENTS === 0) await sleep(statement.call.clock, 0)
+      const { isExpected, output } = statement.request
+      const outcome = await this.run(statement).catch(asRejection)
+      // Continue after a stale read, so that a reservation can cover all rows of the transaction.
+      if (isExpected !== undefined) isStale ||= !isExpected(statement.collection, outcome)
+      else if (outcome instanceof Rejection) return { rejection: outcome }
+      else if (output !== undefined) results.push(outcome)
+    }
+    if (isStale) return { isStale }
+    const checked = await Promise.all(this.drafts.map((draft) => requireUnique(draft).catch(asRejection)))
+    const rejection = checked.find((one) => one instanceof Rejection)
+    return rejection === undefined ? { ...(results.length > 0 && { results }) } : { rejection }
+  }
+
+  /** A statement that throws has staged nothing. */
+  async run(statement: Statement): Promise<unknown> {
+    const { request, call, collection, mutation } = statement
+    if (request.read !== undefined)
+      return request.read({ ...call, reader: this.#readerOf(statement) }, collection)
+    if (mutation === undefined) return request.output?.(collection, { count: 0, rows: null }, [])
+    const drafts = mutation.shards.map((number) => this.#draftOf(statement, number))
+    const outcomes = await Promise.all(drafts.map((draft) => mutation.plan(draft).catch(asRejection)))
+    const plans = outcomes.map((outcome) => {
+      if (outcome instanceof Rejection) throw outcome
+      return outcome
+    })
+    for (const [at, { change, assigned }] of plans.entries()) drafts[at]?.stage(change, assigned)
+    const effects = plans.map(({ effect }) => effect)
+    return request.output?.(collection, await mutation.summarize(effects), effects)
+  }
+
+  /** Serves queries and counts from the drafts. */
+  #readerOf(statement: Statement): Call['reader'] {
+    const unused = (): never => assert.fail('a statement reads only through its drafts')
+    const ask: Call['reader']['ask'] = async (shard, request) => {
+      const draft = this.#draftOf(statement, parseShardId(shard).number)
+      if (request.kind === 'count') return { kind: 'count', count: await draft.count(request.choice) }
+      assert(request.kind === 'query' || request.kind === 'keys', 'a transaction cannot search')
+      return { kind: 'rows', rows: await draft.read(request) }
+    }
+    return { ask, askAt: unused, nextSequence: unused, countDeleted: unused }
+  }
+
+  #draftOf({ call, collection }: Statement, number: number): ShardDraft {
+    const shard = shardId({ collection: collection.id, number })
+    const draft = this.#drafts.get(shard) ?? new ShardDraft(call, collection, number, this.#isSerializable)
+    this.#drafts.set(shard, draft)
+    return draft
+  }
+}

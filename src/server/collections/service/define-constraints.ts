@@ -1,0 +1,99 @@
+/**
+ * Adds unique constraints: declare, fence, validate, publish (docs/internals/design/transactions.md).
+ *
+ * Failure model: an interrupted call leaves a constraint that new writes obey. Calling again validates it or removes it.
+ */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  type Collection,
+  type ConstraintChange,
+  collectionWithId,
+} from '../../../collections/catalog/collections.ts'
+import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { sleep } from '../../../env/clock.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
+import type { Call } from './call.ts'
+import { asRejection } from './mutation.ts'
+import { requireLoaded } from './read-rows.ts'
+import { ShardDraft } from './shard-draft.ts'
+import { type Key, keysOf } from './staged-rows.ts'
+import { everyRow, requireDistinct, rowsWithValues } from './unique-rows.ts'
+
+/** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
+const FENCE_DELAY_MS = 500
+const PAGE_ROWS = 1_024
+const PROGRESS_ROWS = 1_024 * PAGE_ROWS
+
+export function requireTransactions({ clusterVersion }: Call, feature: string): void {
+  if (clusterVersion() < FEATURE_VERSIONS.transactions)
+    throw storageError('clusterVersionTooLow', {
+      message: `${feature} requires cluster version ${FEATURE_VERSIONS.transactions}, but the cluster is at version ${clusterVersion()}`,
+    })
+}
+
+export async function addUnique(call: Call, found: Collection, fields: readonly number[]): Promise<void> {
+  if (uniqueOn(found, fields)?.isValid === true) return
+  requireTransactions(call, 'a unique constraint')
+  if (found.shardCount > 1)
+    throw new MilvusError(
+      'parameterInvalid',
+      `a unique constraint requires one shard, but collection '${found.name}' has ${found.shardCount}`,
+    )
+  requireLoaded(found)
+  const collection = await constrain(call, found, { kind: 'add', fields })
+  const id = uniqueOn(collection, fields)?.id ?? 0
+  const guards = {
+    keyField: primaryKeyOf(collection.schema).id,
+    constraintRevision: constraintsOf(collection).revision,
+    enforcesRevision: true,
+  }
+  const shard = shardId({ collection: collection.id, number: 0 })
+  if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
+  await call.writer.apply([{ shard, batches: [], guards }], () => {})
+  const duplicate = await validate(call, collection, fields).catch(asRejection)
+  const changed = await constrain(call, collection, { kind: duplicate ? 'abandon' : 'validate', id })
+  if (uniqueOn(changed, fields)?.isValid !== true)
+    throw (
+      duplicate ??
+      new MilvusError('indexNotFound', 'the constraint was dropped while it was validated; create it again')
+    )
+}
+
+/** Looks each page's values up in the index, so the memory does not grow with the collection. */
+async function validate(call: Call, collection: Collection, fields: readonly number[]): Promise<null> {
+  const { schema, name } = collection
+  let choice = everyRow(collection, '', new Map())
+  for (let rows = PAGE_ROWS; ; rows += PAGE_ROWS) {
+    const draft = new ShardDraft(call, collection, 0, false)
+    const page = await draft.readStored({ kind: 'query', choice, fields, limit: PAGE_ROWS })
+    requireDistinct(collection, page, fields)
+    for await (const equal of rowsWithValues(draft, page, fields)) requireDistinct(collection, equal, fields)
+    if (page.count < PAGE_ROWS) return null
+    if (rows % PROGRESS_ROWS === 0)
+      call.logger.info('validating a unique constraint', { collection: name, rows })
+    const last = keysOf(schema, page).at(-1) as Key
+    choice = everyRow(collection, `${primaryKeyOf(schema).name} > {last}`, new Map([['last', last]]))
+  }
+}
+
+/** Follows the collection through a concurrent rename. */
+export async function constrain(
+  call: Call,
+  collection: Collection,
+  change: ConstraintChange,
+): Promise<Collection> {
+  const { id, database, name } = collection
+  try {
+    const changed = await call.catalog.change({ kind: 'constrain', database, collection: name, id, change })
+    return collectionWithId(changed, id) ?? collection
+  } catch (error) {
+    const renamed = error instanceof ChangeRefused ? collectionWithId(await call.catalog.read(), id) : null
+    if (renamed === null || (renamed.name === name && renamed.database === database)) throw error
+    return constrain(call, renamed, change)
+  }
+}

@@ -1,0 +1,57 @@
+/** Declares and describes the indexes of a collection. Nodes build and maintain them automatically. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  type Collection,
+  fieldWithId,
+  type Index,
+  type Properties,
+} from '../../../collections/catalog/collections.ts'
+import { metricOf } from '../../../collections/catalog/index-types.ts'
+import { isSamePath, jsonPathOf, pathWithin } from '../../../collections/catalog/json-index-path.ts'
+import { DataType, type Field, isVector } from '../../../collections/schema.ts'
+import { type Call, nameOf, type OfCollection } from './call.ts'
+
+/** An empty `name` selects the default name. */
+export type NewIndex = { readonly field: Field; readonly name: string; readonly parameters: Properties }
+
+export async function defineIndex(
+  call: Call,
+  target: OfCollection,
+  collection: Collection,
+  { field, name, parameters }: NewIndex,
+): Promise<void> {
+  const siblings = collection.indexes.filter((index) => index.field === field.id)
+  const same = siblings.find(
+    (index) => field.type !== DataType.json || isSamePath(field.name, index.parameters, parameters),
+  )
+  const isFirstOrRepeated = same !== undefined || siblings.length === 0
+  // Set for a second path even below the required cluster version, so that the resulting error tells the user to upgrade.
+  const isPerPath =
+    field.type === DataType.json &&
+    (!isFirstOrRepeated || call.clusterVersion() >= FEATURE_VERSIONS.jsonPathIndexes)
+  const pathName = [field.name, ...pathWithin(field.name, parameters)].join('/')
+  await call.catalog.change({
+    kind: 'createIndex',
+    ...nameOf(call, target),
+    field: field.name,
+    // A request without an index name reuses the name of the existing index, if there is one.
+    index: name || (same?.name ?? (isFirstOrRepeated && !field.isDynamic ? '' : pathName)),
+    parameters,
+    ...(isPerPath && { isPerPath }),
+  })
+}
+
+/** For an index on the dynamic field, the key that the client named. */
+export function fieldNameOf(collection: Collection, index: Index): string {
+  const field = fieldWithId(collection, index.field)
+  return (field?.isDynamic === true ? jsonPathOf(index.parameters)[0] : undefined) ?? field?.name ?? ''
+}
+
+/** Includes the defaults of the type and the metric. */
+export function effectiveParameters(collection: Collection, { field: id, parameters }: Index): Properties {
+  const field = fieldWithId(collection, id)
+  const typed = { ...parameters, index_type: parameters['index_type'] || 'AUTOINDEX' }
+  if (field === null || !isVector(field.type)) return typed
+  return { ...typed, metric_type: parameters['metric_type'] ?? metricOf(field, null) }
+}

@@ -1,0 +1,143 @@
+/** Plans deletes. One by filter reads its rows first; one by a plain list of keys needs no view. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { toWideJson } from '../../../base/wide-json.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
+import type { FilterTemplates } from '../../../collections/filter/parse-filter.ts'
+import { gatherRows } from '../../../collections/gather-rows.ts'
+import { deletionsOf } from '../../../collections/record-batch.ts'
+import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
+import { SEQUENCE_RESULT_BASE } from '../../../collections/shard/guarded-write.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { spreadRows } from '../../../collections/spread.ts'
+import { timeZoneOf } from '../../../milvus/properties.ts'
+import { type Filter, withTimeZone } from '../../../milvus/read-plans.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { mergeRows } from '../merge-replies.ts'
+import { type Call, partitionOf } from './call.ts'
+import { type Mutation, type Planner, shardNumbers } from './mutation.ts'
+import { choiceOf, requireLoaded } from './read-rows.ts'
+import { parsed } from './shard-draft.ts'
+import { keyColumnOf, rowsOfKeys, withFields } from './staged-rows.ts'
+import { footprintOf } from './write-rows.ts'
+
+export type DeleteOptions = {
+  readonly partitionName?: string
+  /** The delete and its count are exact. By default, as in Milvus, listed keys count even without a row. */
+  readonly countsRows?: boolean
+  /** The fields to return, including the primary key. */
+  readonly returned?: readonly Field[] | undefined
+}
+
+export function deleteRows(
+  given: Filter,
+  { partitionName = '', countsRows = false, returned }: DeleteOptions = {},
+): Planner {
+  return (call, collection) => {
+    const { filter, named, common } = selectRows('a delete', collection, given)
+    const content = {
+      parameters: ['Delete', partitionName, filter.expression, [...filter.values]],
+      rows: null,
+    }
+    if (named !== null && partitionName === '' && returned === undefined)
+      return { content, ...deleteKeys(call, collection, named, countsRows) }
+    // As in Milvus, keys can be deleted from a partition that is not loaded. A tombstone applies to the whole shard, so they are
+    // looked up first: in the view, which holds every partition, or else in the shard's records.
+    const isLookup = named !== null && partitionName !== ''
+    const plan: Mutation['plan'] = async (draft) => {
+      if (!isLookup || call.clusterVersion() < FEATURE_VERSIONS.storedLookup) requireLoaded(collection)
+      const choice = isLookup
+        ? {
+            ...choiceOf(call, collection, filter, []),
+            partitions: [partitionOf(collection, partitionName).id],
+          }
+        : choiceOf(call, collection, filter, partitionName === '' ? [] : [partitionName])
+      const rows = await draft.read({
+        kind: 'query',
+        choice,
+        fields: returned?.map(({ id }) => id) ?? [],
+        limit: Number.MAX_SAFE_INTEGER,
+        ...(collection.loaded === null && { isStored: true }),
+      })
+      return {
+        change: { kind: 'delete', rows: withFields(rows, [primaryKeyOf(collection.schema)]) },
+        effect: { result: rows.count, ...(returned !== undefined && { rows }) },
+      }
+    }
+    return { content, plan, preventsPhantoms: countsRows, ...common }
+  }
+}
+
+function deleteKeys(
+  call: Call,
+  collection: Collection,
+  keys: Rows,
+  countsRows: boolean,
+): Omit<Mutation, 'content'> {
+  const { id, schema, shardCount, loaded } = collection
+  const byShard = spreadRows(keyColumnOf(schema, keys), shardCount).map((own) => gatherRows(keys, own))
+  const shards = byShard.flatMap(({ count }, number) => (count === 0 ? [] : [number]))
+  const returnsSequence =
+    countsRows && loaded !== null && call.clusterVersion() >= FEATURE_VERSIONS.sequenceResult
+  const countIn = async (number: number, first: number): Promise<number | null> =>
+    first < 0
+      ? null
+      : call.reader.countDeleted(
+          shardId({ collection: id, number }),
+          first,
+          first + deletionsOf(byShard[number] as Rows).length,
+        )
+  return {
+    shards,
+    returnsSequence,
+    footprint: null,
+    async plan({ number }) {
+      const rows = byShard[number] as Rows
+      return { change: { kind: 'delete', rows }, effect: { result: rows.count } }
+    },
+    async summarize(effects) {
+      if (!returnsSequence) return { count: countsRows ? null : keys.count, rows: null }
+      const counts = await Promise.all(
+        effects.map(({ result }, at) => countIn(shards[at] as number, result - SEQUENCE_RESULT_BASE)),
+      )
+      return {
+        count: counts.every((count) => count !== null) ? counts.reduce((sum, count) => sum + count, 0) : null,
+        rows: null,
+      }
+    },
+  }
+}
+
+/**
+ * What updates and deletes by filter share. Rejects an empty filter, which would match every row. `named` is null unless the
+ * filter is a plain list of keys.
+ */
+export function selectRows(
+  write: string,
+  collection: Collection,
+  given: Filter,
+): {
+  readonly filter: Filter
+  readonly named: Rows | null
+  readonly common: Pick<Mutation, 'shards' | 'footprint' | 'summarize'>
+} {
+  const { id, schema, properties } = collection
+  if (given.expression === '')
+    throw new MilvusError('parameterMissing', `${write} requires a filter expression`)
+  const filter = withTimeZone(given, timeZoneOf(properties))
+  const keys = parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))
+  const named = keys && rowsOfKeys(schema, keys)
+  const footprint =
+    named === null
+      ? { collection: id, rows: [toWideJson([filter.expression, ...filter.values])], bytes: 0 }
+      : footprintOf(collection, named)
+  const summarize: Mutation['summarize'] = (effects) => {
+    const parts = effects.flatMap(({ rows }) => rows ?? [])
+    return {
+      count: effects.reduce((sum, { result }) => sum + result, 0),
+      rows: parts.length < effects.length ? null : mergeRows(schema, parts, Number.MAX_SAFE_INTEGER),
+    }
+  }
+  return { filter, named, common: { shards: shardNumbers(collection), footprint, summarize } }
+}

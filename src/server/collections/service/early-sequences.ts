@@ -1,0 +1,37 @@
+/**
+ * The shard sequence numbers that a strong read requests while its catalog read is still running, so that the two ReadIndex
+ * rounds overlap. docs/internals/design/collection-names.md shows why the read stays linearizable.
+ *
+ * Failure model: a failed request fails the read that uses its result. A discarded request has no effect.
+ */
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import type { ShardReader } from '../shard-reader.ts'
+
+/** Each call has its own instance. */
+export class EarlySequences {
+  #collection = 0
+  #sequences: readonly Promise<number>[] = []
+
+  request(reader: Pick<ShardReader, 'nextSequence'>, { id, shardCount }: Collection): void {
+    const sequences: Promise<number>[] = []
+    for (let number = 0; number < shardCount; number++) {
+      const sequence = reader.nextSequence(shardId({ collection: id, number }))
+      sequence.catch(reportedOnUse)
+      sequences.push(sequence)
+    }
+    this.#collection = id
+    this.#sequences = sequences
+  }
+
+  /** Undefined: the read must request the sequence number itself. */
+  of(collection: number, shardNumber: number): Promise<number> | undefined {
+    return collection === this.#collection ? this.#sequences[shardNumber] : undefined
+  }
+
+  discard(): void {
+    this.#sequences = []
+  }
+}
+
+function reportedOnUse(): void {}

@@ -1,0 +1,26 @@
+/** Runs a query or search, and reports how its shards found their rows. */
+import { storageError } from '../../../base/errors/errors.ts'
+import { mergePlans, type ReadPlan } from '../../../collections/view/read-plan.ts'
+import type { Call } from './call.ts'
+
+export async function explainRead(call: Call, read: (call: Call) => Promise<unknown>): Promise<ReadPlan> {
+  const { reader } = call
+  const plans: ReadPlan[] = []
+  const explaining: Call['reader'] = {
+    nextSequence: (shard) => reader.nextSequence(shard),
+    countDeleted: (...range) => reader.countDeleted(...range),
+    askAt: (...args) => reader.askAt(...args),
+    async ask(shard, request, ...rest) {
+      const reply = await reader.ask(shard, { ...request, explain: true }, ...rest)
+      if (reply.kind !== 'rows' && reply.kind !== 'count' && reply.kind !== 'hits') return reply
+      if (reply.plan === undefined)
+        throw storageError('clusterVersionTooLow', {
+          message: 'a node of an earlier release served the read, and cannot explain it',
+        })
+      plans.push(reply.plan)
+      return reply
+    },
+  }
+  await read({ ...call, reader: explaining })
+  return mergePlans(plans)
+}

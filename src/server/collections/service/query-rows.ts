@@ -1,0 +1,49 @@
+/** Runs a query or a count on the shards of a collection. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { SEED_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
+import { sliceRows } from '../../../collections/gather-rows.ts'
+import type { Filter, QueryRequest } from '../../../milvus/read-plans.ts'
+import { type Call, requireVersion, requireVersion3 } from './call.ts'
+import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
+import { countRows } from './row-counts.ts'
+
+/** Without `output`, the result has the number of matching rows and no columns. */
+export async function queryRows(
+  call: Call,
+  collection: Collection,
+  { partitions, filter, output, orderBy, after, limit, offset, consistency }: QueryRequest,
+): Promise<Rows> {
+  refuseOwnPartitions(collection, partitions, 'parameterInvalid')
+  requireLoaded(collection)
+  const choice = choiceOf(call, collection, withSeed(call, filter), partitions)
+  const isStrong = isStrongRead(collection, consistency)
+  if (output === null)
+    return { count: await countRows(call, collection, choice, isStrong), columns: new Map() }
+  if (orderBy.length > 0) requireVersion3(call, 'an ordered query')
+  if (after !== undefined) requireCursors(call)
+  const fields = output.fields.map(({ id }) => id)
+  for (const { field } of orderBy) fields.push(field)
+  const request = {
+    kind: 'query',
+    choice,
+    fields,
+    limit: limit === null ? Number.MAX_SAFE_INTEGER : offset + limit,
+    ...(orderBy.length > 0 && { orderBy }),
+    ...(after !== undefined && { after }),
+  } as const
+  const rows = await askForRows(call, collection, request, isStrong)
+  return offset === 0 ? rows : sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
+}
+
+/** A node of an earlier release would ignore the cursor, and return the first page again. */
+export function requireCursors(call: Call): void {
+  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'paging with a cursor')
+}
+
+function withSeed({ random }: Call, filter: Filter): Filter {
+  if (!/random_sample/i.test(filter.expression)) return filter
+  return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
+}

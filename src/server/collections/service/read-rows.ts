@@ -1,0 +1,185 @@
+/** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
+
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
+import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { createKeyIndex } from '../../../collections/view/key-index.ts'
+import { ConsistencyLevel } from '../../../milvus/consistency.ts'
+import type { Filter } from '../../../milvus/read-plans.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { mergeHits, mergeRows } from '../merge-replies.ts'
+import { withStatistics } from '../search/sparse-search.ts'
+import { withinGroups } from '../search/within-groups.ts'
+import type { Hits, RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
+import {
+  type Call,
+  databaseOf,
+  findCollection,
+  type OfCollection,
+  partitionOf,
+  requireVersion,
+  requireVersion3,
+} from './call.ts'
+
+type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
+type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/**
+ * Resolves the collection for a read. A stale read uses this node's copy of the catalog. A strong read reads the catalog
+ * linearizably, and concurrently requests the shards' sequence numbers.
+ */
+export async function collectionToRead(
+  call: Call,
+  request: OfCollection,
+  consistency: ConsistencyLevel | null = ConsistencyLevel.strong,
+): Promise<Collection> {
+  const { catalog, reader, earlySequences } = call
+  const copy = catalog.known
+  const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
+  earlySequences.discard()
+  if (known !== null && !isStrongRead(known, consistency)) return known
+  if (known !== null && known.loaded !== null) earlySequences.request(reader, known)
+  const current = await catalog.read()
+  // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
+  if (current.version !== copy.version) earlySequences.discard()
+  return findCollection(current, call, request)
+}
+
+export function choiceOf(
+  call: Call,
+  collection: Collection,
+  { expression, values }: Filter,
+  partitions: readonly string[],
+): RowChoice {
+  if (values.has(TIME_ZONE_TEMPLATE)) requireVersion3(call, 'a filter with a timezone')
+  if (values.has(WHERE_TEMPLATE))
+    requireVersion(call, FEATURE_VERSIONS.typedFilters, 'a where with ne, notIn, not or ignoreCase')
+  // The view checks the values when it compiles the expression.
+  return { expression, values: values as never, partitions: partitionIdsOf(collection, partitions) }
+}
+
+/**
+ * Rejects custom partition names for a collection with a partition key, which has only generated partitions. `kind` selects
+ * the error code, which in Milvus differs by method.
+ */
+export function refuseOwnPartitions(
+  collection: Collection,
+  names: readonly string[],
+  kind: 'parameterInvalid' | 'requestInvalid',
+): void {
+  if (collection.hasPartitionKey && names.some((name) => partitionNamed(collection, name) === null))
+    throw new MilvusError(
+      kind,
+      `collection ${collection.name} has a partition key, so a partition name is not allowed`,
+    )
+}
+
+export async function askForRows(
+  call: Call,
+  collection: Collection,
+  request: RowsRequest,
+  isStrong: boolean,
+): Promise<Rows> {
+  const replies = await askAll(call, collection, request, isStrong)
+  const parts = replies.map((reply) => (reply as Extract<ViewReply, { readonly kind: 'rows' }>).rows)
+  return mergeRows(
+    collection.schema,
+    parts,
+    request.kind === 'query' ? request.limit : Number.MAX_SAFE_INTEGER,
+    request.kind === 'query' ? request.orderBy : undefined,
+  )
+}
+
+/** Maps each key to its position in `rows`, or to `NO_ROW` if it is absent. */
+export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
+  const index = createKeyIndex(keys.kind)
+  const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
+  for (let row = 0; row < rows.count; row++) index.set(own, row, row)
+  return Uint32Array.from({ length: keys.length }, (_, row) => index.get(keys, row))
+}
+
+export function askForHits(
+  call: Call,
+  collection: Collection,
+  search: SearchRequest,
+  isStrong: boolean,
+): Promise<Hits> {
+  if (collection.shardCount > 1) return hitsOfShards(call, collection, search, isStrong)
+  return askAll(call, collection, search, isStrong).then(([reply]) => reply as ViewReply & Hits)
+}
+
+async function hitsOfShards(
+  call: Call,
+  collection: Collection,
+  search: SearchRequest,
+  isStrong: boolean,
+): Promise<Hits> {
+  const { schema } = collection
+  const request = await withStatistics(search, (one) => askAll(call, collection, one, isStrong))
+  const ask = async (asked: SearchRequest): Promise<Hits> => {
+    const replies = await askAll(call, collection, asked, isStrong)
+    return mergeHits(schema, replies as readonly (ViewReply & Hits)[], request)
+  }
+  const hits = await ask(request)
+  const { groupBy } = request
+  const group = schema.fields.find(({ id }) => id === groupBy?.field)
+  const isWhole = groupBy?.isStrict !== true || groupBy.size === 1 || hits.rows.count === 0
+  return isWhole || group === undefined ? hits : ask(withinGroups(request, group, hits.rows))
+}
+
+export async function askAll(
+  { reader, signal, earlySequences }: Call,
+  { id, shardCount }: Collection,
+  request: ViewRequest,
+  isStrong: boolean,
+): Promise<readonly ViewReply[]> {
+  const ask = (number: number): Promise<ViewReply> =>
+    reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
+  const replies =
+    shardCount === 1
+      ? [await ask(0)]
+      : await Promise.all(Array.from({ length: shardCount }, (_, number) => ask(number)))
+  // Discard the prefetched sequence numbers: a later read in this call may go to another replica, and must not see an older state
+  // than this read.
+  earlySequences.discard()
+  for (const reply of replies)
+    if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+  return replies
+}
+
+export function requireLoaded({ name, loaded }: Collection): void {
+  if (loaded === null)
+    throw new MilvusError(
+      'collectionNotLoaded',
+      `collection not loaded[collection=${name}]; load it before you search or query it, or delete with a filter other than a list of primary keys`,
+    )
+}
+
+/** The ids of the named partitions, or else of the loaded ones. Null means no partition filter, which is the fastest. */
+export function partitionIdsOf(collection: Collection, names: readonly string[]): readonly number[] | null {
+  const { loaded, partitions, hasDroppedPartitions = false } = collection
+  if (names.length === 0)
+    return loaded === null || (loaded.length === partitions.length && !hasDroppedPartitions) ? null : loaded
+  return names.map((name) => {
+    const { id } = partitionOf(collection, name)
+    if (loaded?.includes(id) === false)
+      throw new MilvusError(
+        'partitionNotLoaded',
+        `partition not loaded[partition=${name}]; load it before you search it`,
+      )
+    return id
+  })
+}
+
+/**
+ * Whether a read must see every previously acknowledged write. The Session and Customized levels are served
+ * as Strong.
+ */
+export function isStrongRead({ consistencyLevel }: Collection, asked: ConsistencyLevel | null): boolean {
+  const wanted = asked ?? consistencyLevel
+  return wanted !== ConsistencyLevel.bounded && wanted !== ConsistencyLevel.eventually
+}

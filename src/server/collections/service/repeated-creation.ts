@@ -1,0 +1,56 @@
+/** As in Milvus, creating a collection again with the same definition succeeds and changes nothing. */
+import { isDeepStrictEqual } from 'node:util'
+import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
+import type { CollectionsChange } from '../../../collections/catalog/change.ts'
+import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
+import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
+import type { Field } from '../../../collections/schema.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
+import type { Call } from './call.ts'
+
+type Creation = Extract<CollectionsChange, { readonly kind: 'createCollection' }>
+
+/**
+ * Creates the collection, or succeeds if an identical one exists. The gateway compares the definitions, so that the
+ * replicated command returns the same result as in earlier releases.
+ */
+export async function createOrRepeat({ catalog }: Call, creation: Creation): Promise<void> {
+  try {
+    await catalog.change(creation)
+  } catch (error) {
+    if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
+    const { database, collection: name } = creation
+    const existing = collectionNamed(await catalog.read(), database, name)
+    // The name is an alias, or its collection has been dropped since.
+    if (existing?.name !== name) throw error
+    const difference = differenceOf(existing, creation)
+    if (difference === null) return
+    throw new ChangeRefused(
+      'collectionExists',
+      `collection already exists: ${name}, with different ${difference}; drop it first, or use another name`,
+    )
+  }
+}
+
+function differenceOf(existing: Collection, creation: Creation): string | null {
+  // Encode and decode the request, so that it compares equal to the catalog's copy, which was encoded too.
+  const wanted = fromWideJson(toWideJson(creation)) as Creation
+  const pairs: readonly (readonly [string, unknown, unknown])[] = [
+    ['fields', existing.schema.fields.map(withoutRevision), wanted.fields.map(withoutRevision)],
+    ['description', existing.description, wanted.description],
+    ['shards_num', existing.shardCount, wanted.shardCount],
+    ['consistency_level', existing.consistencyLevel, wanted.consistencyLevel],
+    ['properties', withoutCompoundIndexes(existing.properties), withoutCompoundIndexes(wanted.properties)],
+    [
+      'num_partitions',
+      existing.partitions.length,
+      existing.hasPartitionKey ? wanted.partitionCount : existing.partitions.length,
+    ],
+  ]
+  return pairs.find(([, found, expected]) => !isDeepStrictEqual(found, expected))?.[0] ?? null
+}
+
+/** The default revision rises with an upgrade, after which the same request must still succeed. */
+function withoutRevision({ analyzerRevision: _revision, ...field }: Field): Field {
+  return field
+}

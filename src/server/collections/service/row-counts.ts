@@ -1,0 +1,39 @@
+/** Row counts. A strong count is exact whether or not the collection is loaded. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { RowChoice, ViewRequest } from '../view-messages.ts'
+import type { Call } from './call.ts'
+
+type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
+  Partial<Pick<Call, 'earlySequences'>>
+
+const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
+
+/**
+ * Counts a collection's rows. For a released collection, a stale count is the number of rows ever inserted; below cluster
+ * version 3, so is a strong count.
+ */
+export async function countRows(
+  { reader, router, signal, clusterVersion, earlySequences }: Sources,
+  { id, shardCount, loaded, partitions, hasDroppedPartitions }: Collection,
+  choice: RowChoice = hasDroppedPartitions
+    ? { ...ALL_ROWS, partitions: partitions.map((one) => one.id) }
+    : ALL_ROWS,
+  isStrong = true,
+): Promise<number> {
+  const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
+  const isEstimate = loaded === null && (!isStrong || clusterVersion() < FEATURE_VERSIONS.storedCounts)
+  const counts = await Promise.all(
+    Array.from({ length: shardCount }, async (_, number) => {
+      const shard = shardId({ collection: id, number })
+      if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
+      const reply = await reader.ask(shard, request, isStrong, signal, earlySequences?.of(id, number))
+      if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+      return reply.kind === 'count' ? reply.count : 0
+    }),
+  )
+  return counts.reduce((sum, count) => sum + count, 0)
+}

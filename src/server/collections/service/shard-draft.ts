@@ -1,0 +1,289 @@
+/**
+ * One attempt of a write, commit or transaction on one shard (docs/internals/design/transactions.md). It reads the view as if
+ * its staged changes had been applied, and records what it has read. The shard accepts its write only if none of that has changed.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { FilterError } from '../../../collections/filter/filter-error.ts'
+import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
+import { compileFilter } from '../../../collections/filter/parse-filter.ts'
+import type { Condition, Filter } from '../../../collections/filter/plan.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { hashesOf, type Watches } from '../../../collections/shard/watches.ts'
+import { listedKeys } from '../../../collections/view/access-paths.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { batchesOfChange, type RowChange } from '../collection-writer.ts'
+import { mergeRows } from '../merge-replies.ts'
+import type { ShardWrite } from '../shard-writer.ts'
+import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
+import type { Call } from './call.ts'
+import { holdWrite } from './leased-writes.ts'
+import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
+
+type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
+
+/** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
+const COUNTED_KEYS_MAX = 1_024
+/** So does a draft that has read more values than this. */
+const WATCHED_HASHES_MAX = 65_536
+const STAGED_TEMPLATE = 'holdfast_staged_keys'
+
+export class ShardDraft {
+  readonly call: Call
+  readonly collection: Collection
+  readonly number: number
+  readonly shard: ByteString
+  readonly staged: StagedRows
+  /** The fields to which a staged change may give a new value. */
+  readonly assigned: Set<number> = new Set()
+  /** The guards of the same names. */
+  readonly givenKeys: KeyRange[] = []
+  readonly generatedKeys: KeyRange[] = []
+  readonly #isSerializable: boolean
+  readonly #keyField: number
+  #stagedBytes = 0
+  #start: Promise<{ readonly sequence: number; readonly isOutdated: Promise<boolean> }> | null = null
+  #watches: Map<string, Set<number>> | 'all' = new Map()
+
+  /** Unless it `isSerializable`, the draft guards only the rows that it writes and what `watch` names. */
+  constructor(call: Call, collection: Collection, number: number, isSerializable: boolean) {
+    this.call = call
+    this.collection = newestVersion(call, collection)
+    this.number = number
+    this.shard = shardId({ collection: collection.id, number })
+    this.staged = new StagedRows(this.collection.schema)
+    this.#isSerializable = isSerializable
+    this.#keyField = primaryKeyOf(collection.schema).id
+  }
+
+  /** Whether the node has learnt of a new constraint since the draft began. */
+  get lacksConstraint(): boolean {
+    const { call, collection } = this
+    return constraintsOf(newestVersion(call, collection)).revision > constraintsOf(collection).revision
+  }
+
+  /** `assigned` defaults to all fields. */
+  stage(change: RowChange, assigned?: readonly number[]): void {
+    this.staged.add(change)
+    this.#stagedBytes += rowsBytes(change.rows)
+    if (change.kind === 'upsert')
+      for (const id of assigned ?? this.collection.schema.fields.map((field) => field.id))
+        this.assigned.add(id)
+  }
+
+  /** Waits for the memory to write the staged changes and `moreBytes`. */
+  admit(moreBytes: number): Promise<void> | null {
+    return holdWrite(this.call.lease, this.shard, this.#stagedBytes + moreBytes)
+  }
+
+  /** The write conflicts with any later row that has the same values in `fields` as one of `rows`. */
+  watch(rows: Rows, fields: readonly number[] = [this.#keyField]): void {
+    if (this.#watches === 'all' || rows.count === 0) return
+    const hashes = this.#watches.get(fields.join()) ?? new Set()
+    this.#watches.set(fields.join(), hashes)
+    for (const hash of hashesOf(rows, fields)) hashes.add(hash)
+    if (hashes.size > WATCHED_HASHES_MAX) this.#watches = 'all'
+  }
+
+  async read(request: RowsRequest): Promise<Rows> {
+    const { schema } = this.collection
+    if (request.kind === 'keys') {
+      const keys = scalarsOf(request.keys) as Key[]
+      if (this.#isSerializable) this.watch(rowsOfKeys(schema, keys))
+      const own = new Set(this.staged.keys(keys))
+      const others = keyColumnOf(
+        schema,
+        rowsOfKeys(
+          schema,
+          keys.filter((key) => !own.has(key)),
+        ),
+      )
+      return this.#merge(await this.readStored({ ...request, keys: others }), [...own], request)
+    }
+    const { rest, own } = this.#split(request.choice)
+    const stored = rest === null ? null : await this.#readUnstaged(request, rest)
+    if (this.#isSerializable && stored !== null) this.watch(stored)
+    return this.#merge(stored, own, request)
+  }
+
+  async count(choice: RowChoice): Promise<number> {
+    const { rest, own } = this.#split(choice)
+    if (rest === null) return own.length
+    if (this.#isSerializable && this.#watches !== 'all') {
+      // Only its key reveals that a row has stopped matching.
+      const listed = await this.#readUnstaged(
+        { kind: 'query', choice, fields: [], limit: COUNTED_KEYS_MAX },
+        rest,
+      )
+      this.watch(listed)
+      if (listed.count < COUNTED_KEYS_MAX) return listed.count + own.length
+      this.#watches = 'all'
+    }
+    const reply = await this.#ask({ kind: 'count', choice: this.#without(choice, this.staged.keys()) })
+    assert(reply.kind === 'count')
+    return reply.count + own.length
+  }
+
+  /** Listing all staged keys in every read would make a long transaction quadratic, so it tries `rest` first. */
+  async #readUnstaged(request: RowsRequest & { readonly kind: 'query' }, rest: RowChoice): Promise<Rows> {
+    const { staged, collection } = this
+    const rows = await this.readStored({ ...request, choice: rest })
+    if (staged.isEmpty || staged.keys(keysOf(collection.schema, rows)).length === 0) return rows
+    return this.readStored({ ...request, choice: this.#without(request.choice, staged.keys()) })
+  }
+
+  get watches(): Watches {
+    if (this.#watches === 'all') return 'all'
+    return Array.from(this.#watches, ([fields, hashes]) => ({
+      fields: fields.split(',').map(Number),
+      hashes: [...hashes],
+    }))
+  }
+
+  /** Ignores the staged changes, and watches nothing. */
+  async readStored(request: RowsRequest): Promise<Rows> {
+    const reply = await this.#ask(request)
+    assert(reply.kind === 'rows')
+    if (request.fields.every((id) => id === PARTITION_FIELD || reply.rows.columns.has(id))) return reply.rows
+    throw storageError('groupUnavailable', {
+      message: 'a new field is not yet loaded on the replica that was read',
+      hint: 'Try again.',
+    })
+  }
+
+  /** Null if a field was added that the draft does not know, so that it would erase values. */
+  async toWrite(): Promise<ShardWrite | null> {
+    const { collection, shard, givenKeys, generatedKeys } = this
+    await this.admit(0)
+    const start = await this.#start
+    if (await start?.isOutdated) return null
+    const { revision } = constraintsOf(collection)
+    const { watches } = this
+    const guards = {
+      keyField: this.#keyField,
+      ...(start !== null && { unchangedSince: start.sequence }),
+      ...(watches.length > 0 && { watches }),
+      ...(revision > 0 && { constraintRevision: revision }),
+      ...(givenKeys.length > 0 && { givenKeys: coverRanges(givenKeys) }),
+      ...(generatedKeys.length > 0 && { generatedKeys }),
+    }
+    return {
+      shard,
+      guards,
+      batches: this.staged.changes().flatMap((change) => batchesOfChange(collection, change)),
+    }
+  }
+
+  /** `own`: the staged rows that match. `rest` selects the other stored matches, and is null if all of them are staged. */
+  #split(choice: RowChoice): { readonly rest: RowChoice | null; readonly own: readonly Key[] } {
+    if (this.staged.isEmpty && !this.#isSerializable) return { rest: choice, own: [] }
+    const { schema } = this.collection
+    const { expression, values } = choice
+    const compile = (): Filter => parsed(() => compileFilter(expression, schema, values))
+    const named = parsed(() => keysNamedBy(expression, schema, values))
+    const namedRows = named && rowsOfKeys(schema, named)
+    const required = namedRows ? [namedRows] : requiredValues(compile().condition, schema)
+    if (this.#isSerializable) this.#watchMatches(required)
+    if (this.staged.isEmpty) return { rest: choice, own: [] }
+    const keys = this.staged.keys(
+      namedRows ? keysOf(schema, namedRows) : required?.flatMap((rows) => this.staged.keysLike(rows)),
+    )
+    if (keys.length === 0) return { rest: choice, own: [] }
+    return {
+      rest: keys.length === named?.length ? null : this.#without(choice, keys),
+      own: this.staged.matching(keys, named === null ? compile() : null),
+    }
+  }
+
+  #without(choice: RowChoice, keys: readonly Key[]): RowChoice {
+    if (keys.length === 0) return choice
+    const { expression, values } = choice
+    const unstaged = `${primaryKeyOf(this.collection.schema).name} not in {${STAGED_TEMPLATE}}`
+    return {
+      ...choice,
+      expression: expression === '' ? unstaged : `(${expression}) and ${unstaged}`,
+      values: new Map([...values, [STAGED_TEMPLATE, keys]]),
+    }
+  }
+
+  #watchMatches(required: readonly Rows[] | null): void {
+    if (required === null) this.#watches = 'all'
+    else for (const rows of required) this.watch(rows, [...rows.columns.keys()])
+  }
+
+  #merge(stored: Rows | null, own: readonly Key[], request: RowsRequest): Rows {
+    if (stored !== null && own.length === 0) return stored
+    const rows = this.staged.rows(own, request.fields)
+    if (rows.count === 0) return stored ?? rows
+    const [limit, orderBy] =
+      request.kind === 'query' ? [request.limit, request.orderBy] : [Number.MAX_SAFE_INTEGER]
+    // A single part would not be sorted.
+    return mergeRows(
+      this.collection.schema,
+      [rows, stored ?? this.staged.rows([], request.fields)],
+      limit,
+      orderBy,
+    )
+  }
+
+  /** Every read sees at least the batches that precede the first one. */
+  async #ask(request: ViewRequest): Promise<ViewReply> {
+    const { reader, signal } = this.call
+    this.#start ??= reader
+      .nextSequence(this.shard)
+      .then((sequence) => ({ sequence, isOutdated: this.#hasNewFields() }))
+    const { sequence, isOutdated } = await this.#start
+    const [reply] = await Promise.all([reader.askAt(this.shard, request, sequence, signal), isOutdated])
+    if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+    return reply
+  }
+
+  /** A catalog that is read after the sequence has every field of the batches before that sequence. */
+  async #hasNewFields(): Promise<boolean> {
+    const { id, nextFieldId } = this.collection
+    return (collectionWithId(await this.call.catalog.read(), id)?.nextFieldId ?? 0) > nextFieldId
+  }
+}
+
+export function newestVersion({ catalog }: Call, collection: Collection): Collection {
+  return collectionWithId(catalog.known, collection.id) ?? collection
+}
+
+/** Reports an invalid filter as a view does. */
+export function parsed<Result>(parse: () => Result): Result {
+  try {
+    return parse()
+  } catch (error) {
+    if (!(error instanceof FilterError)) throw error
+    throw new MilvusError('parameterInvalid', `cannot parse expression: ${error.message}`)
+  }
+}
+
+/** Every match of the condition equals one of these rows in the columns that it has. Null if no equality limits the matches. */
+function requiredValues(condition: Condition, schema: Schema): readonly Rows[] | null {
+  if (condition.kind === 'always') return condition.isTrue ? null : []
+  if (condition.kind === 'or' || condition.kind === 'and') {
+    const parts = condition.operands.map((operand) => requiredValues(operand, schema))
+    const limited = parts.filter((part) => part !== null)
+    if (condition.kind === 'or') return limited.length === parts.length ? limited.flat() : null
+    const single = limited.flatMap(([rows, ...others]) =>
+      rows?.count === 1 && others.length === 0 ? [...rows.columns] : [],
+    )
+    return single.length > 0 ? [{ count: 1, columns: new Map(single) }] : (limited[0] ?? null)
+  }
+  const source = 'source' in condition ? condition.source : null
+  if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
+  const field = schema.fields.find(({ id }) => id === source.field)
+  // A batch that omits a column has its default value, which replicas do not know.
+  if (field?.defaultValue !== null || (field.type !== DataType.int64 && field.type !== DataType.varChar))
+    return null
+  const values = listedKeys(condition)
+  return values && [{ count: values.length, columns: new Map([[field.id, values]]) }]
+}

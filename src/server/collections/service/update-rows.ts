@@ -1,0 +1,121 @@
+/**
+ * The library's `update()`: sets some fields of the rows that match a filter. Unlike a partial upsert, it never inserts.
+ *
+ * Failure model: a shard applies the write only if the rows have not changed since the filter matched them, and otherwise
+ * they are read again. So a filter on a version field makes an update a compare-and-set.
+ */
+
+import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog/collections.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
+import { gatherRows } from '../../../collections/gather-rows.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
+import type { Field } from '../../../collections/schema.ts'
+import { timeZoneOf } from '../../../milvus/properties.ts'
+import type { Filter } from '../../../milvus/read-plans.ts'
+import { DECODED_BYTES_MAX } from '../../../milvus/rows-decoder.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { RowChange } from '../collection-writer.ts'
+import { PARTITION_FIELD } from '../view-messages.ts'
+import { partitionOf } from './call.ts'
+import { mergeObjects, storedFields, storedPartitions } from './complete-rows.ts'
+import { selectRows } from './delete-rows.ts'
+import { type Amount, type FieldIncrement, incremented, resolveIncrement } from './increments.ts'
+import type { Mutation, Planner } from './mutation.ts'
+import { choiceOf, requireLoaded } from './read-rows.ts'
+import type { ShardDraft } from './shard-draft.ts'
+import { keyColumnOf, withFields } from './staged-rows.ts'
+import type { RowSource } from './write-rows.ts'
+
+export type UpdateOptions = {
+  readonly increments?: readonly (readonly [name: string, by: Amount])[]
+  /** The fields to return, including the primary key. */
+  readonly returned?: readonly Field[] | undefined
+}
+
+/** `source` yields one row with the new values, without a primary key. */
+export function updateRows(
+  given: Filter,
+  source: RowSource,
+  { increments: amounts = [], returned }: UpdateOptions = {},
+): Planner {
+  return (_call, collection) => {
+    const { schema, properties } = collection
+    const changes = source(
+      { fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
+      { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
+    )
+    const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+    const assigned = [...changes.columns.keys(), ...increments.map(({ field }) => field.id)]
+    const { filter, named, common } = selectRows('an update', collection, given)
+    const plan: Mutation['plan'] = async (draft) => {
+      const stored = await readKept(draft, filter, changes)
+      checkSize(stored.count, rowsBytes(stored) + rowsBytes(changes) * stored.count)
+      // Without the headers of the columns, which the rows share.
+      const addedBytes = rowsBytes(changes) - rowsBytes(gatherRows(changes, new Uint32Array()))
+      await draft.admit(rowsBytes(stored) + addedBytes * stored.count)
+      const change = changeRows(draft.collection, stored, changes, increments)
+      return {
+        change,
+        assigned,
+        effect: {
+          result: stored.count,
+          ...(returned !== undefined && { rows: withFields(change.rows, returned) }),
+        },
+      }
+    }
+    const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
+    return {
+      content: { parameters, rows: changes },
+      plan,
+      preventsPhantoms: true,
+      updatesOneRow: named?.count === 1,
+      ...common,
+    }
+  }
+}
+
+/** Reads the fields that `changes` does not replace, by the schema of this attempt. */
+async function readKept(draft: ShardDraft, filter: Filter, changes: Rows): Promise<Rows> {
+  const { call, collection } = draft
+  requireLoaded(collection)
+  const fields = storedFields(collection, changes).map(({ id }) => id)
+  const matching = {
+    kind: 'query',
+    choice: choiceOf(call, collection, filter, []),
+    limit: Number.MAX_SAFE_INTEGER,
+  } as const
+  if (collection.hasPartitionKey || collection.partitions.length === 1)
+    return draft.read({ fields, ...matching })
+  // Only a read by key returns the partition of each row.
+  const keys = keyColumnOf(collection.schema, await draft.read({ fields: [], ...matching }))
+  return draft.read({ kind: 'keys', keys, fields: [...fields, PARTITION_FIELD] })
+}
+
+function changeRows(
+  collection: Collection,
+  stored: Rows,
+  changes: Rows,
+  increments: readonly FieldIncrement[],
+): RowChange {
+  const { count } = stored
+  const positions = Uint32Array.from({ length: count }, (_, row) => row)
+  const columns = new Map(gatherRows(changes, new Uint32Array(count)).columns)
+  for (const field of storedFields(collection, changes)) {
+    const [before, given] = [stored.columns.get(field.id) as Column, columns.get(field.id)]
+    columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))
+  }
+  for (const one of increments)
+    columns.set(one.field.id, incremented(columns.get(one.field.id) as Column, one))
+  const fallback = collection.hasPartitionKey ? 0 : partitionOf(collection, DEFAULT_PARTITION).id
+  const partition = storedPartitions(collection, stored, positions, fallback)
+  return { kind: 'upsert', rows: { count, columns }, partition }
+}
+
+function checkSize(count: number, bytes: number): void {
+  if (bytes <= DECODED_BYTES_MAX) return
+  const most = Math.floor((count * DECODED_BYTES_MAX) / bytes)
+  throw new MilvusError(
+    'parameterTooLarge',
+    `the update would rewrite ${count} rows of a shard (${bytes} bytes) and changed nothing; update up to ${most} at a time`,
+  )
+}

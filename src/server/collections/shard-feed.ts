@@ -1,0 +1,531 @@
+/**
+ * Feeds one shard's record batches from the local replica to its in-memory view: first the stored records,
+ * from one frozen state, then each new batch as it is applied. Later compactions do not change the view and
+ * are ignored (docs/internals/formats/collections.md, "Concurrent readers").
+ *
+ * If the stored rows may not fit into memory, the load reads them twice and keeps only the live ones.
+ *
+ * Failure model: a failed read is retried after a delay. The view is reloaded when the replica's state is
+ * replaced or the shard leaves the group, because its records may have been compacted elsewhere.
+ */
+
+import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
+import type { ByteString } from '../../base/bytes.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
+import type { Write } from '../../base/machine.ts'
+import { holdRequest, MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { encodeRecordBatch, extractBatch, isInsertion } from '../../collections/record-batch.ts'
+import {
+  batchKey,
+  EMPTY_HEAD,
+  HEAD_KEY,
+  MERGES_KEY,
+  NO_MERGES,
+  parseHead,
+  parseMerges,
+  type ShardMerges,
+  sequenceOfBatch,
+  u64Bytes,
+} from '../../collections/shard/shard-records.ts'
+import { PINS_KEY, pinnedBelow } from '../../collections/shard/snapshot-steps.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
+import { type Memory, reserveBytesFor } from '../../env/memory.ts'
+import { shardPrefix } from '../../kv/record-keys.ts'
+import { slotOf } from '../../kv/slot.ts'
+import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { FrozenState } from '../../replica/state/frozen-state.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { CompactionPace } from './compaction/compaction-pace.ts'
+import { SmallRecordCounter } from './compaction/small-record-counter.ts'
+import { LoadBudget, residentBytes, rowBytesMin } from './load-budget.ts'
+import type { LoadQueue } from './load-queue.ts'
+import type { ShardDefinition } from './view-messages.ts'
+
+const PAGE_BATCHES = 64
+/** Small pages are freed by the young generation's collector; large ones stay in memory long after the load. */
+const PAGE_BYTES = 1024 * 1024
+const PAGE_BATCHES_MIN = 2
+const RETRY_MS = 1_000
+/** Memory used per byte of a page, including uncollected garbage. */
+const PAGE_MEMORY_FACTOR = 2
+/** The poll interval while waiting for a moving slot or for a new replica's first entry. */
+const ARRIVAL_MS = 100
+/** Thousands of shards may wait while a replica receives its snapshot, so the interval grows up to `RETRY_MS`. */
+const ARRIVAL_BACKOFF = 1.25
+/** An upper bound on all sequences. */
+const LAST_SEQUENCE = Number.MAX_SAFE_INTEGER
+
+export type FeedWorld = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly views: CollectionViews
+  readonly loads: LoadQueue
+  readonly memory: () => Memory
+  readonly workingMemory?: MemoryLeases
+}
+
+type Sequenced = { readonly sequence: number; readonly value: ByteString }
+type Page = { readonly batches: readonly Sequenced[]; readonly bytes: number }
+type Waiting = {
+  readonly next: number
+  readonly resolve: (isPresent: boolean) => void
+  readonly timer: Timer
+}
+
+export class ShardFeed {
+  readonly shard: ByteString
+  readonly group: AnyGroup
+  /** Counts small records, to decide when to merge them. */
+  readonly loose: SmallRecordCounter = new SmallRecordCounter()
+  readonly pace: CompactionPace
+  readonly #world: FeedWorld
+  readonly #prefix: ByteString
+  /** The shard is incomplete on this replica until its head has reached this sequence. */
+  readonly #restoredNext: number
+  readonly #unwatch: () => void
+  #definition: ShardDefinition
+  #merges: ShardMerges = NO_MERGES
+  /** Null until it has been read or written. */
+  #pinnedBelow: number | null = null
+  /** The next sequence to apply to the view. */
+  #next = 1
+  #countsFrom = 0
+  /** The sequence of the last wait that timed out. The replica counts as lagging until the view reaches it. */
+  #missed = 0
+  /** Incremented whenever the load restarts. Results of earlier loads are discarded. */
+  #run = 0
+  #isLoaded = false
+  /** The last load whose indexes were completed. */
+  #indexedRun = 0
+  /** The group served the shard in the state that was loaded, or is being loaded. */
+  #isHere = false
+  /** The shard's view is open. */
+  #isOpen = false
+  readonly #memoryBudget: LoadBudget
+  #shortage: StorageError | null = null
+  /** The next load first finds the live rows. */
+  #omitsDeadRows = false
+  #unloadedBytes = 0
+  /** Bytes received since the last memory check, or during a load since its start. */
+  #receivedBytes = 0
+  /** Batches applied while earlier ones were still being loaded, by sequence. */
+  #late = new Map<number, ByteString>()
+  #waiting: Waiting[] = []
+  #timer: Timer | null = null
+  #isStopped = false
+
+  constructor(
+    world: FeedWorld,
+    shard: ByteString,
+    group: AnyGroup,
+    definition: ShardDefinition,
+    restoredNext = 0,
+  ) {
+    this.#restoredNext = restoredNext
+    this.#world = world
+    this.pace = new CompactionPace(world.clock)
+    this.shard = shard
+    this.group = group
+    this.#definition = definition
+    this.#prefix = shardPrefix(shard)
+    this.#memoryBudget = new LoadBudget(world.clock, world.memory)
+    this.#unwatch = group.store.watch({
+      prefix: this.#prefix,
+      onWrites: (writes) => this.#onWrites(writes),
+      onInstalled: () => this.begin(),
+    })
+    this.begin()
+  }
+
+  /** Every record that existed when the load began is in memory. */
+  get isLoaded(): boolean {
+    return this.#isLoaded
+  }
+
+  /** The rows are loaded, but the text indexes are still being built or the vector indexes opened. */
+  get isIndexing(): boolean {
+    return this.#isLoaded && this.#indexedRun !== this.#run
+  }
+
+  /** The load is still running although a wait for it has timed out. */
+  get isLoadSlow(): boolean {
+    return !this.#isLoaded && this.#missed > 0
+  }
+
+  /** The view's delete counts are exact from this sequence. Compaction may have removed the rows of earlier deletes. */
+  get countsFrom(): number {
+    return this.#countsFrom
+  }
+
+  /** The memory shortage that prevents the load, or null. */
+  get shortage(): StorageError | null {
+    return this.#shortage
+  }
+
+  /** An estimate of the size of the records that a running load has yet to put into memory. */
+  get unloadedBytes(): number {
+    return this.#isOpen && !this.#isLoaded ? this.#unloadedBytes + this.#receivedBytes : 0
+  }
+
+  get definition(): ShardDefinition {
+    return this.#definition
+  }
+
+  /** The shard's merge state on this replica. */
+  get merges(): ShardMerges {
+    return this.#merges
+  }
+
+  /** Snapshots keep the records below this sequence from being merged. 0 if there are none. */
+  get pinnedBelow(): number {
+    return this.#pinnedBelow ?? 0
+  }
+
+  change(definition: ShardDefinition): void {
+    if (definition === this.#definition) return
+    // Most changes of a collection leave its definition equal.
+    const isSame = isDeepStrictEqual(definition, this.#definition)
+    const isMoved = !isDeepStrictEqual(definition.diskFields, this.#definition.diskFields)
+    this.#definition = definition
+    if (isMoved) this.#shortage = null
+    if (isMoved) this.begin()
+    else if (this.#isOpen && !isSame) this.#world.views.change(this.shard, definition)
+  }
+
+  /** Whether the view has every batch below `next`, or can be expected to have them shortly. */
+  isCloseTo(next: number): boolean {
+    return this.#isLoaded && this.#next >= Math.min(next, this.#missed)
+  }
+
+  hasReached(next: number): boolean {
+    return this.#isLoaded && this.#next >= next
+  }
+
+  /** Resolves to true once every batch below `next` is in memory, or to false on timeout. */
+  reached(next: number, timeoutMs: number): Promise<boolean> {
+    if (this.hasReached(next)) return Promise.resolve(true)
+    this.#world.loads.start(this)
+    if (this.#isStopped || !this.#isOpen) return Promise.resolve(false)
+    return new Promise((resolve) => {
+      const timer = this.#world.clock.setTimer(timeoutMs, () => {
+        this.#waiting = this.#waiting.filter((one) => one !== waiting)
+        this.#missed = Math.max(this.#missed, next)
+        resolve(false)
+      })
+      const waiting: Waiting = { next, resolve, timer }
+      this.#waiting.push(waiting)
+    })
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    // Mark this feed as not loaded: the shard's view may now belong to a new feed that is still loading.
+    this.#isLoaded = false
+    this.#run += 1
+    this.#unwatch()
+    this.#world.loads.cancel(this)
+    this.#timer?.cancel()
+    this.#leave()
+  }
+
+  /** Restarts the load from the first record. */
+  begin(): void {
+    // A stopped feed would clear the view that its successor has loaded.
+    if (this.#isStopped) return
+    this.#run += 1
+    this.#isLoaded = false
+    this.#isHere = false
+    this.#next = 1
+    this.#late = new Map()
+    this.#receivedBytes = 0
+    this.#merges = NO_MERGES
+    this.#pinnedBelow = null
+    this.loose.take()
+    this.#timer?.cancel()
+    this.#world.views.open(this.shard, this.#definition)
+    this.#isOpen = true
+    const run = this.#run
+    this.#world.loads.add(this, () =>
+      this.#load(run).catch((error: unknown) => {
+        if (run !== this.#run) return
+        this.#world.logger.warning('loading a collection failed; retrying', {
+          error,
+        })
+        this.#timer = this.#world.clock.setTimer(RETRY_MS, () => this.begin())
+      }),
+    )
+  }
+
+  /** Restarts the load once the replica has a state in which it serves the shard. */
+  #awaitArrival(delayMs = ARRIVAL_MS): void {
+    this.#timer = this.#world.clock.setTimer(delayMs, () => {
+      const { applied, scope } = this.group.store
+      if (applied.position.index > 0 && isServed(scope, this.shard)) this.begin()
+      else {
+        // The load will read these batches from the engine.
+        this.#late.clear()
+        this.#receivedBytes = 0
+        this.#awaitArrival(Math.min(RETRY_MS, ARRIVAL_BACKOFF * delayMs))
+      }
+    })
+  }
+
+  async #load(run: number): Promise<void> {
+    // A new replica has no state to read yet.
+    if (this.group.store.applied.position.index === 0) {
+      this.#awaitArrival()
+      return
+    }
+    this.#memoryBudget.begin()
+    const state = await this.group.store.freeze()
+    let head = EMPTY_HEAD
+    try {
+      // Retry later if the group does not serve the shard now, because its records may be a mix of old and new state.
+      if (!isServed(state.applied.scope, this.shard)) {
+        if (run === this.#run) this.#awaitArrival()
+        return
+      }
+      this.#isHere ||= run === this.#run
+      // The shard may have left the group while the state was being frozen.
+      if (run === this.#run && hasLeft(this.group.store.scope, this.shard)) this.begin()
+      const [stored, merges, pins] = await state.values(
+        [HEAD_KEY, MERGES_KEY, PINS_KEY].map((key) => this.#prefix + key),
+      )
+      if (run !== this.#run) return
+      if (typeof stored?.value === 'string') head = parseHead(stored.value)
+      // Retry later if the restore is published but this replica has not applied all of its imports yet.
+      if (head.next < this.#restoredNext) {
+        this.#awaitArrival()
+        return
+      }
+      // Values that the watcher saw during the load are newer, and take precedence.
+      this.#pinnedBelow ??= pinnedBelow(pins?.value ?? null)
+      const found = parseMerges(merges?.value ?? null)
+      // Unless a merge has run since the load began, the state still has the rows that the buffered batches delete.
+      const isIntact = this.#merges.count === 0 && !this.#omitsDeadRows
+      const [firstBuffered = head.next] = this.#late.keys()
+      this.#countsFrom = isIntact ? firstBuffered : head.next
+      if (found.count >= this.#merges.count && found.wanted >= this.#merges.wanted) this.#merges = found
+      if (this.#omitsDeadRows) await this.#survey(state, run)
+      if (run === this.#run) await this.#fill(state, run, head.next)
+    } finally {
+      await state.close()
+    }
+    if (run !== this.#run) return
+    // The last batches may have been compacted away, but the view must still advance to their time.
+    this.#reach(head.next)
+    const nothing = u64Bytes(head.time) + encodeRecordBatch({ kind: 'several', batches: [] })
+    this.#world.views.apply(this.shard, [extractBatch(head.next - 1, nothing)])
+    this.#isLoaded = true
+    this.#shortage = null
+    this.#unloadedBytes = 0
+    this.#takeLate()
+    void this.#world.views.finishLoad(this.shard).then(() => {
+      this.#indexedRun = Math.max(this.#indexedRun, run)
+    })
+  }
+
+  /** Yields the stored records until the load is restarted. */
+  async *#pages(state: FrozenState, run: number): AsyncGenerator<Page> {
+    const to = this.#prefix + batchKey(LAST_SEQUENCE)
+    // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
+    let taken: Promise<unknown> = Promise.resolve()
+    for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN; isMore; ) {
+      const { records, isLast } = await state.page({
+        from: this.#prefix + batchKey(next),
+        to,
+        limit,
+        bytesMax: 4 * PAGE_BYTES,
+      })
+      await taken
+      if (run !== this.#run) return
+      const batches = records.map(({ key, value }) => ({ sequence: this.#sequenceOf(key) as number, value }))
+      const bytes = records.reduce((sum, { value }) => sum + value.length, 0)
+      limit = Math.min(
+        PAGE_BATCHES,
+        Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * records.length) / (bytes + 1))),
+      )
+      next = (batches.at(-1)?.sequence ?? next - 1) + 1
+      // Take turns with large calls, and have the garbage of earlier pages collected. After a refusal, `#ensureMemory` decides.
+      const lease = (this.#world.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.load)
+      try {
+        await Promise.allSettled([holdRequest(lease, bytes)])
+        yield { batches, bytes }
+      } finally {
+        lease.release()
+      }
+      taken = this.#world.views.settled()
+      isMore = !isLast
+    }
+  }
+
+  /** Finds the live rows, and abandons the load if they cannot fit. */
+  async #survey(state: FrozenState, run: number): Promise<void> {
+    let rowCount = 0
+    for await (const { batches, bytes } of this.#pages(state, run)) {
+      if (run !== this.#run || !this.#ensureMemory(bytes * PAGE_MEMORY_FACTOR)) return
+      rowCount = await this.#world.views.survey(this.shard, extractAll(batches))
+    }
+    if (run === this.#run) this.#ensureMemory(rowCount * rowBytesMin(this.#definition))
+  }
+
+  /** Applies the stored records, whose sequences are below `end`. */
+  async #fill(state: FrozenState, run: number, end: number): Promise<void> {
+    let loadedBytes = 0
+    for await (const { batches, bytes } of this.#pages(state, run)) {
+      if (run !== this.#run) return
+      const last = batches.at(-1)?.sequence ?? end
+      const records = extractAll(batches)
+      loadedBytes += residentBytes(records, this.#definition)
+      this.#unloadedBytes = (loadedBytes * Math.max(0, end - 1 - last)) / last
+      const pageBytes = bytes * PAGE_MEMORY_FACTOR
+      if (!this.#omitsDeadRows && pageBytes + this.#unloadedBytes > this.#memoryBudget.spareBytes) {
+        this.#omitsDeadRows = true
+        return this.begin()
+      }
+      if (!this.#ensureMemory(pageBytes)) return
+      this.#apply(batches, records)
+    }
+  }
+
+  /** Abandons the load and returns false unless `bytes` fit. */
+  #ensureMemory(bytes: number): boolean {
+    const fits = bytes <= this.#memoryBudget.spareBytes
+    if (!fits) this.#waitForMemory(bytes)
+    return fits
+  }
+
+  /** A follower stores whatever its leader accepts, so it drops a view that outgrows its memory. Other replicas then serve the reads. */
+  #checkFollowerMemory(): void {
+    if (this.#receivedBytes < PAGE_BYTES || this.group.isLeader) return
+    this.#receivedBytes = 0
+    const memory = this.#world.memory()
+    if (memory.availableBytes < reserveBytesFor('write', memory)) this.#waitForMemory(PAGE_BYTES)
+  }
+
+  /** Frees the view and schedules a retry. */
+  #waitForMemory(neededBytes: number): void {
+    const shortage = this.#memoryBudget.fail(neededBytes, this.#definition, this.#isLoaded)
+    this.#isLoaded = false
+    if (this.#shortage === null)
+      this.#world.logger.error('a collection is not in memory', { error: shortage })
+    this.#shortage = shortage
+    this.#leave()
+    this.#late = new Map()
+    this.#run += 1
+    this.#retryWhenDue()
+  }
+
+  #retryWhenDue(): void {
+    this.#timer = this.#world.clock.setTimer(RETRY_MS, () =>
+      this.#memoryBudget.isRetryDue ? this.begin() : this.#retryWhenDue(),
+    )
+  }
+
+  #leave(): void {
+    this.#world.views.close(this.shard)
+    this.#isOpen = false
+    for (const { resolve, timer } of this.#waiting) {
+      timer.cancel()
+      resolve(false)
+    }
+    this.#waiting = []
+  }
+
+  #onWrites(writes: readonly Write[]): void {
+    if (!this.#isLoaded && writes.some((write) => this.#mayDeleteRows(write))) this.#memoryBudget.onDeletion()
+    // The load will read these writes from the frozen state.
+    if (!this.#isOpen) return
+    if (this.#isHere && hasLeft(this.group.store.scope, this.shard)) {
+      this.begin()
+      return
+    }
+    let isNew = false
+    for (const { key, value } of writes) {
+      if (!key.startsWith(this.#prefix) || value === null) continue
+      if (key === this.#prefix + MERGES_KEY) this.#merges = parseMerges(value)
+      if (key === this.#prefix + PINS_KEY) this.#pinnedBelow = pinnedBelow(value)
+      const sequence = this.#sequenceOf(key)
+      if (sequence === null) continue
+      if (sequence < this.#next) this.loose.add(sequence, value.length)
+      else if (!this.#late.has(sequence)) {
+        this.#late.set(sequence, value)
+        if (isInsertion(value)) this.#receivedBytes += value.length
+        this.pace.onAppended(value.length)
+        isNew = true
+      }
+    }
+    if (isNew && this.#isLoaded) this.#takeLate()
+    if (this.#isLoaded) this.#checkFollowerMemory()
+  }
+
+  #mayDeleteRows({ key, value }: Write): boolean {
+    return (
+      key.startsWith(this.#prefix) &&
+      this.#sequenceOf(key) !== null &&
+      (value === null || !isInsertion(value))
+    )
+  }
+
+  /** Applies the buffered batches that directly follow the view's last sequence. */
+  #takeLate(): void {
+    const batches: Sequenced[] = []
+    for (let next = this.#next; ; next++) {
+      const value = this.#late.get(next)
+      if (value === undefined) break
+      batches.push({ sequence: next, value })
+    }
+    this.#apply(batches)
+    this.#notifyWaiters()
+  }
+
+  #apply(batches: readonly Sequenced[], records = extractAll(batches)): void {
+    const last = batches.at(-1)
+    if (last === undefined) return
+    this.#reach(last.sequence + 1)
+    for (const { sequence, value } of batches) this.loose.add(sequence, value.length)
+    this.#world.views.apply(this.shard, records)
+  }
+
+  #reach(next: number): void {
+    assert(next >= this.#next, 'record batches must arrive in order')
+    this.#next = next
+    for (const sequence of this.#late.keys()) if (sequence < next) this.#late.delete(sequence)
+  }
+
+  #notifyWaiters(): void {
+    if (!this.#isLoaded || this.#waiting.length === 0) return
+    const reached = this.#waiting.filter(({ next }) => next <= this.#next)
+    this.#waiting = this.#waiting.filter(({ next }) => next > this.#next)
+    for (const { resolve, timer } of reached) {
+      timer.cancel()
+      resolve(true)
+    }
+  }
+
+  #sequenceOf(key: ByteString): number | null {
+    assert(key.startsWith(this.#prefix))
+    return sequenceOfBatch(key.slice(this.#prefix.length))
+  }
+}
+
+function extractAll(batches: readonly Sequenced[]): Uint8Array<ArrayBuffer>[] {
+  return batches.map(({ sequence, value }) => extractBatch(sequence, value))
+}
+
+/** Whether the group is deleting its records of the shard, or has deleted them. */
+function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
+  const scope = scopeOf(scopeText)
+  if (scope === null) return false
+  const state = rangeOfSlot(scope, slotOf(shard))?.state ?? 'leaving'
+  return state === 'leaving' || state === 'receiving'
+}
+
+/** Whether the group serves the shard. If not, its records of the shard may be a mix of old and new state. */
+export function isServed(scopeText: ByteString, shard: ByteString): boolean {
+  const scope = scopeOf(scopeText)
+  return scope === null || scope.serves[slotOf(shard)] === 1
+}

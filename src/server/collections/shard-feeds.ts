@@ -1,0 +1,232 @@
+/**
+ * Keeps a feed for each shard of a loaded collection whose group has a replica on this node. A catalog change reconciles
+ * only its own collections. All shards are reconciled when slots, replicas or leaders change.
+ */
+
+import type { ByteString } from '../../base/bytes.ts'
+import type { GroupId } from '../../base/ids.ts'
+import type { Catalog } from '../../cluster/catalog.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+  SHARDS_MAX,
+} from '../../collections/catalog/collections.ts'
+import { graphParameter } from '../../collections/catalog/graph-parameters.ts'
+import { isOnDisk, metricOf, searchKindOf } from '../../collections/catalog/index-types.ts'
+import { expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
+import { scalarIndexesOf } from '../../collections/catalog/scalar-indexes.ts'
+import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
+import type { Timer } from '../../env/clock.ts'
+import { INDEX_METRICS } from '../../env/nearest-index.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { shardPrefix } from '../../kv/record-keys.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import { LoadQueue } from './load-queue.ts'
+import { type FeedWorld, ShardFeed } from './shard-feed.ts'
+import type { Graph, ShardDefinition } from './view-messages.ts'
+
+const POLL_MS = 100
+const CORRUPTION_POLL_MS = 500
+/** A restart reconciles every collection, which must not block the event loop. */
+const COLLECTIONS_PER_TURN = 128
+
+export type FeedSources = Omit<FeedWorld, 'loads'> & {
+  readonly clusterCatalog: () => Catalog | null
+  readonly collections: () => Collections
+  readonly groupOf: (shard: ByteString) => GroupId | null
+  readonly groupHere: (group: GroupId) => AnyGroup | null
+}
+
+/** A shard with a replica on this node, loaded or not. */
+type LocalShard = { readonly group: AnyGroup; readonly unwatch: () => void }
+
+export class ShardFeeds {
+  readonly #sources: FeedSources & FeedWorld
+  readonly #local = new Map<ByteString, LocalShard>()
+  readonly #feeds = new Map<ByteString, ShardFeed>()
+  readonly #definitions = new WeakMap<Collection, ShardDefinition>()
+  readonly #listeners: ((shard: ByteString) => void)[] = []
+  /** The cluster catalog, the local replicas and their roles when all shards were last reconciled. */
+  #placement: readonly unknown[] = []
+  /** The IDs of the collections that are still to be reconciled. */
+  readonly #pending = new Set<number>()
+  #nextTurn: Timer | null = null
+  #timers: readonly Timer[] = []
+  #isStopped = false
+  #held: ByteString | null = null
+
+  constructor(sources: FeedSources) {
+    this.#sources = { ...sources, loads: new LoadQueue(sources.clock) }
+    sources.views.onLost(() => {
+      for (const feed of this.#feeds.values()) feed.begin()
+    })
+  }
+
+  start(): void {
+    const { clock, logger } = this.#sources
+    this.#timers = [
+      startPeriodicTask(clock, POLL_MS, () => {
+        this.update([])
+        this.#sources.loads.poll()
+      }),
+      startPeriodicTask(clock, CORRUPTION_POLL_MS, () =>
+        this.#reloadCorrupt().catch((error: unknown) => {
+          if (!this.#isStopped) logger.warning('checking the vector files failed; retrying', { error })
+        }),
+      ),
+    ]
+  }
+
+  /** Null if this node neither has the shard in memory nor is loading it. */
+  feedOf(shard: ByteString): ShardFeed | null {
+    if (this.#pending.size > 0) this.#reconcileIfPending(parseShardId(shard).collection)
+    return this.#feeds.get(shard) ?? null
+  }
+
+  /** The feeds that are loading or waiting for memory. */
+  get unloaded(): readonly ShardFeed[] {
+    return [...this.#feeds.values()].filter(({ isLoaded }) => !isLoaded)
+  }
+
+  /** Calls `listener` for a local shard, loaded or not, whose records, definition, replica or leader may have changed. */
+  onChange(listener: (shard: ByteString) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  /** Reports every local shard as changed. */
+  notifyAll(): void {
+    for (const shard of this.#local.keys()) this.#notify(shard)
+  }
+
+  /** Keeps one shard in memory although its collection is released. Pass null to unload it. */
+  hold(shard: ByteString | null): void {
+    const affected = [this.#held, shard].filter((one) => one !== null)
+    this.#held = shard
+    this.update(affected.map((one) => parseShardId(one).collection))
+  }
+
+  /** The shard's group, if this node leads it and the shard is not in memory. */
+  leaderOfReleased(shard: ByteString): AnyGroup | null {
+    const group = this.#local.get(shard)?.group
+    return group?.isLeader === true && !this.#feeds.has(shard) ? group : null
+  }
+
+  /** `ids`: the collections that were created, changed or dropped. */
+  update(ids: readonly number[]): void {
+    // The catalog may still change while the node stops.
+    if (this.#isStopped) return
+    const catalog = this.#sources.collections()
+    const all = this.#hasPlacementChanged() ? catalog.collections.map(({ id }) => id) : []
+    for (const id of [...ids, ...all]) this.#pending.add(id)
+    this.#nextTurn?.cancel()
+    let count = 0
+    for (const id of this.#pending) {
+      if (++count > COLLECTIONS_PER_TURN) break
+      this.#reconcileIfPending(id)
+    }
+    this.#nextTurn = this.#pending.size === 0 ? null : this.#sources.clock.setTimer(0, () => this.update([]))
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#pending.clear()
+    this.#nextTurn?.cancel()
+    for (const timer of this.#timers) timer.cancel()
+    for (const feed of this.#feeds.values()) feed.stop()
+    this.#feeds.clear()
+    for (const { unwatch } of this.#local.values()) unwatch()
+    this.#local.clear()
+  }
+
+  /** Reloads the shards with a corrupt vector file, which rewrites the files from the shard's records. */
+  async #reloadCorrupt(): Promise<void> {
+    if (this.#feeds.size === 0) return
+    for (const { shard } of await this.#sources.views.status('corrupt')) this.#feeds.get(shard)?.begin()
+  }
+
+  #hasPlacementChanged(): boolean {
+    const catalog = this.#sources.clusterCatalog()
+    const replicas = (catalog?.groups ?? []).map(({ group }) => this.#sources.groupHere(group))
+    const before = this.#placement
+    // The term reveals a leadership that was lost and regained between two polls.
+    this.#placement = [catalog, ...replicas, ...replicas.map((group) => group?.isLeader && group.raft.term)]
+    return this.#placement.some((part, at) => part !== before[at])
+  }
+
+  #reconcileIfPending(id: number): void {
+    if (!this.#pending.delete(id)) return
+    const collection = collectionWithId(this.#sources.collections(), id)
+    for (let number = 0; number < (collection?.shardCount ?? SHARDS_MAX); number++)
+      this.#reconcile(shardId({ collection: id, number }), number, collection)
+  }
+
+  #reconcile(shard: ByteString, number: number, collection: Collection | null): void {
+    const owner = collection === null ? null : this.#sources.groupOf(shard)
+    const group = owner === null ? null : this.#sources.groupHere(owner)
+    if (group === null && !this.#local.has(shard)) return
+    this.#watch(shard, group)
+    this.#notify(shard)
+    const isWanted =
+      collection !== null && group !== null && (collection.loaded !== null || shard === this.#held)
+    if (!isWanted || this.#feeds.get(shard)?.group !== group) {
+      this.#feeds.get(shard)?.stop()
+      this.#feeds.delete(shard)
+    }
+    if (!isWanted) return
+    const definition = this.#definitionOf(collection)
+    const feed = this.#feeds.get(shard)
+    if (feed !== undefined) feed.change(definition)
+    else
+      this.#feeds.set(
+        shard,
+        new ShardFeed(this.#sources, shard, group, definition, collection.restoredNext?.[number]),
+      )
+  }
+
+  #watch(shard: ByteString, group: AnyGroup | null): void {
+    const known = this.#local.get(shard)
+    if (known?.group === group) return
+    known?.unwatch()
+    this.#local.delete(shard)
+    if (group === null) return
+    const notify = (): void => this.#notify(shard)
+    const unwatch = group.store.watch({ prefix: shardPrefix(shard), onWrites: notify, onInstalled: notify })
+    this.#local.set(shard, { group, unwatch })
+  }
+
+  #notify(shard: ByteString): void {
+    for (const listener of this.#listeners) listener(shard)
+  }
+
+  /** Returns the same object until the collection changes. */
+  #definitionOf(collection: Collection): ShardDefinition {
+    const known = this.#definitions.get(collection)
+    if (known !== undefined) return known
+    const { schema, indexes, properties } = collection
+    const graphs = indexes.flatMap(({ field: id, parameters }): readonly Graph[] => {
+      const field = schema.fields.find((one) => one.id === id)
+      if (field === undefined || searchKindOf(field, parameters) !== 'graph') return []
+      const metric = INDEX_METRICS.find((one) => one === metricOf(field, parameters))
+      const connectivity = graphParameter(parameters, 'M')
+      const expansionAdd = graphParameter(parameters, 'efConstruction')
+      const settings = {
+        ...(connectivity !== null && { connectivity }),
+        ...(expansionAdd !== null && { expansionAdd }),
+      }
+      return metric === undefined ? [] : [{ field, metric, settings }]
+    })
+    const expiryField = expiryFieldOf(collection)
+    const diskFields = schema.fields.filter((field) => isOnDisk(collection, field)).map(({ id }) => id)
+    const definition = {
+      schema,
+      graphs,
+      scalarIndexes: scalarIndexesOf(collection),
+      ...(diskFields.length > 0 && { diskFields }),
+      lifeSeconds: lifeSecondsOf(properties),
+      ...(expiryField && { expiryField }),
+    }
+    this.#definitions.set(collection, definition)
+    return definition
+  }
+}

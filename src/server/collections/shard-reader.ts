@@ -1,0 +1,224 @@
+/**
+ * Runs a query or search on a shard's view, locally if it is loaded here and otherwise on another replica.
+ *
+ * A strong read first gets the shard's next sequence number through ReadIndex, then waits for the
+ * view to reach it. It therefore sees every previously acknowledged write on any node.
+ */
+
+import type { ByteString } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { ReplicaId } from '../../base/ids.ts'
+import { expiredBefore } from '../../collections/catalog/row-life.ts'
+import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
+import { TEXT_INDEX_SHORTAGE } from '../../collections/view/text-indexer.ts'
+import { sleep } from '../../env/clock.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
+import type { ShardFeed } from './shard-feed.ts'
+import type { ShardFeeds } from './shard-feeds.ts'
+import type { ShardRouter } from './shard-router.ts'
+import { SlowScanLog } from './slow-scan-log.ts'
+import type { StoredCounts, StoredQuestion } from './stored-counts.ts'
+import type { ViewReply, ViewRequest } from './view-messages.ts'
+
+/** How long a read waits for a shard to load. Clients have their own deadlines. */
+const LOAD_TIMEOUT_MS = 10_000
+const PAUSE_MS = 20
+/** How long to wait for a lagging or loading replica before trying the others. */
+const WAIT_MS = 500
+/** How long the first deletes during a load wait for their counts. A small collection loads in this time after a start. */
+const COUNT_WAIT_MS = 2_000
+
+export const NOT_YET_LOADED = 'the collection is not yet loaded on any reachable node'
+
+export type ShardReaderSources = RemoteReadSources & {
+  readonly views: CollectionViews
+  readonly feeds: ShardFeeds
+  readonly router: ShardRouter
+  readonly storedCounts: Pick<StoredCounts, 'ask'>
+  /** Whether the shard's collection exists and is marked as loaded. */
+  readonly isLoaded: (shard: ByteString) => boolean
+  readonly collectionNameOf: (shard: ByteString) => string
+  /** The reachable nodes that have a replica of the shard's group. */
+  readonly holdersOf: (shard: ByteString) => readonly ReplicaId[]
+}
+
+export class ShardReader {
+  readonly #sources: ShardReaderSources
+  readonly #remote: RemoteReads
+  readonly #slowScans: SlowScanLog
+  #isStopped = false
+
+  constructor(sources: ShardReaderSources) {
+    this.#sources = sources
+    this.#slowScans = new SlowScanLog(sources.clock, sources.logger)
+    // A lagging node declines a remote read at once, because the gateway can ask other replicas.
+    this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
+  }
+
+  /** Stops the reader. Reads that are waiting for a view fail soon afterwards. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /**
+   * A strong read sees every write acknowledged before it, or before `early` was requested from `nextSequence`. Rejects with the
+   * reason of `signal` once that aborts.
+   */
+  async ask(
+    shard: ByteString,
+    request: ViewRequest,
+    isStrong: boolean,
+    signal?: AbortSignal,
+    early?: Promise<number>,
+  ): Promise<ViewReply> {
+    const next = isStrong ? await (early ?? this.nextSequence(shard)) : 1
+    return this.askAt(shard, request, next, signal)
+  }
+
+  /** Reads the sequence number of the shard's next record batch. The read is linearizable. */
+  async nextSequence(shard: ByteString): Promise<number> {
+    return parseHeadReply(await this.#sources.router.ask(shard, [ShardStep.head], false))?.next ?? 1
+  }
+
+  /** Reads a view that has applied at least every record batch below `next`. */
+  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+    const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
+    if (feed?.hasReached(next) === true && !awaitsIndex(feed, request))
+      return this.#askView(feed, shard, request, signal).then(
+        (reply) => reply ?? this.#askUntilServed(shard, request, next, signal),
+      )
+    return this.#askUntilServed(shard, request, next, signal)
+  }
+
+  /**
+   * Counts the rows that the deletion batches in [first, next) removed. Null if no replica had the shard in memory. Never rejects,
+   * because the delete has been applied.
+   */
+  async countDeleted(shard: ByteString, first: number, next: number): Promise<number | null> {
+    const { clock, feeds, logger } = this.#sources
+    const timeout = new AbortController()
+    const timer = clock.setTimer(LOAD_TIMEOUT_MS, () => timeout.abort())
+    const read = { shard, request: { kind: 'deleted', first, next }, next, signal: timeout.signal } as const
+    try {
+      const isLoadSlow = feeds.feedOf(shard)?.isLoadSlow === true
+      const reply = await (isLoadSlow ? this.#askOthers(read) : this.#askAnyReplica(read))
+      return reply?.kind === 'count' ? reply.count : null
+    } catch (error) {
+      logger.warning('deleted rows could not be counted', { error })
+      return null
+    } finally {
+      timer.cancel()
+    }
+  }
+
+  /** Whether another node has the shard in memory. Rejects with the reason of `signal` once that aborts. */
+  async isLoadedOn(holder: ReplicaId, shard: ByteString, signal: AbortSignal): Promise<boolean> {
+    const request = {
+      kind: 'count',
+      choice: { expression: '', values: new Map(), partitions: null },
+    } as const
+    return (await this.#remote.ask(holder, { shard, request, next: 1, signal })) !== null
+  }
+
+  async #askUntilServed(
+    shard: ByteString,
+    request: ViewRequest,
+    next: number,
+    signal?: AbortSignal,
+  ): Promise<ViewReply> {
+    const { clock, feeds } = this.#sources
+    const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
+    while (clock.monotonicMs() < untilMs && !this.#isStopped) {
+      const reply = await this.#askAnyReplica({ shard, request, next, signal })
+      signal?.throwIfAborted()
+      if (reply !== null) return reply
+      const shortage = feeds.feedOf(shard)?.shortage ?? null
+      if (shortage !== null) throw shortage
+      // Return a retryable error. The client's retry then reports whether the collection was released or dropped.
+      if (!isStored(request) && !this.#sources.isLoaded(shard))
+        throw storageError('groupUnavailable', {
+          message: 'the collection was released or dropped while it was read',
+          hint: 'Try again.',
+        })
+      await sleep(clock, PAUSE_MS)
+    }
+    throw storageError('groupUnavailable', {
+      message: NOT_YET_LOADED,
+      hint: 'Retry; GetLoadingProgress reports the progress.',
+    })
+  }
+
+  /** Prefers other replicas while the local view is loading, lagging or building an index that the read needs. */
+  async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
+    if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
+    return (await this.#askOthers(read)) ?? this.#askHere(read)
+  }
+
+  #isHere({ shard, request, next }: ShardRead): boolean {
+    if (isStored(request)) return true
+    const feed = this.#sources.feeds.feedOf(shard)
+    return feed?.isCloseTo(next) === true && !awaitsIndex(feed, request)
+  }
+
+  /** Null if the local view is absent or has not reached `next`. */
+  async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
+    const { feeds, storedCounts } = this.#sources
+    if (isStored(request)) return storedCounts.ask({ shard, question: request, next, signal })
+    const feed = feeds.feedOf(shard)
+    const waitMs = request.kind === 'deleted' && feed?.isLoaded === false ? COUNT_WAIT_MS : WAIT_MS
+    if (feed === null || !(await feed.reached(next, waitMs))) return null
+    // The feed may have been closed or restarted during the wait.
+    if (feeds.feedOf(shard) !== feed || !feed.isLoaded) return null
+    if (request.kind === 'deleted' && request.first < feed.countsFrom) return null
+    return this.#askView(feed, shard, request, signal)
+  }
+
+  /** Returns null if the view found a corrupt vector file. The view is then reloaded. */
+  async #askView(
+    feed: ShardFeed,
+    shard: ByteString,
+    request: ViewRequest,
+    signal?: AbortSignal,
+  ): Promise<ViewReply | null> {
+    const { clock, views } = this.#sources
+    const { lifeSeconds, expiryField } = feed.definition
+    const nowMs = clock.wallMs()
+    const asked =
+      expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
+    const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)
+    if (reply.plan !== undefined && request.explain === undefined) {
+      // Remove the plan, which a gateway before release 0.5 could not decode.
+      const { plan, ...result } = reply
+      this.#slowScans.record(this.#sources.collectionNameOf(shard), plan)
+      return result
+    }
+    if (reply.kind === 'refused' && reply.message === TEXT_INDEX_SHORTAGE)
+      throw storageError('memoryExhausted', {
+        message: reply.message,
+        hint: 'Other reads continue. Delete rows, release a collection or add memory, and retry.',
+      })
+    if (reply.kind !== 'failed') return reply
+    if (feed.isLoaded) feed.begin()
+    return null
+  }
+
+  async #askOthers(read: ShardRead): Promise<ViewReply | null> {
+    for (const holder of this.#sources.holdersOf(read.shard)) {
+      const answer = await this.#remote.ask(holder, read)
+      if (answer !== null) return answer
+    }
+    return null
+  }
+}
+
+function isStored(request: ViewRequest): request is StoredQuestion & { readonly isStored: true } {
+  return (request.kind === 'count' || request.kind === 'query') && request.isStored === true
+}
+
+/** It only chooses among replicas, so a guess from the filter's text suffices. */
+function awaitsIndex({ isIndexing }: ShardFeed, request: ViewRequest): boolean {
+  if (!isIndexing) return false
+  if (request.kind === 'search' || request.kind === 'termStatistics') return true
+  return 'choice' in request && /(text|phrase)_match\s*\(/i.test(request.choice.expression)
+}

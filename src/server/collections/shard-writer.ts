@@ -1,0 +1,122 @@
+/**
+ * Proposes the row writes of clients to shards, and retries those that a shard rejects because of a conflict or a reservation
+ * (collections/shard/guarded-write.ts). At cluster version 1 it proposes unguarded writes.
+ *
+ * Failure model: rejects with a `StorageError`, or with what a plan throws. All but `outcomeUnknown` mean that nothing was written.
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import { encodeRecordBatch, type RecordBatch } from '../../collections/record-batch.ts'
+import { rowsBytes } from '../../collections/rows-codec.ts'
+import { parseWritten, ShardStep } from '../../collections/shard/execute-shard.ts'
+import {
+  type GuardedOutcome,
+  parseGuardedOutcome,
+  type Refusal,
+  type WriteGuards,
+} from '../../collections/shard/guarded-write.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Random } from '../../env/random.ts'
+import { sendCommit } from './commit-router.ts'
+import { ConflictLoop } from './conflict-loop.ts'
+import type { ShardRouter } from './shard-router.ts'
+
+/**
+ * The maximum size of a multi-shard write in one log entry. A larger write is sent shard by shard, to stay well below the
+ * limit of a transaction.
+ */
+const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
+
+export type ShardWriterSources = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly router: Pick<ShardRouter, 'ask' | 'send' | 'throttle' | 'groupOf'>
+  /** Whether the cluster version allows guarded writes. */
+  readonly supportsGuards: () => boolean
+  /** Whether the cluster version allows atomic commits. */
+  readonly supportsCommits: () => boolean
+}
+
+export type ShardWrite = {
+  readonly shard: ByteString
+  readonly batches: readonly RecordBatch[]
+  readonly guards: WriteGuards
+}
+
+export type ShardResult = Exclude<GuardedOutcome, { readonly kind: Refusal }>
+
+export class ShardWriter {
+  readonly #sources: ShardWriterSources
+  readonly conflicts: ConflictLoop
+
+  constructor(sources: ShardWriterSources) {
+    this.#sources = sources
+    this.conflicts = new ConflictLoop(sources)
+  }
+
+  /** Applies `first`. After a refusal, `replan` reads the catalog and the rows again. */
+  write(
+    first: ShardWrite,
+    replan = async (_isSlow: boolean): Promise<ShardWrite> => first,
+  ): Promise<ShardResult> {
+    let attempts = 0
+    return this.conflicts.run<ShardResult>(async (guards, isSlow) => {
+      const outcome = await this.propose(attempts++ === 0 ? first : await replan(isSlow), guards)
+      return isFinal(outcome) ? { result: outcome } : { refusal: outcome.kind, shard: first.shard }
+    })
+  }
+
+  /**
+   * Applies writes that depend on no read to several shards, in one log entry. Null if nothing was written and the caller must
+   * write shard by shard: the shards are in several groups, the write is too large, or a `mustBeNew` guard failed.
+   */
+  async writeTogether(writes: readonly ShardWrite[]): Promise<readonly ShardResult[] | null> {
+    const { router, supportsCommits } = this.#sources
+    if (writes.length < 2 || !supportsCommits() || encodedBytes(writes) > TOGETHER_BYTES_MAX) return null
+    if (new Set(writes.map(({ shard }) => router.groupOf(shard))).size > 1) return null
+    return this.conflicts.run<readonly ShardResult[] | null>(async (guards) => {
+      const shards = writes.map((write) => guardedStep(write, guards))
+      const outcome = await sendCommit(router, { checks: [], shards, commands: [], tag: null })
+      if (outcome.kind === 'committed')
+        return { result: outcome.shardReplies.map(parseGuardedOutcome).filter(isFinal) }
+      const refusal = outcome.kind === 'shardRefused' ? parseGuardedOutcome(outcome.reply) : null
+      if (refusal?.kind === 'reserved') return { refusal: refusal.kind, shard: '' }
+      return { result: refusal?.kind === 'dropped' ? [refusal] : null }
+    })
+  }
+
+  async propose(write: ShardWrite, more: Partial<WriteGuards> = {}): Promise<GuardedOutcome> {
+    const { router, supportsGuards } = this.#sources
+    const { shard, batches } = write
+    if (supportsGuards())
+      return parseGuardedOutcome(await router.ask(shard, guardedStep(write, more).args, true))
+    const written = parseWritten(
+      await router.ask(
+        shard,
+        [ShardStep.write, insertedRows(batches), ...batches.map(encodeRecordBatch)],
+        true,
+      ),
+    )
+    return written === null ? { kind: 'dropped' } : { kind: 'applied', time: written.time, result: 0 }
+  }
+}
+
+export function guardedStep(
+  { shard, batches, guards }: ShardWrite,
+  more: Partial<WriteGuards>,
+): { readonly shard: ByteString; readonly args: readonly ByteString[] } {
+  const head = [ShardStep.guardedWrite, insertedRows(batches), JSON.stringify({ ...guards, ...more })]
+  return { shard, args: [...head, ...batches.map(encodeRecordBatch)] }
+}
+
+function insertedRows(batches: readonly RecordBatch[]): string {
+  return String(batches.reduce((sum, batch) => sum + (batch.kind === 'rows' ? batch.rows.count : 0), 0))
+}
+
+function encodedBytes(writes: readonly ShardWrite[]): number {
+  const batches = writes.flatMap((write) => write.batches)
+  return batches.reduce((sum, batch) => sum + ('rows' in batch ? rowsBytes(batch.rows) : 0), 0)
+}
+
+function isFinal(outcome: GuardedOutcome): outcome is ShardResult {
+  return outcome.kind !== 'conflict' && outcome.kind !== 'reserved' && outcome.kind !== 'outdated'
+}

@@ -1,0 +1,145 @@
+/**
+ * Deletes the objects in this cluster's snapshot directory that nothing references.
+ *
+ * It lists objects first and then reads the garbage collection roots (the snapshot catalog) linearizably. An export claims
+ * its epoch before it writes, so the roots account for every listed object, and an unreferenced object never becomes
+ * referenced. Any node may therefore collect at any time.
+ *
+ * Failure model: fails closed. If a manifest cannot be read, or the store is newer than the roots, the reference index is
+ * incomplete and nothing is deleted.
+ */
+import { storageError, toStorageError } from '../../../base/errors/errors.ts'
+import type {
+  CollectionSnapshot,
+  CollectionSnapshotState,
+} from '../../../collections/snapshot/snapshot-state.ts'
+import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../env/object-store.ts'
+import { chunkObject } from '../../../storage/objects/chunk.ts'
+import { type RunSource, readList } from '../../../storage/objects/run-reader.ts'
+import { objectsUnder } from '../../../storage/objects/store-prefix.ts'
+import type { SnapshotContext } from './snapshot-context.ts'
+import type { GarbageReport } from './snapshot-info.ts'
+import {
+  asSnapshotError,
+  clusterDirectory,
+  epochOfObject,
+  manifestObject,
+  readSnapshotManifest,
+  runsOf,
+} from './snapshot-manifest.ts'
+import { inDirectory } from './snapshot-stores.ts'
+
+const REPORTED_NAMES_MAX = 1_000
+
+type ListedObject = ObjectInfo & { readonly snapshot: number; readonly epoch: number }
+
+type ReferenceIndex = {
+  /** The objects of committed snapshots. */
+  readonly objects: ReadonlySet<string>
+  /** The current export attempt of each pending snapshot. */
+  readonly attempts: ReadonlyMap<number, number>
+}
+
+export function collectGarbage(
+  { stores, catalog }: SnapshotContext,
+  isDryRun: boolean,
+  signal: AbortSignal,
+): Promise<GarbageReport> {
+  return stores.using(stores.requireUrl(), signal, async (root) => {
+    const { clusterId } = stores
+    const source = inDirectory(root, clusterDirectory(clusterId))
+    const before = catalog.known
+    const listed = await listObjects(source)
+    const roots = await catalog.read()
+    refuseNewerStore(source, listed, roots)
+    const index = await buildIndex(source, roots, clusterId)
+    const garbage = listed.filter(
+      ({ name, snapshot, epoch }) => !index.objects.has(name) && index.attempts.get(snapshot) !== epoch,
+    )
+    const names = garbage.map(({ name }) => name)
+    if (!isDryRun) {
+      // A manifest sorts before its chunks, so a reader never finds a snapshot that is already partly deleted.
+      for (let at = 0; at < names.length; at += OBJECT_LIST_MAX)
+        await source.store.delete(names.slice(at, at + OBJECT_LIST_MAX))
+      // Forget only snapshots that were dropped before the listing began. One dropped later may have objects that the listing
+      // missed.
+      for (const { id } of before.snapshots.filter(isCollectable))
+        await catalog.change({ kind: 'forget', snapshot: id })
+    }
+    return {
+      dryRun: isDryRun,
+      location: source.store.location,
+      referencedObjects: listed.length - garbage.length,
+      garbageObjects: garbage.length,
+      garbageBytes: garbage.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      garbage: names.slice(0, REPORTED_NAMES_MAX),
+    }
+  })
+}
+
+export function isCollectable({ phase, pinsShards }: CollectionSnapshot): boolean {
+  return phase === 'DELETING' && !pinsShards
+}
+
+/** Lists the objects that exports have written. Objects with other names are skipped, so they are never deleted. */
+async function listObjects({ store }: RunSource): Promise<readonly ListedObject[]> {
+  const listed: ListedObject[] = []
+  for await (const object of objectsUnder(store, '')) {
+    const [, snapshot, name = ''] = /^([1-9]\d*)\/(.*)$/.exec(object.name) ?? []
+    const epoch = epochOfObject(name)
+    if (epoch !== null) listed.push({ ...object, snapshot: Number(snapshot), epoch })
+  }
+  return listed
+}
+
+/**
+ * Throws if the store has a snapshot that this cluster never created. A copied or rolled-back data directory keeps its
+ * cluster ID, but has no record of the snapshots created since.
+ */
+function refuseNewerStore(
+  { store }: RunSource,
+  listed: readonly ListedObject[],
+  { nextId }: CollectionSnapshotState,
+): void {
+  const unknown = listed.find(({ snapshot }) => snapshot >= nextId)
+  if (unknown === undefined) return
+  throw storageError('invalidConfiguration', {
+    message: `nothing was deleted, because ${store.location} holds snapshot ${unknown.snapshot}, which this cluster never created`,
+    hint: `The data directory was copied or rolled back. Before you create, pin or restore a snapshot, give a copy its own snapshot-store; after a rollback, move the directories numbered ${nextId} and above elsewhere.`,
+  })
+}
+
+/**
+ * Indexes the objects that snapshots reference. Pins and running jobs need no separate handling, because the state machine
+ * keeps a snapshot that they reference out of DELETING.
+ */
+async function buildIndex(
+  source: RunSource,
+  { snapshots }: CollectionSnapshotState,
+  clusterId: string,
+): Promise<ReferenceIndex> {
+  const objects = new Set<string>()
+  const attempts = new Map<number, number>()
+  for (const { id, name, phase, epoch, exported } of snapshots) {
+    if (phase === 'PENDING') attempts.set(id, epoch)
+    if (phase !== 'COMMITTED' || exported?.clusterId !== clusterId) continue
+    try {
+      for await (const object of objectsOf(inDirectory(source, String(id)), epoch, exported.digest))
+        objects.add(`${id}/${object}`)
+    } catch (thrown) {
+      const cause = toStorageError(asSnapshotError(thrown))
+      const message = `nothing was deleted, because the references of snapshot ${name} (id ${id}) cannot be read: ${cause.message}`
+      throw storageError(cause.name, { message, cause, hint: cause.hint })
+    }
+  }
+  return { objects, attempts }
+}
+
+async function* objectsOf(source: RunSource, epoch: number, digest: string): AsyncGenerator<string> {
+  const { manifest } = await readSnapshotManifest(source.store, epoch, digest)
+  yield manifestObject(epoch)
+  for (const run of runsOf(manifest)) {
+    yield chunkObject(run.id, run.list)
+    for (const { hash } of await readList(source, run)) yield chunkObject(run.id, hash)
+  }
+}

@@ -1,0 +1,124 @@
+/** Presents a snapshot, or one collection of a backup, in the form that a restore job copies. */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { collectionNamed } from '../../../collections/catalog/collections.ts'
+import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
+import { batchKey, EMPTY_HEAD } from '../../../collections/shard/shard-records.ts'
+import { type PinnedHead, pinnedHeadOf } from '../../../collections/shard/snapshot-steps.ts'
+import {
+  type CollectionDescriptor,
+  type QualifiedName,
+  type RestoreSource,
+  visibleSnapshot,
+} from '../../../collections/snapshot/snapshot-state.ts'
+import { isBackupName } from '../../../storage/backup/backup-name.ts'
+import { readManifest } from '../../../storage/backup/backup-objects.ts'
+import { checkKey, type Manifest } from '../../../storage/backup/manifest.ts'
+import { backupError } from '../../../storage/objects/backup-error.ts'
+import { type RunSource, readRun } from '../../../storage/objects/run-reader.ts'
+import type { RunRecord } from '../../../storage/objects/run-records.ts'
+import { openBackupShard, readBackupCollections } from '../../backup/backup-collections.ts'
+import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+import {
+  asSnapshotError,
+  checkSnapshotKey,
+  readSnapshotManifest,
+  type Segment,
+  snapshotDirectory,
+} from './snapshot-manifest.ts'
+import { inDirectory } from './snapshot-stores.ts'
+
+/** The records of one shard with sequence numbers in [from, to). */
+export type InputSegment = {
+  readonly from: number
+  readonly to: number
+  readonly weight: number
+  /** Yields batches of about one chunk each, starting at sequence number `first`. Keys are relative to the shard. */
+  read(first: number): AsyncIterable<readonly RunRecord[]>
+}
+type InputShard = { readonly cut: PinnedHead; readonly segments: readonly InputSegment[] }
+export type RestoreInput = {
+  readonly descriptor: CollectionDescriptor
+  readonly shards: readonly InputShard[]
+}
+
+type BackupSelection = QualifiedName & { readonly backup: string }
+
+/** The store stays open until `signal` aborts. */
+export async function openInput(
+  { stores, catalog }: SnapshotContext,
+  source: RestoreSource,
+  signal: AbortSignal,
+): Promise<RestoreInput> {
+  if (source.kind === 'backup') return backupInput(await stores.open(source.url, signal), source)
+  if (source.kind === 'url')
+    return snapshotInput(await stores.open(source.url, signal), source.epoch, source.digest)
+  const snapshot = visibleSnapshot(catalog.known, source.snapshot)
+  if (snapshot === null || snapshot.exported === null) throw storageError('snapshotNotFound')
+  const { id, epoch, exported } = snapshot
+  const root = await stores.open(stores.requireUrl(), signal)
+  return snapshotInput(inDirectory(root, snapshotDirectory(exported.clusterId, id)), epoch, exported.digest)
+}
+
+async function snapshotInput(source: RunSource, epoch: number, digest: string): Promise<RestoreInput> {
+  const stored = await readSnapshotManifest(source.store, epoch, digest)
+  checkSnapshotKey(stored, source.codec.key)
+  const toInput = ({ from, to, run }: Segment): InputSegment => ({
+    from,
+    to,
+    weight: run?.plainBytes ?? 1,
+    async *read(first) {
+      try {
+        if (run !== null) yield* readRun(source, run, first === from ? '' : batchKey(first))
+      } catch (error) {
+        throw asSnapshotError(error)
+      }
+    },
+  })
+  const { descriptor, shards } = stored.manifest
+  return { descriptor, shards: shards.map(({ cut, segments }) => ({ cut, segments: segments.map(toInput) })) }
+}
+
+/** A backup is not divided by shard, so each shard is one segment. */
+async function backupInput(source: RunSource, selection: BackupSelection): Promise<RestoreInput> {
+  const { manifest, descriptor } = await findInBackup(source, selection)
+  const { id, shardCount } = descriptor.collection
+  const shards: InputShard[] = []
+  for (const shard of shardsOf({ collectionId: id, shardCount })) {
+    const saved = await openBackupShard(source, manifest, shard)
+    const { next } = saved.head
+    const segment: InputSegment = {
+      from: EMPTY_HEAD.next,
+      to: next,
+      weight: next,
+      read: (first) => saved.read(first),
+    }
+    shards.push({ cut: pinnedHeadOf(saved.head), segments: [segment] })
+  }
+  return { descriptor, shards }
+}
+
+export async function findInBackup(
+  source: RunSource,
+  { backup, database, collection: name }: BackupSelection,
+): Promise<{ readonly manifest: Manifest; readonly descriptor: CollectionDescriptor }> {
+  if (!isBackupName(backup)) throw backupError.notFound(source.store.location, backup)
+  const { manifest, bytes } = await readManifest(source.store, backup)
+  checkKey(manifest, bytes, source.codec.key)
+  const collections = await readBackupCollections(source, manifest)
+  const collection = collectionNamed(collections, database, name)
+  if (collection === null) {
+    throw storageError('backupNotFound', {
+      message: `backup ${backup} has no collection ${name} in database ${database}`,
+      hint: 'holdfast backup describe lists the collections of a backup. Choose an older backup with --name or --at.',
+    })
+  }
+  if (!isValidCollection(collection))
+    throw storageError('backupDamaged', {
+      message: `collection ${name} in backup ${backup} has an invalid definition`,
+    })
+  return {
+    manifest,
+    descriptor: { collection, nextId: collections.nextId, nextRowId: collections.nextRowId },
+  }
+}

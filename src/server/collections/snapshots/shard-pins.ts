@@ -1,0 +1,57 @@
+/**
+ * Releases the shard pins that no pending snapshot needs. A stale copy of the catalog is safe: it lists more snapshots as
+ * pending, and snapshots that it lacks have IDs of at least `horizon`, whose pins are kept.
+ */
+import { formatUnpin } from '../../../collections/shard/snapshot-steps.ts'
+import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+
+/** The number of collections whose pins the sweep releases concurrently, so that the requests share a quorum round. */
+const SWEEP_BATCH = 32
+
+export async function releaseShardPins(
+  { catalog, router }: SnapshotContext,
+  owner: { readonly collectionId: number; readonly shardCount: number },
+): Promise<void> {
+  const { nextId, snapshots } = catalog.known
+  const kept = snapshots.filter(
+    ({ phase, collectionId }) => phase === 'PENDING' && collectionId === owner.collectionId,
+  )
+  const step = formatUnpin({ horizon: nextId, kept: kept.map(({ id }) => id) })
+  await Promise.all(shardsOf(owner).map((shard) => router.ask(shard, step, true)))
+}
+
+/**
+ * Releases shard pins that the control group has already recorded as released. They arise because a backup, or a recovery
+ * from quorum loss, captures each group at a different moment, and they would block compaction and the collection's removal
+ * forever. A restore and a recovery both start a new process, so one pass per process finds every such pin.
+ */
+export class OrphanedPinSweep {
+  readonly #context: SnapshotContext
+  /** A retry resumes at this collection ID. */
+  #nextId = 0
+  #isDone = false
+
+  constructor(context: SnapshotContext) {
+    this.#context = context
+  }
+
+  get isDone(): boolean {
+    return this.#isDone
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    await this.#context.catalog.read()
+    const { collections, dropped } = await this.#context.collections.read()
+    const remaining = [...collections, ...dropped]
+      .filter(({ id }) => id >= this.#nextId)
+      .map(({ id, shardCount }) => ({ collectionId: id, shardCount }))
+      .sort((left, right) => left.collectionId - right.collectionId)
+    while (remaining.length > 0) {
+      signal.throwIfAborted()
+      const batch = remaining.splice(0, SWEEP_BATCH)
+      await Promise.all(batch.map((owner) => releaseShardPins(this.#context, owner)))
+      this.#nextId = Math.max(...batch.map(({ collectionId }) => collectionId)) + 1
+    }
+    this.#isDone = true
+  }
+}

@@ -1,0 +1,330 @@
+/**
+ * The operations on snapshots and restore jobs. The Milvus RPCs, `HOLDFAST.SNAPSHOT` and the library are thin layers over it.
+ *
+ * Failure model: rejects with `ChangeRefused` for a bad request, and otherwise with a `StorageError`.
+ */
+
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { placementOf } from '../../../collections/catalog/hash-tag.ts'
+import { countTasks, isActive } from '../../../collections/jobs/job.ts'
+import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
+import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
+import {
+  type CollectionSnapshot,
+  type CollectionSnapshotState,
+  isPinActive,
+  isVisible,
+  type QualifiedName,
+  type RestoreJob,
+  type RestoreSource,
+  visibleSnapshot,
+} from '../../../collections/snapshot/snapshot-state.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
+import { collectGarbage } from './collect-garbage.ts'
+import {
+  type Catalogs,
+  type CollectionRef,
+  checkName,
+  checkSeconds,
+  collectionNotFound,
+  findSnapshot,
+  invalid,
+  liveCollection,
+  objectsMissing,
+  ownerOf,
+  requireSnapshot,
+  type SnapshotRef,
+  snapshotsOf,
+} from './find-snapshots.ts'
+import { MissingSnapshots } from './missing-snapshots.ts'
+import { findInBackup } from './restore-input.ts'
+import { awaitedExport, exportProblem } from './restore-jobs.ts'
+import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+import type { GarbageReport, RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
+import {
+  checkSnapshotKey,
+  latestEpoch,
+  readSnapshotManifest,
+  snapshotDirectory,
+} from './snapshot-manifest.ts'
+
+const DESCRIPTION_CHARS_MAX = 1_024
+const URL_CHARS_MAX = 2_048
+const PIN_SECONDS_MAX = 30 * 86_400
+
+export type RestoreOrigin =
+  | ({ readonly kind: 'snapshot' } & SnapshotRef)
+  | { readonly kind: 'url'; readonly url: string }
+  | Extract<RestoreSource, { readonly kind: 'backup' }>
+
+type ResolvedOrigin = Pick<RestoreJob, 'source' | 'sourceName' | 'shardCount'> & { readonly slot?: number }
+
+export class SnapshotApi {
+  readonly #context: SnapshotContext
+  readonly #stopping: AbortSignal
+  readonly #missing: MissingSnapshots
+
+  constructor(context: SnapshotContext, stopping: AbortSignal) {
+    this.#context = context
+    this.#stopping = stopping
+    this.#missing = new MissingSnapshots(context, stopping)
+  }
+
+  /** Resolves once every shard is pinned. From then on the snapshot is durable; the export follows in the background. */
+  async create(ref: SnapshotRef, description: string): Promise<SnapshotInfo> {
+    const { catalog, router, stores, logger } = this.#context
+    checkName('snapshot', ref.name)
+    if (description.length > DESCRIPTION_CHARS_MAX)
+      throw invalid(`a snapshot description is limited to ${DESCRIPTION_CHARS_MAX} characters`)
+    const collections = await this.#context.collections.read()
+    const collection = liveCollection(collections, ref)
+    if (collection === null) throw collectionNotFound(collections, ref)
+    stores.assertWritable()
+    const { id: collectionId, shardCount } = collection
+    const id = await catalog.allocate({ kind: 'begin', name: ref.name, description, collectionId })
+    try {
+      const pin = [SnapshotStep.pin, String(id)]
+      const cuts = await Promise.all(
+        shardsOf({ collectionId, shardCount }).map((shard) => router.ask(shard, pin, true)),
+      )
+      if (cuts.map(parsePinnedHead).includes(null))
+        throw invalid(
+          `snapshot ${ref.name} was not created: the collection was dropped, or the request timed out`,
+        )
+      const catalogs = { collections, state: await catalog.change({ kind: 'capture', snapshot: id }) }
+      return this.#info(catalogs, requireSnapshot(catalogs, { ...ref, name: String(id) }), ref)
+    } catch (error) {
+      catalog
+        .change({ kind: 'abandon', snapshot: id })
+        .catch((cause: unknown) =>
+          logger.info('an incomplete snapshot is left to expire', { snapshot: id, error: cause }),
+        )
+      throw error
+    }
+  }
+
+  /** Lists the snapshots of one collection, or of all collections if `ref` is null. */
+  async list(ref: CollectionRef | null): Promise<readonly SnapshotInfo[]> {
+    const catalogs = await this.#read()
+    const snapshots = ref === null ? catalogs.state.snapshots.filter(isVisible) : snapshotsOf(catalogs, ref)
+    await this.#missing.check(snapshots)
+    return this.#infos(catalogs, snapshots)
+  }
+
+  /** All snapshots and jobs in this node's copy of the catalogs, which may be stale but needs no quorum. */
+  known(): { readonly snapshots: readonly SnapshotInfo[]; readonly jobs: readonly RestoreInfo[] } {
+    const state = this.#context.catalog.known
+    const catalogs = { collections: this.#context.collections.known, state }
+    const snapshots = state.snapshots.filter(isVisible)
+    this.#missing.refresh(snapshots)
+    return {
+      snapshots: this.#infos(catalogs, snapshots),
+      jobs: state.jobs.map((job) => this.#jobInfo(state, job)),
+    }
+  }
+
+  async describe(ref: SnapshotRef): Promise<SnapshotDetails> {
+    const catalogs = await this.#read()
+    const snapshot = requireSnapshot(catalogs, ref)
+    const { collection } = await this.#context.catalog.descriptor(snapshot.id)
+    await this.#missing.check([snapshot])
+    return {
+      ...this.#info(catalogs, snapshot, ref),
+      partitions: collection.partitions.map(({ name }) => name),
+    }
+  }
+
+  /** False if there was no such snapshot. */
+  async drop(ref: SnapshotRef): Promise<boolean> {
+    const snapshot = findSnapshot(await this.#read(), ref)
+    if (snapshot !== null) await this.#context.catalog.change({ kind: 'drop', snapshot: snapshot.id })
+    return snapshot !== null
+  }
+
+  /**
+   * Returns the pin's id. A pin with a TTL of 0 never expires. Rejects if a pin could not keep the snapshot's objects from
+   * being deleted.
+   */
+  async pin(ref: SnapshotRef, ttlSeconds: number): Promise<number> {
+    checkSeconds('ttl_seconds', ttlSeconds, PIN_SECONDS_MAX)
+    const snapshot = requireSnapshot(await this.#read(), ref)
+    await this.#requireObjects(snapshot)
+    const owner = this.#inheritedFrom(snapshot)
+    if (owner !== null)
+      throw invalid(
+        `cannot pin snapshot ${snapshot.name}: its objects belong to cluster ${owner}, which can delete them; pin it there, or restore it and take a snapshot of the copy`,
+      )
+    return this.#context.catalog.allocate({
+      kind: 'pin',
+      snapshot: snapshot.id,
+      ttlMs: ttlSeconds === 0 ? null : ttlSeconds * 1_000,
+    })
+  }
+
+  /** False if there was no such pin. */
+  async unpin(pin: number): Promise<boolean> {
+    const { catalog } = this.#context
+    const exists = (await catalog.read()).pins.some(({ id }) => id === pin)
+    if (exists) await catalog.change({ kind: 'unpin', pin })
+    return exists
+  }
+
+  /** Validates source and target, and returns the id of the new job. */
+  async restore(origin: RestoreOrigin, target: QualifiedName): Promise<number> {
+    checkName('collection', target.collection)
+    return this.#context.catalog.allocate({ kind: 'restore', ...(await this.#resolve(origin)), target })
+  }
+
+  async jobs(): Promise<readonly RestoreInfo[]> {
+    const state = await this.#context.catalog.read()
+    return state.jobs.map((job) => this.#jobInfo(state, job))
+  }
+
+  async job(id: number): Promise<RestoreInfo> {
+    const state = await this.#context.catalog.read()
+    const job = state.jobs.find((one) => one.id === id)
+    if (job === undefined) throw new ChangeRefused('snapshotNotFound', `restore job not found[job=${id}]`)
+    return this.#jobInfo(state, job)
+  }
+
+  /** Maps each job ID to the collection whose snapshot the job restores, if the snapshot and the collection still exist. */
+  async sourcesOfJobs(): Promise<ReadonlyMap<number, QualifiedName>> {
+    const { state, collections } = await this.#read()
+    const sources = new Map<number, QualifiedName>()
+    for (const { id, source } of state.jobs) {
+      const snapshot = state.snapshots.find((one) => source.kind === 'snapshot' && one.id === source.snapshot)
+      const found = snapshot === undefined ? null : collectionWithId(collections, snapshot.collectionId)
+      if (found !== null) sources.set(id, { database: found.database, collection: found.name })
+    }
+    return sources
+  }
+
+  async cancel(id: number): Promise<RestoreInfo> {
+    await this.job(id)
+    await this.#context.catalog.change({ kind: 'updateJob', job: id, update: { kind: 'cancel' } })
+    const job = await this.job(id)
+    if (job.state === 'Completed')
+      throw invalid(`restore job ${id} has already completed; drop collection ${job.collection} instead`)
+    return job
+  }
+
+  async collectGarbage(isDryRun: boolean): Promise<GarbageReport> {
+    return collectGarbage(this.#context, isDryRun, this.#stopping)
+  }
+
+  async #resolve(origin: RestoreOrigin): Promise<ResolvedOrigin> {
+    const { stores, catalog } = this.#context
+    if (origin.kind === 'snapshot') {
+      const snapshot = requireSnapshot(await this.#read(), origin)
+      stores.requireUrl()
+      // Check only inherited snapshots. If this cluster created the snapshot, missing objects are corruption, which the job
+      // reports and alerts on.
+      if (this.#inheritedFrom(snapshot) !== null) await this.#requireObjects(snapshot)
+      return this.#ownSnapshot(snapshot)
+    }
+    if (origin.url.length > URL_CHARS_MAX)
+      throw invalid(`a store URL is limited to ${URL_CHARS_MAX} characters`)
+    return stores.using(origin.url, this.#stopping, async (source) => {
+      if (origin.kind === 'backup') {
+        const { descriptor } = await findInBackup(source, origin)
+        return { source: origin, sourceName: origin.backup, ...layoutOf(descriptor) }
+      }
+      const epoch = await latestEpoch(source.store)
+      const stored = await readSnapshotManifest(source.store, epoch, null)
+      checkSnapshotKey(stored, source.codec.key)
+      const { manifest, digest } = stored
+      // Treat the URL of one of this cluster's snapshots like its name, so that the restore protects the snapshot from being
+      // dropped.
+      const own = visibleSnapshot(await catalog.read(), manifest.id)
+      if (own !== null && this.#urlOf(own) === origin.url) return this.#ownSnapshot(own)
+      return {
+        source: { ...origin, epoch, digest },
+        sourceName: manifest.name,
+        ...layoutOf(manifest.descriptor),
+      }
+    })
+  }
+
+  async #ownSnapshot({ id, name }: CollectionSnapshot): Promise<ResolvedOrigin> {
+    const descriptor = await this.#context.catalog.descriptor(id)
+    return { source: { kind: 'snapshot', snapshot: id }, sourceName: name, ...layoutOf(descriptor) }
+  }
+
+  async #requireObjects(snapshot: CollectionSnapshot): Promise<void> {
+    await this.#missing.check([snapshot])
+    if (this.#missing.has(snapshot.id))
+      throw objectsMissing({ name: snapshot.name, url: this.#urlOf(snapshot) })
+  }
+
+  #inheritedFrom({ exported }: CollectionSnapshot): string | null {
+    return exported !== null && this.#context.stores.isOwnedElsewhere(exported.clusterId)
+      ? exported.clusterId
+      : null
+  }
+
+  async #read(): Promise<Catalogs> {
+    const collections = await this.#context.collections.read()
+    return { collections, state: await this.#context.catalog.read() }
+  }
+
+  #urlOf({ id, exported }: CollectionSnapshot): string {
+    const { stores } = this.#context
+    return stores.urlOf(snapshotDirectory(exported?.clusterId ?? stores.clusterId, id))
+  }
+
+  #infos(catalogs: Catalogs, snapshots: readonly CollectionSnapshot[]): readonly SnapshotInfo[] {
+    return snapshots.flatMap((snapshot) => {
+      const owner = ownerOf(catalogs.collections, snapshot)
+      return owner === null ? [] : [this.#info(catalogs, snapshot, owner)]
+    })
+  }
+
+  #info(
+    { collections, state }: Catalogs,
+    snapshot: CollectionSnapshot,
+    requested: QualifiedName,
+  ): SnapshotInfo {
+    const { clock, options } = this.#context
+    const { id, name, description, progress, createdMs, exported, dropped } = snapshot
+    const { database, collection } = ownerOf(collections, snapshot) ?? requested
+    const exportedState = this.#missing.has(id) ? 'MISSING' : 'COMMITTED'
+    const pins = state.pins.filter((pin) => pin.snapshot === id && isPinActive(pin, clock.wallMs()))
+    return {
+      id,
+      name,
+      description,
+      database,
+      collection,
+      state: exported === null ? 'PENDING' : exportedState,
+      inheritedFrom: this.#inheritedFrom(snapshot),
+      progress,
+      problem: exportProblem(state, id),
+      createdMs,
+      storedBytes: exported?.storedBytes ?? null,
+      url: this.#urlOf(snapshot),
+      pins: pins.map((pin) => ({ id: pin.id, expiresMs: pin.expiresMs })),
+      expiresMs: dropped === null ? null : dropped.atMs + options.keepDroppedMs,
+    }
+  }
+
+  #jobInfo(snapshots: CollectionSnapshotState, job: RestoreJob): RestoreInfo {
+    const { id, sourceName, target, state, progress, startedMs, endedMs } = job
+    const reason = isActive(job) ? (awaitedExport(snapshots, job)?.problem ?? '') : job.reason
+    const elapsedMs = Math.max(1, (endedMs ?? this.#context.clock.wallMs()) - startedMs)
+    return {
+      id,
+      source: sourceName,
+      ...target,
+      state,
+      progress,
+      reason,
+      tasks: countTasks(job),
+      startedMs,
+      elapsedMs,
+    }
+  }
+}
+
+function layoutOf({ collection }: CollectionDescriptor): Pick<ResolvedOrigin, 'shardCount' | 'slot'> {
+  return { shardCount: collection.shardCount, ...placementOf(collection.properties, collection.shardCount) }
+}

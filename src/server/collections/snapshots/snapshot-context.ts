@@ -1,0 +1,30 @@
+/** The dependencies that the parts of the snapshot subsystem share. */
+import type { ByteString } from '../../../base/bytes.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { CollectionCatalog } from '../collection-catalog.ts'
+import type { ShardRouter } from '../shard-router.ts'
+import type { SnapshotCatalog } from './snapshot-catalog.ts'
+import type { SnapshotOptions } from './snapshot-options.ts'
+import type { SnapshotStores } from './snapshot-stores.ts'
+
+export type SnapshotContext = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly options: SnapshotOptions
+  readonly collections: Pick<CollectionCatalog, 'read' | 'known'>
+  readonly catalog: SnapshotCatalog
+  readonly router: Pick<ShardRouter, 'ask'>
+  readonly stores: SnapshotStores
+}
+
+export function shardsOf({
+  collectionId,
+  shardCount,
+}: {
+  readonly collectionId: number
+  readonly shardCount: number
+}): readonly ByteString[] {
+  return Array.from({ length: shardCount }, (_, number) => shardId({ collection: collectionId, number }))
+}

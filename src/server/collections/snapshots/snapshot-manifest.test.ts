@@ -1,0 +1,84 @@
+/** A snapshot manifest with a valid checksum and invalid contents is reported as corrupt. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimObjectStore } from '../../../../sim/object-store/object-store.ts'
+import { COLLECTION, snapshotManifest } from '../../../../test/faults/fuzz/manifest-corpus.ts'
+import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { DataType } from '../../../collections/schema.ts'
+import {
+  type CollectionSnapshotManifest,
+  encodeSnapshotManifest,
+  manifestObject,
+  readSnapshotManifest,
+} from './snapshot-manifest.ts'
+
+const CORRUPT = { name: 'snapshotCorrupt' }
+
+async function read(manifest: object): Promise<CollectionSnapshotManifest> {
+  const store = createSimObjectStore().connect()
+  await store.put(manifestObject(1), encodeSnapshotManifest(manifest as CollectionSnapshotManifest, null))
+  return (await readSnapshotManifest(store, 1, null)).manifest
+}
+
+function withField(field: unknown): object {
+  return { schema: { fields: [...COLLECTION.schema.fields, field] } }
+}
+
+test('invalid shards or versions make the snapshot corrupt', async () => {
+  const valid = snapshotManifest(COLLECTION)
+  assert.deepEqual(await read(valid), valid)
+  const changes = [
+    { shards: [null] },
+    { shards: [{ ...valid.shards[0], segments: [null] }] },
+    { format: { toString: null } },
+  ]
+  for (const change of changes)
+    await assert.rejects(read({ ...valid, ...change }), CORRUPT, JSON.stringify(change))
+})
+
+test('an invalid collection never reaches the catalog', async () => {
+  const changes = [
+    { properties: null },
+    { partitions: [] },
+    { indexes: [{ id: 4, name: 'vector', field: 110 }] },
+    { hasPartitionKey: true },
+    { schema: { fields: [] } },
+    withField(null),
+    withField(makeField(100, 'duplicate', DataType.bool)),
+    withField(makeField(200, 'unknown', 255 as DataType)),
+    withField(makeField(200, 'items', DataType.array)),
+    withField(makeField(200, 'wide', DataType.floatVector, { dimension: 2 ** 32 })),
+    withField(makeField(200, 'number', DataType.int64, { defaultValue: 'text' })),
+    withField(makeField(200, 'words', DataType.varChar, { analyzerParams: '{' })),
+    withField(
+      makeField(200, 'scores', DataType.sparseFloatVector, {
+        bm25: { name: 'f', description: '', input: 100 },
+      }),
+    ),
+  ]
+  for (const [at, change] of changes.entries())
+    await assert.rejects(
+      read(snapshotManifest({ ...COLLECTION, ...change } as never)),
+      CORRUPT,
+      `change ${at}`,
+    )
+})
+
+test('a manifest has the lowest format that holds its definition', async () => {
+  const field = makeField(200, 'words', DataType.varChar, {
+    analyzerParams: '{"type":"german"}',
+    analyzerRevision: 2,
+  })
+  const manifest = snapshotManifest({ ...COLLECTION, ...withField(field) })
+  assert.deepEqual(await read(manifest), manifest)
+  assert(encodeSnapshotManifest(manifest, null).includes('"format":2'))
+  assert(encodeSnapshotManifest(snapshotManifest(COLLECTION), null).includes('"format":1'))
+  for (const change of [
+    withField({ ...field, analyzerRevision: 3 }),
+    { constraints: { revision: 1, unique: [] } },
+  ])
+    assert(
+      encodeSnapshotManifest(snapshotManifest({ ...COLLECTION, ...change }), null).includes('"format":3'),
+    )
+  await assert.rejects(read({ ...manifest, format: 4 }), { name: 'newerFormat' })
+})

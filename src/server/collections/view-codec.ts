@@ -1,0 +1,179 @@
+/**
+ * Encodes the shard reads and replies that nodes exchange (docs/internals/formats/peer-messages.md): JSON for
+ * small values, binary for vectors and rows.
+ */
+
+import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { isCount, isString, listOf, objectWith, tupleOf } from '../../base/json-shape.ts'
+import { readJson } from '../../base/read-json.ts'
+import { toWideJson } from '../../base/wide-json.ts'
+import type { Column, Rows } from '../../collections/column.ts'
+import { decodeRows, encodeRows } from '../../collections/rows-codec.ts'
+import type { TermStatistics } from '../../collections/text/bm25.ts'
+import type { ReadPlan } from '../../collections/view/read-plan.ts'
+import type { Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
+
+const KEYS_FIELD = 0
+/** Encodes a null `expansion`. Nodes before release 0.5 ignore the flag and need a number, which is their default. */
+const DEFAULT_EXPANSION = { expansion: 64, isDefaultExpansion: true }
+const NO_ROWS: Rows = { count: 0, columns: new Map() }
+/** Validates only the properties that decoding relies on. The view reports any other invalid property as a failed read. */
+const isRequest = objectWith({
+  kind: isString,
+  choice: objectWith({ values: listOf(tupleOf(isString, () => true)) }),
+})
+const isStatistics = objectWith({
+  documentCount: isCount,
+  tokenCount: isCount,
+  documentFrequencies: listOf(tupleOf(isString, isCount)),
+})
+const isGroups = listOf(tupleOf(() => true, isCount))
+const isPlan = objectWith({
+  access: isString,
+  indexes: listOf(isString),
+  rowsExamined: isCount,
+  unindexed: listOf(isString),
+})
+
+export function writeRequest(request: ViewRequest, writer: ByteWriter): void {
+  const { choice, queries, keys, ...plain } = request as ViewRequest & {
+    readonly choice?: RowChoice
+    readonly queries?: Uint8Array
+    readonly keys?: Extract<ViewRequest, { readonly kind: 'keys' }>['keys']
+  }
+  const values = choice === undefined ? [] : [...choice.values]
+  const isDefault = request.kind === 'search' && request.expansion === null
+  writer.byteString(
+    utf8ToBytes(toWideJson({ ...plain, ...(isDefault && DEFAULT_EXPANSION), choice: { ...choice, values } })),
+  )
+  writer.bytes(queries ?? new Uint8Array())
+  const rows = keys === undefined ? NO_ROWS : { count: keys.length, columns: new Map([[KEYS_FIELD, keys]]) }
+  writer.bytes(encodeRows(rows))
+}
+
+export function readRequest(reader: ByteReader): ViewRequest {
+  const { isDefaultExpansion, ...plain } = readJson(reader, isRequest) as ViewRequest & {
+    readonly isDefaultExpansion?: true
+    readonly choice: Omit<RowChoice, 'values'> & { readonly values: readonly (readonly [string, never])[] }
+  }
+  const choice = { ...plain.choice, values: new Map(plain.choice.values) }
+  const queries = new Uint8Array(reader.bytes())
+  const { columns } = readRows(reader)
+  return {
+    ...plain,
+    ...(isDefaultExpansion && { expansion: null }),
+    choice,
+    queries,
+    keys: columns.get(KEYS_FIELD),
+  } as unknown as ViewRequest
+}
+
+const Kind = {
+  rows: 1,
+  count: 2,
+  hits: 3,
+  refused: 4,
+  living: 5,
+  failed: 6,
+  termStatistics: 7,
+  plan: 8,
+  groups: 10,
+  needsMemory: 9,
+} as const
+
+export function writeReply(reply: ViewReply, writer: ByteWriter): void {
+  if (reply.plan !== undefined) {
+    writer.u8(Kind.plan)
+    writer.byteString(utf8ToBytes(JSON.stringify(reply.plan)))
+  }
+  writer.u8(Kind[reply.kind])
+  if (reply.kind === 'refused' || reply.kind === 'failed') writer.byteString(utf8ToBytes(reply.message))
+  else if (reply.kind === 'needsMemory') writer.varint(reply.bytes)
+  else if (reply.kind === 'count') writer.varint(reply.count)
+  else if (reply.kind === 'termStatistics') writer.byteString(utf8ToBytes(JSON.stringify(reply.statistics)))
+  else if (reply.kind === 'groups') writer.byteString(utf8ToBytes(toWideJson(reply.groups)))
+  else if (reply.kind === 'living') writer.bytes(reply.bits)
+  else {
+    if (reply.kind === 'hits') {
+      writer.varint(reply.counts.length)
+      for (const count of reply.counts) writer.varint(count)
+      const { scores } = reply
+      writer.bytes(new Uint8Array(scores.buffer, scores.byteOffset, scores.byteLength))
+    }
+    writer.bytes(encodeRows(reply.rows))
+  }
+}
+
+export function readReply(reader: ByteReader): ViewReply {
+  const kind = reader.u8()
+  if (kind !== Kind.plan) return readResult(kind, reader)
+  const plan = readJson(reader, isPlan) as ReadPlan
+  return { ...readResult(reader.u8(), reader), plan }
+}
+
+function readResult(kind: number, reader: ByteReader): ViewReply {
+  switch (kind) {
+    case Kind.refused:
+      return { kind: 'refused', message: bytesToUtf8(reader.byteString()) }
+    case Kind.failed:
+      return { kind: 'failed', message: bytesToUtf8(reader.byteString()) }
+    case Kind.needsMemory:
+      return { kind: 'needsMemory', bytes: reader.varint() }
+    case Kind.count:
+      return { kind: 'count', count: reader.varint() }
+    case Kind.termStatistics:
+      return {
+        kind: 'termStatistics',
+        statistics: readJson(reader, isStatistics) as TermStatistics,
+      }
+    case Kind.groups:
+      return { kind: 'groups', groups: readJson(reader, isGroups) as Groups }
+    case Kind.living:
+      return { kind: 'living', bits: new Uint8Array(reader.bytes()) }
+    case Kind.rows:
+      return { kind: 'rows', rows: readRows(reader) }
+    case Kind.hits: {
+      const counts: number[] = []
+      for (let left = reader.varint(); left > 0; left--) counts.push(reader.varint())
+      const scores = new Uint8Array(reader.bytes())
+      if (scores.length % Float32Array.BYTES_PER_ELEMENT !== 0)
+        throw new MalformedBytes(`scores of ${scores.length} bytes`)
+      return {
+        kind: 'hits',
+        counts,
+        scores: new Float32Array(scores.buffer),
+        rows: readRows(reader),
+      }
+    }
+    default:
+      throw new MalformedBytes(`unknown kind of shard reply: ${kind}`)
+  }
+}
+
+function readRows(reader: ByteReader): Rows {
+  const rows = decodeRows(reader.bytes())
+  for (const [field, column] of rows.columns)
+    if (!isInBounds(column)) throw new MalformedBytes(`the rows of field ${field} exceed its values`)
+  return rows
+}
+
+function isInBounds(column: Column): boolean {
+  switch (column.kind) {
+    case 'texts':
+      return column.offsets[0] === 0 && isAscending(column.offsets, column.values.length)
+    case 'lists':
+      return isAscending(column.offsets, column.items.length) && isInBounds(column.items)
+    case 'vectors':
+      return column.values.length >= column.length * Math.max(1, column.width)
+    default:
+      return column.values.length >= column.length
+  }
+}
+
+function isAscending(offsets: Int32Array, max: number): boolean {
+  return offsets.every(
+    (offset, at) => offset >= (at === 0 ? 0 : (offsets[at - 1] as number)) && offset <= max,
+  )
+}

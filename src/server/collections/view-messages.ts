@@ -1,0 +1,137 @@
+/**
+ * The requests and replies of a shard's view. They are plain data, so that they can be sent to another thread
+ * or node.
+ */
+
+import type { Column, Rows } from '../../collections/column.ts'
+import type { Bounds, Metric } from '../../collections/distance/metric.ts'
+import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
+import type { ScalarIndexDefinition } from '../../collections/scalar-index/scalar-index.ts'
+import type { Field, ScalarValue, Schema } from '../../collections/schema.ts'
+import type { TermStatistics } from '../../collections/text/bm25.ts'
+import type { ReadPlan } from '../../collections/view/read-plan.ts'
+import type { OrderKey } from '../../collections/view/row-order.ts'
+import type { SparseSearch } from '../../collections/view/search-segment.ts'
+import type { GraphSettings, IndexMetric } from '../../env/nearest-index.ts'
+
+/** A shard's schema and indexes. */
+export type ShardDefinition = {
+  readonly schema: Schema
+  readonly graphs: readonly Graph[]
+  readonly scalarIndexes?: readonly ScalarIndexDefinition[]
+  /** The dense vector fields whose original vectors are kept in files. Absent if there are none. */
+  readonly diskFields?: readonly number[]
+  /** The row TTL. Null if rows never expire. */
+  readonly lifeSeconds: number | null
+  /** The field that holds the expiry time of each row. */
+  readonly expiryField?: Field
+}
+export type Graph = { readonly field: Field; readonly metric: IndexMetric; readonly settings?: GraphSettings }
+
+/** Selects rows. */
+export type RowChoice = {
+  /** A Milvus filter expression. Empty matches all rows. */
+  readonly expression: string
+  /** Values for the template variables in `expression`. */
+  readonly values: FilterTemplates
+  /** Null selects all partitions. */
+  readonly partitions: readonly number[] | null
+}
+
+export type GroupBy = { readonly field: number; readonly size: number; readonly isStrict: boolean }
+
+/** Rows whose time in `field` is not after `nowMs` have expired. */
+export type Expiry = { readonly field: number; readonly nowMs: number }
+
+/**
+ * A pseudo field id that makes a `keys` request return the partition of each row. Nodes before release 0.3 omit it from the
+ * reply.
+ */
+export const PARTITION_FIELD = 2
+
+export type ViewRequest = RowsQuestion & {
+  /** The node that serves the request sets this from its own catalog and clock. */
+  readonly expiry?: Expiry
+  /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
+  readonly explain?: true
+  /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */
+  readonly resultBytesMax?: number
+}
+
+/** Fields are named by their ids; the primary key is always returned. */
+type RowsQuestion =
+  /** The first rows by `orderBy`, and then by ascending key. */
+  | {
+      readonly kind: 'query'
+      readonly choice: RowChoice
+      readonly fields: readonly number[]
+      readonly limit: number
+      readonly orderBy?: readonly OrderKey[]
+      /** The encoded position after which the rows start (order-position.ts). Requires cluster version 6. */
+      readonly after?: readonly string[]
+      /**
+       * The shard is not loaded, so its stored records are read. The expression may refer only to the primary key, and no
+       * field can be returned.
+       */
+      readonly isStored?: true
+    }
+  /**
+   * Counts rows. With `isStored`, the shard is not loaded, so its stored records are counted (stored-counts.ts) and `choice`
+   * has no expression.
+   */
+  | { readonly kind: 'count'; readonly choice: RowChoice; readonly isStored?: true }
+  /** Counts rows for each value of a field or JSON path. Requires cluster version 6. */
+  | {
+      readonly kind: 'groups'
+      readonly choice: RowChoice
+      readonly field: number
+      readonly path: OrderKey['path']
+    }
+  /** The rows with these keys. Missing keys are skipped. */
+  | { readonly kind: 'keys'; readonly keys: Column; readonly fields: readonly number[] }
+  /** Checks by key which rows of consecutive records are still live (`ShardView.livingRows`). */
+  | { readonly kind: 'living'; readonly keys: Column; readonly last: number }
+  /** Counts the rows that the deletion batches in [first, next) removed. Requires cluster version 5. */
+  | { readonly kind: 'deleted'; readonly first: number; readonly next: number }
+  /** The shard's BM25 statistics for the queries of a search. */
+  | { readonly kind: 'termStatistics'; readonly queries: Uint8Array; readonly sparse: SparseSearch }
+  | {
+      readonly kind: 'search'
+      readonly choice: RowChoice
+      readonly field: number
+      readonly metric: Metric
+      readonly queries: Uint8Array
+      readonly queryCount: number
+      readonly sparse?: SparseSearch
+      readonly limit: number
+      /** The search's `ef`. Null: the default of the shard's index. */
+      readonly expansion: number | null
+      readonly bounds: Bounds | null
+      readonly groupBy: GroupBy | null
+      readonly fields: readonly number[]
+    }
+
+export type Groups = readonly (readonly [value: ScalarValue | null, count: number])[]
+
+export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
+
+/** A view also adds `plan` after a slow scan, which `ShardReader` logs and removes. */
+export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
+
+type ReadResult =
+  | { readonly kind: 'rows'; readonly rows: Rows }
+  | { readonly kind: 'count'; readonly count: number }
+  | { readonly kind: 'groups'; readonly groups: Groups }
+  | ({ readonly kind: 'hits' } & Hits)
+  | { readonly kind: 'termStatistics'; readonly statistics: TermStatistics }
+  /** One bit per requested key. */
+  | { readonly kind: 'living'; readonly bits: Uint8Array }
+  /** The result would take `bytes`, which exceeds `resultBytesMax`. */
+  | { readonly kind: 'needsMemory'; readonly bytes: number }
+  /** The request is invalid. */
+  | { readonly kind: 'refused'; readonly message: string }
+  /**
+   * The read failed: a view found a corrupt vector file, or a remote node had an internal error. Either error is logged
+   * where it occurred.
+   */
+  | { readonly kind: 'failed'; readonly message: string }

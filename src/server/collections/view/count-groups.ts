@@ -1,0 +1,75 @@
+/** Counts the chosen rows of a shard for each value of a field or JSON path. Its memory is proportional to the groups. */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { rowsOfBits } from '../../../collections/bitmap.ts'
+import { type Column, hasValue } from '../../../collections/column.ts'
+import { compilePath } from '../../../collections/filter/compile-operands.ts'
+import { findJson, type JsonPath, skipJson } from '../../../collections/filter/read-json.ts'
+import { consecutiveRows } from '../../../collections/gather-rows.ts'
+import { DataType, type Field, type ScalarValue } from '../../../collections/schema.ts'
+import type { Task } from '../../../collections/task.ts'
+import type { ShardRead } from '../../../collections/view/shard-read.ts'
+import { parseStoredJson, storedValues } from '../../../milvus/json/stored-values.ts'
+import type { ViewReply } from '../view-messages.ts'
+
+/** In the unit of `decodedBytes`. */
+export const GROUP_BYTES = 32
+const GROUPS_MAX = 100_000
+const VALUE_CHARS_MAX = 8_000_000
+
+/** A Timestamptz is returned as microseconds. */
+export function* countGroups(
+  read: ShardRead,
+  field: Field,
+  keys: readonly (string | number)[],
+): Task<ViewReply> {
+  const path = compilePath(keys)
+  const counts = new Map<ScalarValue | null, number>()
+  const lookup = yield* read.selectiveLookup()
+  let chars = 0
+  for (const [number, { segment, count }] of read.snapshots.entries()) {
+    const rows =
+      lookup === null ? rowsIn(yield* read.scan(number), count) : yield* read.listRows(lookup, number)
+    for (const batch of segment.batchesOf([field.id], rows)) {
+      const stored = valuesOf(field, path, segment.gather(field, batch))
+      for (const value of stored.flatMap((one) => (Array.isArray(one) ? [...new Set<unknown>(one)] : one))) {
+        if (typeof value === 'object' && value !== null)
+          return refusal('cannot group by a JSON object or a nested list; name one of its keys')
+        const known = counts.get(value as ScalarValue) ?? 0
+        if (known === 0 && typeof value === 'string') chars += value.length
+        counts.set(value as ScalarValue, known + 1)
+      }
+      if (counts.size > GROUPS_MAX || chars > VALUE_CHARS_MAX)
+        return refusal(
+          `is limited to ${GROUPS_MAX} distinct values with ${VALUE_CHARS_MAX} characters in total; count one range of values at a time`,
+        )
+      // The size is unknown until the end, so ask for more than the groups take by now.
+      const bytes = chars + counts.size * GROUP_BYTES
+      if (bytes > (read.choice.resultBytesMax ?? bytes)) return { kind: 'needsMemory', bytes: 2 * bytes }
+      yield
+    }
+  }
+  return { kind: 'groups', groups: [...counts] }
+}
+
+function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
+  return bits === null ? consecutiveRows(0, count) : rowsOfBits(bits, count)
+}
+
+function refusal(reason: string): ViewReply {
+  return { kind: 'refused', message: `countBy() ${reason}` }
+}
+
+function valuesOf(field: Field, path: JsonPath, column: Column): unknown[] {
+  if (field.type === DataType.timestamptz)
+    return storedValues({ type: DataType.int64, elementType: null }, column)
+  if (path.length === 0) return storedValues(field, column)
+  assert(column.kind === 'texts', 'only a JSON field has paths')
+  const { offsets, values, validity, length } = column
+  const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
+  return Array.from({ length }, (_, row) => {
+    const end = offsets[row + 1] as number
+    const at = hasValue(validity, row) ? findJson(bytes, offsets[row] as number, end, path) : -1
+    return at < 0 ? null : parseStoredJson(bytes.toString('utf8', at, skipJson(bytes, at, end)))
+  })
+}

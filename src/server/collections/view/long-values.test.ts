@@ -1,0 +1,206 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimLog } from '../../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import { makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import {
+  definitionOf,
+  denseSearch,
+  HostedShard,
+  rowsOf,
+  SHARD,
+  vectorOf,
+  where,
+} from '../../../../test/support/collections/hosted-shard.ts'
+import {
+  MemoryVectorFile,
+  type VectorFileFault,
+} from '../../../../test/support/collections/memory-vector-file.ts'
+import type { RecordBatch } from '../../../collections/record-batch.ts'
+import { DataType } from '../../../collections/schema.ts'
+import type { ViewRequest } from '../view-messages.ts'
+import { VectorFiles } from './vector-files.ts'
+import { ViewHost } from './view-host.ts'
+
+const FIELDS = [
+  makeField(100, 'id', DataType.int64, { isPrimaryKey: true }),
+  makeField(101, 'body', DataType.varChar, { isNullable: true }),
+  makeField(102, 'meta', DataType.json),
+  makeField(103, 'text', DataType.varChar, { analyzerParams: '', isMatchEnabled: true }),
+]
+const FILTERS = [
+  'id >= 0',
+  'body like "%3"',
+  'not (body like "%3") and id > 9',
+  'body == "" or id < 4',
+  'body is null',
+  'body > "w4"',
+  'body == text',
+  'meta["n"] == 2',
+  'meta["n"] + 1 > 3 and id in [1, 2, 3, 4]',
+  'not exists meta["n"]',
+  'text_match(text, "w2")',
+  'phrase_match(text, "w2 w3")',
+  'not phrase_match(text, "w2 w3")',
+]
+
+const logger = createSimLog(createScheduler()).logger('node')
+
+function onDisk(indexes: readonly string[], fault: VectorFileFault, longValueBytesMin?: number) {
+  const files: MemoryVectorFile[] = []
+  const create = (): MemoryVectorFile =>
+    files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile
+  const host = new ViewHost(null, null, new VectorFiles(create, logger, 100, longValueBytesMin))
+  return { shard: new HostedShard(definitionOf({ fields: FIELDS }, indexes), host), files }
+}
+
+function insertion(ids: readonly number[], text: () => string): RecordBatch {
+  const rows = ids.map((id) => ({
+    id: BigInt(id),
+    body: id % 7 === 6 ? null : text(),
+    meta: JSON.stringify({ pad: text(), n: id % 5 }),
+    text: text(),
+  }))
+  return { kind: 'rows', partition: 0, rows: rowsOf(FIELDS, rows) }
+}
+
+function query(filter: string, fields: readonly number[] = [101, 102, 103]): ViewRequest & { kind: 'query' } {
+  return { kind: 'query', choice: where(filter), fields, limit: 30 }
+}
+
+for (const seed of [1, 2, 3, 4])
+  test(`a view with failing files answers as one in memory, or reports corruption (seed ${seed})`, () => {
+    const random = createSimRandom(seed)
+    const indexes = seed % 2 === 0 ? ['body', 'meta["n"]'] : []
+    const text = (): string => Array.from({ length: random.below(9) }, () => `w${random.below(6)}`).join(' ')
+    let readFaults = 0
+    const fault: VectorFileFault = (operation) => {
+      if (operation === 'write') return random.chance(0.05) ? 'error' : null
+      return readFaults > 0 && random.chance(0.2) && readFaults-- > 0
+        ? random.pick(['error', 'flip'] as const)
+        : null
+    }
+    const memory = new HostedShard(definitionOf({ fields: FIELDS }, []))
+    let disk = onDisk(indexes, fault, 12)
+    const batches: RecordBatch[] = []
+    let reloads = 0
+    for (let step = 0; step < 80; step++) {
+      const batch = insertion(
+        Array.from({ length: random.between(1, 40) }, () => random.below(60)),
+        text,
+      )
+      batches.push(batch)
+      if (step % 16 === 8) readFaults = 1
+      for (const shard of [memory, disk.shard]) shard.apply(batch)
+      if (random.chance(0.7)) disk.shard.host.retryWrites()
+      const [field, path] = random.pick([
+        [100, []],
+        [101, []],
+        [102, ['n']],
+      ] as const)
+      const request = {
+        ...query(random.pick(FILTERS)),
+        orderBy: [{ field, path, isDescending: true, isNullFirst: false }],
+      }
+      let found = disk.shard.ask(request)
+      if (found.kind === 'failed') {
+        assert.equal(disk.shard.host.status('corrupt').length, 1)
+        disk.shard.host.close(SHARD)
+        assert(
+          disk.files.every(({ isRemoved }) => isRemoved),
+          'a closed view left a file',
+        )
+        disk = onDisk(indexes, fault, 12)
+        for (const earlier of batches) disk.shard.apply(earlier)
+        found = disk.shard.ask(request)
+        reloads += 1
+      }
+      const expected = memory.ask(request)
+      assert(found.kind === 'rows' && expected.kind === 'rows')
+      assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), request.choice.expression)
+    }
+    assert(reloads > 0)
+  })
+
+test('long values leave memory when the disk has space, and no read or index brings them back', () => {
+  let [isFull, reads] = [true, 0]
+  const { shard } = onDisk(['body', 'meta["n"]'], (operation) => {
+    if (operation === 'read') reads += 1
+    return operation === 'write' && isFull ? 'error' : null
+  })
+  shard.apply(insertion([...Array(50).keys()], () => 'w2 w3'.padEnd(10_000)))
+  assert(shard.host.memory.heldBytes > 1_400_000)
+  isFull = false
+  shard.host.retryWrites()
+  assert(shard.host.memory.heldBytes < 100_000)
+  for (const filter of FILTERS) assert.equal(shard.ask(query(filter)).kind, 'rows')
+  assert((shard.host.status()[0]?.memoryBytes as number) < 100_000)
+
+  reads = 0
+  for (const filter of ['text is not null', 'text_match(text, "w3")', 'text like "%3%" and id % 50 == 1'])
+    shard.ask(query(filter, []))
+  assert.equal(reads, 1)
+})
+
+test('a filter yields between the long values of the rows that an index lists', () => {
+  const { shard } = onDisk([], () => null)
+  shard.apply(insertion([0, 1, 2, 3], () => 'x'.repeat(2 ** 20)))
+  const request = query('id in [0, 1, 2, 3] and body like "%3"')
+  assert(
+    [...shard.host.read({ shard: SHARD, request, sinceSeconds: 0, checkCancelled: () => {} })].length >= 3,
+  )
+})
+
+test('the first optional vector of a large table allocates nothing for the other rows', () => {
+  const vector = makeField(104, 'vector', DataType.floatVector, { dimension: 4_096, isNullable: true })
+  const fields = [...FIELDS.slice(0, 1), vector]
+  const shard = new HostedShard(definitionOf({ fields }, []))
+  const keys = Array.from({ length: 5_000 }, (_, id) => ({ id: BigInt(id) }))
+  const embedded = { id: 1n, vector: vectorOf(1).repeat(vector.dimension) }
+  shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields.slice(0, 1), keys) })
+  shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields, [embedded]) })
+  assert(shard.host.memory.heldBytes < 4_000_000)
+  const hits = shard.ask({
+    ...denseSearch(vector, 0, where('')),
+    queries: new Uint8Array(4 * vector.dimension),
+  })
+  const read = shard.ask(query('id < 2', [vector.id]))
+  assert(hits.kind === 'hits' && read.kind === 'rows')
+  assert.deepEqual(hits.counts, [1])
+  assert.deepEqual(tableOf(read.rows), tableOf(rowsOf(fields, [{ id: 0n }, embedded])))
+  assert.deepEqual(shard.ask({ kind: 'count', choice: where('vector is null') }), {
+    kind: 'count',
+    count: 4_999,
+  })
+})
+
+for (const isCorrupt of [false, true])
+  test(`a compaction without memory for a copy of the vectors ${isCorrupt ? 'stops at a corrupt file' : 'keeps the long values'}`, () => {
+    const vector = makeField(104, 'vector', DataType.floatVector, { dimension: 32_768 })
+    const fields = [...FIELDS.slice(0, 2), vector]
+    const create = (): MemoryVectorFile => new MemoryVectorFile(() => (isCorrupt ? 'flip' : null))
+    const host = new ViewHost(null, null, new VectorFiles(create, logger), (bytes) => bytes < 1_000_000)
+    const shard = new HostedShard(definitionOf({ fields }, []), host)
+    const rows = Array.from({ length: 100 }, (_, id) => ({
+      id: BigInt(id),
+      body: `${id}`.padEnd(id * 8),
+      vector: vectorOf(id).repeat(32_768),
+    }))
+    for (const part of [rows, rows.slice(0, 20)])
+      shard.apply({ kind: 'rows', partition: 0, rows: rowsOf(fields, part) })
+    host.reclaimMemory(0)
+    assert.equal(host.status()[0]?.segments[0]?.rowCount, isCorrupt ? 120 : 100)
+    const ids = isCorrupt ? [1, 21] : [1, 21, 70, 99]
+    const reply = shard.ask(query(`id in [${ids.join()}]`, [101, 104]))
+    assert(reply.kind === 'rows')
+    assert.deepEqual(
+      tableOf(reply.rows),
+      tableOf(
+        rowsOf(
+          fields,
+          rows.filter((_, id) => ids.includes(id)),
+        ),
+      ),
+    )
+  })

@@ -1,0 +1,526 @@
+/**
+ * Holds the in-memory views of loaded shards and serves requests on them. Runs in a worker thread
+ * (runtime/collections-worker.ts), or inline in the simulator.
+ *
+ * Failure model: an invalid request gets an error reply, and so does one that reads a corrupt vector file. Any other
+ * exception is a bug or undetected corruption; if it occurs while rows are being applied, the view is no longer valid.
+ */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { isCorruption } from '../../../base/errors/errors.ts'
+import { unreachable } from '../../../base/unreachable.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
+import type { ScanPool } from '../../../collections/distance/parallel-scan.ts'
+import { VectorArena } from '../../../collections/distance/vector-arena.ts'
+import { FilterError } from '../../../collections/filter/filter-error.ts'
+import { decodeStoredBatch } from '../../../collections/record-batch.ts'
+import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
+import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { cancellable, finish, finishWithin, type Task } from '../../../collections/task.ts'
+import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
+import type { Choice } from '../../../collections/view/choice.ts'
+import { searchGroups } from '../../../collections/view/group-hits.ts'
+import { LiveRows } from '../../../collections/view/live-rows.ts'
+import { ReadTrace } from '../../../collections/view/read-plan.ts'
+import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
+import { type SearchResult, ShardSearch } from '../../../collections/view/search.ts'
+import { isSampled } from '../../../collections/view/search-sampled.ts'
+import {
+  defaultExpansion,
+  firstLookups,
+  type Proposer,
+  type SearchedSegment,
+  type SearchRequest,
+} from '../../../collections/view/search-segment.ts'
+import { shardStatistics } from '../../../collections/view/search-sparse.ts'
+import type { ShardRead } from '../../../collections/view/shard-read.ts'
+import { ShardView } from '../../../collections/view/shard-view.ts'
+import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
+import {
+  type Expiry,
+  PARTITION_FIELD,
+  type RowChoice,
+  type ShardDefinition,
+  type ViewReply,
+  type ViewRequest,
+} from '../view-messages.ts'
+import { countGroups } from './count-groups.ts'
+import { DeletionCounts } from './deletion-counts.ts'
+import { unexpiredRows, withoutExpired } from './expired-rows.ts'
+import { KnownFilters } from './known-filters.ts'
+import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
+import { ScalarIndexBuilds } from './scalar-index-builds.ts'
+import type { SegmentIndexes } from './segment-indexes.ts'
+import type { VectorFiles } from './vector-files.ts'
+import { ViewMaintenance } from './view-maintenance.ts'
+import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
+
+/** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */
+const PREPARE_STEPS_MAX = 16
+
+type Search = Extract<ViewRequest, { readonly kind: 'search' }>
+type Hosted = {
+  readonly shard: ByteString
+  readonly view: ShardView
+  schema: Schema
+  readonly filters: KnownFilters
+}
+
+type Loaded = Hosted & {
+  definition: ShardDefinition
+  /** Null unless the load omits dead rows. */
+  liveRows: LiveRows | null
+  /** Cached until the view changes. */
+  footprint: Footprint | null
+}
+
+export type Read = {
+  readonly shard: ByteString
+  readonly request: ViewRequest
+  readonly sinceSeconds: number
+  readonly checkCancelled: () => void
+}
+export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }
+
+/** The shards whose status is wanted. Shards that are not loaded are omitted. */
+export type ShardSelection = readonly ByteString[] | 'corrupt' | 'all'
+
+export type ShardStatus = {
+  readonly shard: ByteString
+  readonly rowCount: number
+  readonly memoryBytes: number
+  /** `ShardView.isCorrupt`. */
+  readonly isCorrupt: boolean
+  /** `ShardView.wasteCount`. */
+  readonly wasteCount: number
+  /** `ShardView.wasteBytes`. */
+  readonly wasteBytes: number
+  /** The sum of `Segment.liveBytes`. */
+  readonly liveBytes: number
+  /** `ShardView.oldestSeconds`. */
+  readonly oldestSeconds: number
+  /** Per field, the number of rows that are being indexed or soon will be. */
+  readonly pending: readonly { readonly field: number; readonly rows: number }[]
+  /** `rowCount` includes deleted rows. */
+  readonly segments: readonly {
+    readonly rowCount: number
+    readonly aliveCount: number
+    readonly memoryBytes: number
+  }[]
+}
+
+export class ViewHost {
+  readonly #arena: VectorArena
+  readonly #shards = new Map<ByteString, Loaded>()
+  readonly #deletions = new DeletionCounts()
+  readonly #indexes: SegmentIndexes | null
+  readonly #files: VectorFiles | null
+  readonly #hasMemoryFor: MemoryCheck | undefined
+  readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
+  readonly maintenance: ViewMaintenance = new ViewMaintenance()
+
+  /** With null `indexes`, all searches are exact. With null `files`, all vectors stay in memory. */
+  constructor(
+    indexes: SegmentIndexes | null = null,
+    scanPool: ScanPool | null = null,
+    files: VectorFiles | null = null,
+    hasMemoryFor?: MemoryCheck,
+    memoryLimitBytes?: number,
+  ) {
+    this.#hasMemoryFor = hasMemoryFor
+    this.#files = files
+    this.#arena = new VectorArena(scanPool, memoryLimitBytes)
+    this.#indexes = indexes
+  }
+
+  /** Opens an empty view, replacing any existing view of the shard. */
+  open(shard: ByteString, definition: ShardDefinition): void {
+    const { schema, graphs, diskFields, scalarIndexes = [] } = definition
+    this.close(shard)
+    const storage = this.#files?.storageOf(shard, diskFields ?? [])
+    const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor, (task) =>
+      this.maintenance.add(this.#maintain(shard, task)),
+    )
+    view.declareIndexes(scalarIndexes)
+    this.#shards.set(shard, {
+      shard,
+      view,
+      schema,
+      definition,
+      filters: new KnownFilters(),
+      liveRows: null,
+      footprint: null,
+    })
+    this.#indexes?.open(shard, view, graphs)
+  }
+
+  change(shard: ByteString, definition: ShardDefinition): void {
+    const { schema, graphs, scalarIndexes = [] } = definition
+    const hosted = this.#hosted(shard)
+    this.#indexes?.change(shard, graphs)
+    hosted.schema = schema
+    hosted.definition = definition
+    hosted.view.changeSchema(schema)
+    hosted.view.declareIndexes(scalarIndexes)
+    this.#changed(hosted)
+    hosted.filters.clear()
+  }
+
+  /** Applies record batches in order, in the form that `extractBatch` returns. */
+  apply(shard: ByteString, batches: readonly Uint8Array[]): void {
+    const hosted = this.#hosted(shard)
+    const { view, liveRows } = hosted
+    for (const batch of batches) {
+      const stored = decodeStoredBatch(batch)
+      this.#deletions.record(shard, view, hosted.definition, stored)
+      if (liveRows === null) view.apply(stored)
+      else liveRows.applyTo(view, stored)
+      this.#indexes?.applied(shard)
+    }
+    this.#changed(hosted)
+  }
+
+  /** See `CollectionViews.finishLoad`. */
+  finishLoad(shard: ByteString): Promise<void> {
+    return this.maintenance.finishLoad(this.#hosted(shard).view)
+  }
+
+  *#maintain(shard: ByteString, task: Task<void>): Task<void> {
+    yield* task
+    const hosted = this.#shards.get(shard)
+    if (hosted !== undefined) this.#changed(hosted)
+  }
+
+  #changed(hosted: Loaded): void {
+    hosted.footprint = null
+    this.scalarBuilds.changed(hosted.shard, hosted.view)
+    this.maintenance.changed(hosted.view)
+  }
+
+  /** See `CollectionViews.survey`. */
+  survey(shard: ByteString, batches: readonly Uint8Array[]): number {
+    const hosted = this.#hosted(shard)
+    hosted.liveRows ??= new LiveRows(hosted.view.keyField)
+    return hosted.liveRows.survey(batches.map(decodeStoredBatch))
+  }
+
+  get memory(): ViewMemory {
+    const footprints = [...this.#shards.values()].map((hosted) => {
+      const footprint =
+        hosted.footprint ??
+        footprintOf(
+          hosted.view,
+          hosted.definition.graphs,
+          (graph) => this.#indexes?.hasCodes(hosted.shard, graph) ?? true,
+          (segment, graph) => this.#indexes?.connectivityOf(hosted.shard, segment, graph),
+        )
+      hosted.footprint = hosted.view.texts.pendingRows > 0 ? null : footprint
+      return footprint
+    })
+    return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null)
+  }
+
+  /** The memory allocated for vectors, including free blocks. */
+  get arenaBytes(): number {
+    return this.#arena.grownBytes
+  }
+
+  /** Frees dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
+  reclaimMemory(movedBytesMax: number): void {
+    for (const { view } of this.#shards.values()) view.compactor.reclaimMemory()
+    this.#arena.evacuate(movedBytesMax, (region) => {
+      for (const { view } of this.#shards.values())
+        for (const table of view.segments.flatMap(({ tables }) => tables)) table.moveOutOf(region)
+    })
+  }
+
+  /** Frees the declared scalar indexes of each view in which one takes `bytesMin`. They are rebuilt when they fit again. */
+  evictScalarIndexes(bytesMin: number): void {
+    for (const { shard, view, definition } of this.#shards.values()) {
+      const [, ...declared] = view.scalarIndexes
+      if (!declared.some((index) => view.segments.some((one) => index.memoryBytesOf(one) >= bytesMin)))
+        continue
+      view.declareIndexes([])
+      this.change(shard, definition)
+    }
+  }
+
+  close(shard: ByteString): void {
+    this.#indexes?.close(shard)
+    this.scalarBuilds.close(shard)
+    const view = this.#shards.get(shard)?.view
+    if (view === undefined) return
+    this.maintenance.close(view)
+    view.free()
+    this.#shards.delete(shard)
+  }
+
+  /**
+   * Evaluates the filters of several searches, and runs their first index lookups on up to `threads` threads. Pass each result
+   * to `read`, and start that before any view changes.
+   */
+  prepare(reads: readonly Read[], threads: number): (Prepared | undefined)[] {
+    const plans = reads.map((read) => this.#plan(read))
+    const proposers = lookUpTogether(
+      plans.filter((plan) => plan !== null),
+      threads,
+    )
+    return plans.map((plan) =>
+      plan === null ? undefined : { allowed: plan.allowed, proposer: proposers.shift() as Proposer },
+    )
+  }
+
+  /** Returns null if the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
+  #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
+    if (request.kind !== 'search' || request.sparse !== undefined) return null
+    if (request.groupBy !== null || request.bounds !== null || request.explain) return null
+    // A filter with template values has no cached result, so it is usually sampled or served by a scalar index.
+    if (request.choice.values.size > 0) return null
+    const proposer = this.#indexes?.proposerOf(shard) ?? null
+    if (proposer === null) return null
+    try {
+      const asked = this.#asked(shard, request, sinceSeconds, checkCancelled)
+      const wanted = searchRequestOf(asked, request)
+      const { segments } = asked.view
+      if (segments.some((segment) => isSampled(segment, wanted))) return null
+      const searched = finishWithin(
+        asked.view.read(wanted, (read) => searchedSegments(read, wanted, proposer)),
+        PREPARE_STEPS_MAX,
+      )
+      if (searched === null || searched.some(({ listed }) => listed !== null)) return null
+      const allowed = searched.map((one) => one.allowed)
+      const lookups = searched.flatMap((one) => firstLookups(one, wanted, proposer))
+      return { proposerKey: shard, proposer, lookups, allowed }
+    } catch {
+      // Ignore the error here. `read` hits it again and fails only this read.
+      return null
+    }
+  }
+
+  #asked(
+    shard: ByteString,
+    { expiry, resultBytesMax }: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void,
+  ): Asked {
+    checkCancelled()
+    const { view, schema, filters } = this.#hosted(shard)
+    const indexes = this.#indexes
+    return {
+      shard,
+      view,
+      schema,
+      filters,
+      indexes,
+      sinceSeconds,
+      expiry,
+      resultBytesMax,
+      checkCancelled,
+      trace: new ReadTrace(),
+    }
+  }
+
+  /** Runs `read` to its end. */
+  ask(
+    shard: ByteString,
+    request: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void = () => {},
+    prepared?: Prepared,
+  ): ViewReply {
+    return finish(this.read({ shard, request, sinceSeconds, checkCancelled }, prepared))
+  }
+
+  /**
+   * Reads the view as it is at the first step; any other call may come between the steps. Omits rows written before
+   * `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them.
+   */
+  *read({ shard, request, sinceSeconds, checkCancelled }: Read, prepared?: Prepared): Task<ViewReply> {
+    if (request.kind === 'deleted') return this.#deletions.sum(shard, request.first, request.next)
+    const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled)
+    try {
+      const reply = yield* cancellable(answer(hosted, request, prepared), checkCancelled)
+      const { trace } = hosted
+      const plan = request.explain
+        ? trace.plan
+        : trace.slowPlan(reply.kind === 'rows' ? reply.rows.count : undefined)
+      return plan === null ? reply : { ...reply, plan }
+    } catch (error) {
+      if (hosted.view.isCorrupt && isCorruption(error))
+        return { kind: 'failed', message: 'a vector file is corrupt' }
+      if (error instanceof NeedsMemory) return { kind: 'needsMemory', bytes: Math.ceil(error.bytes) }
+      if (
+        error instanceof AnswerTooLarge ||
+        error instanceof LanguageLibraryError ||
+        error instanceof TextIndexTooLarge
+      )
+        return { kind: 'refused', message: error.message }
+      if (error instanceof FilterError)
+        return { kind: 'refused', message: `cannot parse expression: ${error.message}` }
+      throw error
+    }
+  }
+
+  /** Call periodically. Moves the vectors and long values that stayed in memory after a failed write to their files. */
+  retryWrites(): void {
+    if (this.#files?.resume() !== true) return
+    for (const hosted of this.#shards.values()) {
+      for (const segment of hosted.view.segments) segment.spill()
+      hosted.footprint = null
+    }
+  }
+
+  status(selection: ShardSelection = 'all'): readonly ShardStatus[] {
+    const selected =
+      typeof selection === 'string'
+        ? [...this.#shards.values()].filter(({ view }) => selection === 'all' || view.isCorrupt)
+        : selection.flatMap((shard) => this.#shards.get(shard) ?? [])
+    return selected.map(({ shard, view }) => ({
+      shard,
+      rowCount: view.rowCount,
+      memoryBytes: view.memoryBytes,
+      isCorrupt: view.isCorrupt,
+      wasteCount: view.wasteCount,
+      wasteBytes: view.wasteBytes,
+      liveBytes: view.segments.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
+      oldestSeconds: view.oldestSeconds,
+      pending: this.#indexes?.pendingRows(shard) ?? [],
+      segments: view.segments.map(({ count, aliveCount, memoryBytes }) => ({
+        rowCount: count,
+        aliveCount,
+        memoryBytes,
+      })),
+    }))
+  }
+
+  #hosted(shard: ByteString): Loaded {
+    return this.#shards.get(shard) ?? assert.fail('the shard is not loaded on this node')
+  }
+}
+
+type Asked = Hosted & {
+  readonly indexes: SegmentIndexes | null
+  readonly sinceSeconds: number
+  readonly expiry: Expiry | undefined
+  readonly resultBytesMax: number | undefined
+  readonly trace: ReadTrace
+  readonly checkCancelled: () => void
+}
+
+function* searchedSegments(
+  read: ShardRead,
+  request: SearchRequest,
+  proposer: Proposer,
+): Task<SearchedSegment[]> {
+  const shardSearch = new ShardSearch(read, request, proposer)
+  const searched: SearchedSegment[] = []
+  for (const number of read.segments.keys()) searched.push(yield* shardSearch.segment(number))
+  return searched
+}
+
+function* answer(
+  hosted: Asked,
+  request: Exclude<ViewRequest, { readonly kind: 'deleted' }>,
+  prepared: Prepared | undefined,
+): Task<ViewReply> {
+  const { view, indexes } = hosted
+  switch (request.kind) {
+    case 'count':
+      return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
+    case 'groups': {
+      const [field] = fieldsOf(hosted, [request.field], false)
+      if (field === undefined)
+        return { kind: 'refused', message: 'the replica does not have the new field yet; retry' }
+      return yield* view.read(choiceOf(hosted, request.choice), (read) =>
+        countGroups(read, field, request.path),
+      )
+    }
+    case 'query': {
+      const { choice, fields, limit, orderBy, after } = request
+      const query = { fields: fieldsOf(hosted, fields), limit, orderBy, after, ...choiceOf(hosted, choice) }
+      return { kind: 'rows', rows: yield* view.query(query) }
+    }
+    case 'keys':
+      return { kind: 'rows', rows: rowsWithKeys(hosted, request.keys, request.fields) }
+    case 'living':
+      return { kind: 'living', bits: view.livingRows(request.keys, request.last) }
+    case 'termStatistics': {
+      const all = { filter: null, partitions: null }
+      const statistics = yield* view.read(all, (read) => shardStatistics(read, request))
+      return { kind: 'termStatistics', statistics }
+    }
+    case 'search': {
+      const proposer = prepared?.proposer ?? indexes?.proposerOf(hosted.shard) ?? null
+      const { counts, scores, rows } = yield* search(hosted, request, proposer, prepared?.allowed)
+      return { kind: 'hits', counts: [...counts], scores, rows }
+    }
+    default:
+      return unreachable(request)
+  }
+}
+
+function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows {
+  const { view, expiry, sinceSeconds } = hosted
+  const fields = fieldsOf(hosted, expiry === undefined ? ids : [...ids, expiry.field])
+  const found = view.rowsWithKeys(keys, fields, sinceSeconds, hosted.resultBytesMax)
+  hosted.trace.indexes.push(view.keyField.name)
+  hosted.trace.rowsExamined += found.count
+  const live = expiry === undefined ? found : unexpiredRows(found, expiry)
+  const columns = new Map([...live.columns].filter(([id]) => id === view.keyField.id || ids.includes(id)))
+  if (ids.includes(PARTITION_FIELD))
+    columns.set(PARTITION_FIELD, view.partitionsOf(columns.get(view.keyField.id) as Column))
+  return { count: live.count, columns }
+}
+
+function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest['allowed']): SearchRequest {
+  const { metric, queries, queryCount, limit, expansion, bounds } = request
+  const [field] = fieldsOf(hosted, [request.field], false)
+  assert(field !== undefined)
+  return {
+    allowed,
+    field,
+    metric,
+    queries,
+    queryCount,
+    sparse: request.sparse,
+    limit,
+    expansion: expansion ?? defaultExpansion(hosted.indexes?.candidatesOf(hosted.shard, field) ?? 0, limit),
+    bounds,
+    fields: fieldsOf(hosted, request.fields),
+    // Keep the spread last: properties that follow a leading spread take V8's slow path.
+    ...choiceOf(hosted, request.choice),
+  }
+}
+
+function search(
+  hosted: Asked,
+  request: Search,
+  proposer: Proposer | null,
+  allowed: SearchRequest['allowed'],
+): Task<SearchResult> {
+  const { groupBy } = request
+  const wanted = searchRequestOf(hosted, request, allowed)
+  if (groupBy === null) return hosted.view.search(wanted, proposer)
+  const [group] = fieldsOf(hosted, [groupBy.field], false)
+  assert(group !== undefined)
+  return searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer)
+}
+
+function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): Choice {
+  const filter = expression === '' ? null : hosted.filters.compile(expression, hosted.schema, values)
+  return {
+    filter: hosted.expiry === undefined ? filter : withoutExpired(filter, hosted.expiry),
+    partitions: partitions === null ? null : new Set(partitions),
+    sinceSeconds: hosted.sinceSeconds,
+    resultBytesMax: hosted.resultBytesMax,
+    checkCancelled: hosted.checkCancelled,
+    trace: hosted.trace,
+  }
+}
+
+/** Skips fields that were dropped after the request was made. */
+function fieldsOf({ schema }: Hosted, ids: readonly number[], withKey = true): readonly Field[] {
+  const key = primaryKeyOf(schema)
+  return schema.fields.filter((field) => ids.includes(field.id) || (withKey && field === key))
+}
