@@ -40,7 +40,7 @@ export type Request<Host, Result> = {
   readonly after?: Promise<unknown> | undefined
 }
 
-export type CallContext<Host extends Endpoint> = HostPoolOptions<Host> & {
+export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   readonly pool: HostPool<Host>
   /** False if the hedging budget is spent. */
   readonly takeHedge: () => boolean
@@ -50,7 +50,7 @@ export type CallContext<Host extends Endpoint> = HostPoolOptions<Host> & {
 const SLOW_RATIO = 0.5
 
 export class Call<Host extends Endpoint, Result> {
-  readonly #context: CallContext<Host>
+  readonly #context: FailoverContext<Host>
   readonly #request: Request<Host, Result>
   readonly #result = Promise.withResolvers<Result>()
   readonly #endMs: number
@@ -67,7 +67,7 @@ export class Call<Host extends Endpoint, Result> {
   #mayHaveExecuted = false
   #isDone = false
 
-  constructor(context: CallContext<Host>, request: Request<Host, Result>) {
+  constructor(context: FailoverContext<Host>, request: Request<Host, Result>) {
     this.#context = context
     this.#request = request
     const deadlineMs = request.deadlineMs ?? context.policy.deadlineMs

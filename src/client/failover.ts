@@ -1,5 +1,5 @@
 /** Runs calls over a set of hosts, independent of the protocol. It owns the limits that all calls share. */
-import { Call, type CallContext, type Request } from './call.ts'
+import { Call, type FailoverContext, type Request } from './call.ts'
 import { FailoverError } from './failover-error.ts'
 import { type Endpoint, HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
 
@@ -8,7 +8,7 @@ const HEDGES_PER_READ = 0.1
 const HEDGE_BURST = 20
 
 export class Failover<Host extends Endpoint> {
-  readonly #context: CallContext<Host>
+  readonly #context: FailoverContext<Host>
   readonly #calls = new Set<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
   #hedges = HEDGE_BURST
   #isClosed = false

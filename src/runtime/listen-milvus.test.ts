@@ -12,7 +12,7 @@ import { connectGrpc } from '../cli/grpc-client.ts'
 import { ClientLimits } from '../env-node/limits/client-limits.ts'
 import type { Status } from '../milvus/status.ts'
 import { createMilvusService, type MilvusService } from '../server/collections/milvus/milvus-service.ts'
-import { createCollectionCalls } from '../server/collections/service/collection-calls.ts'
+import { createCallDispatcher } from '../server/collections/service/call-dispatcher.ts'
 import { listenMilvus } from './listen-milvus.ts'
 
 const host = '127.0.0.1'
@@ -28,7 +28,7 @@ test('a disconnect cancels a running call, and shutdown reports an unknown outco
   const access = createMemoryAccess()
   const service: MilvusService = {
     ...createMilvusService(
-      createCollectionCalls(() => null, access),
+      createCallDispatcher(() => null, access),
       access,
       console,
     ),
@@ -63,7 +63,7 @@ test('gRPC and REST calls may use the whole drain period, and their replies arri
   const names = Array.from({ length: 16 }, () => 'c'.repeat(2 ** 20))
   const service: MilvusService = {
     ...createMilvusService(
-      createCollectionCalls(() => null, access),
+      createCallDispatcher(() => null, access),
       access,
       console,
     ),

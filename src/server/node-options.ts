@@ -31,7 +31,7 @@ import type { FinishedBackup } from './backup/backup-status.ts'
 import type { BalanceOptions } from './balance/balance-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
 import type { MilvusService } from './collections/milvus/milvus-service.ts'
-import type { CollectionCalls } from './collections/service/collection-calls.ts'
+import type { CallDispatcher } from './collections/service/call-dispatcher.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import type { SnapshotOptions } from './collections/snapshots/snapshot-options.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
@@ -200,7 +200,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly access: Access
   readonly eraft: EraftServices
   readonly milvus: MilvusService
-  readonly collections: CollectionCalls
+  readonly collections: CallDispatcher
   readonly snapshots: SnapshotApi
   readonly dashboard: { state(): Promise<DashboardState> }
   /** Makes a backup at `url`, or at the scheduled destination if that is null. */

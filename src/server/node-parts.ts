@@ -26,7 +26,7 @@ import { watchSoleCorruption } from './backup/sole-corruption.ts'
 import { BalanceService } from './balance/balance-service.ts'
 import type { CollectionService } from './collections/collection-service.ts'
 import { createMilvusService, type MilvusService } from './collections/milvus/milvus-service.ts'
-import { type CollectionCalls, createCollectionCalls } from './collections/service/collection-calls.ts'
+import { type CallDispatcher, createCallDispatcher } from './collections/service/call-dispatcher.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
@@ -89,7 +89,7 @@ export class NodeParts implements RunningNode {
   #maintenance: Maintenance | null = null
   readonly eraft: EraftServices
   readonly milvus: MilvusService
-  readonly collections: CollectionCalls
+  readonly collections: CallDispatcher
   readonly snapshots: SnapshotApi
   readonly dashboard: DashboardService
   readonly #collections: CollectionService
@@ -148,7 +148,7 @@ export class NodeParts implements RunningNode {
     node.configuration = this.#redis.facts.configuration
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
     this.dashboard = new DashboardService(node, parts, this.#queues, () => this.status())
-    this.collections = createCollectionCalls(
+    this.collections = createCallDispatcher(
       () => (this.isServing ? parts : null),
       node.access,
       timeMilvusCalls(world.clock, world.measurements),

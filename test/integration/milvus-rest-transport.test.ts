@@ -12,7 +12,7 @@ import {
   createMilvusService,
   type MilvusService,
 } from '../../src/server/collections/milvus/milvus-service.ts'
-import { createCollectionCalls } from '../../src/server/collections/service/collection-calls.ts'
+import { createCallDispatcher } from '../../src/server/collections/service/call-dispatcher.ts'
 
 const host = '127.0.0.1'
 const logger = createSimLog(createScheduler()).logger('node')
@@ -111,7 +111,7 @@ test('the HTTP side of the Milvus port', async (t) => {
 function startingService(): MilvusService {
   const access = createMemoryAccess({ password: () => 'secret' })
   return createMilvusService(
-    createCollectionCalls(() => null, access),
+    createCallDispatcher(() => null, access),
     access,
     console,
   )

@@ -5,7 +5,7 @@ import { type Field, isVector } from '../../collections/schema.ts'
 import { typeName } from '../../milvus/data-types.ts'
 import { callerRights, findCollection } from '../../server/collections/service/call.ts'
 import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
-import type { CollectionCaller } from '../operations/collection-caller.ts'
+import type { ServiceClient } from '../operations/service-client.ts'
 
 export type FieldDescription = {
   readonly name: string
@@ -28,7 +28,7 @@ export type CollectionDescription = {
   readonly fields: readonly FieldDescription[]
 }
 
-export function describeCollection(caller: CollectionCaller, name: string): Promise<CollectionDescription> {
+export function describeCollection(caller: ServiceClient, name: string): Promise<CollectionDescription> {
   return caller.run('DescribeCollection', name, async (call, target) => {
     const catalog = await call.catalog.read()
     const collection = findCollection(catalog, call, target)

@@ -2,10 +2,10 @@
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
-import type { CollectionCaller } from '../operations/collection-caller.ts'
 import { byIds, outputOf } from '../operations/read-options.ts'
 import { rowOperations } from '../operations/row-operations.ts'
 import { afterKey } from '../operations/row-pages.ts'
+import type { ServiceClient } from '../operations/service-client.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
 
@@ -33,7 +33,7 @@ export type RowTable = {
 /** `next` is the `after` of the next page, or null at the end. */
 export type RowsPage = RowTable & { readonly next: string | null }
 
-export async function readRows(call: CollectionCaller, name: string, query: RowsQuery): Promise<RowsPage> {
+export async function readRows(call: ServiceClient, name: string, query: RowsQuery): Promise<RowsPage> {
   checkOptions('browse.rows', query, ['filter', 'fields', 'limit', 'after', 'id'])
   const { filter = '', limit, after, id } = query
   checkStrings({ filter, after, id })

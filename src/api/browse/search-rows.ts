@@ -5,10 +5,10 @@ import { vectorToBytes } from '../../milvus/json/vector-values.ts'
 import { describedCollection } from '../../server/collections/service/call.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { toHits } from '../flat-hits.ts'
-import type { CollectionCaller } from '../operations/collection-caller.ts'
 import { byIds } from '../operations/read-options.ts'
 import { rowOperations } from '../operations/row-operations.ts'
 import { searchOperations } from '../operations/search-operations.ts'
+import type { ServiceClient } from '../operations/service-client.ts'
 import { type Excerpt, findExcerpts } from './excerpts.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
@@ -39,7 +39,7 @@ const BYTE_VECTORS: readonly DataType[] = [
 ]
 
 export async function searchRows(
-  call: CollectionCaller,
+  call: ServiceClient,
   name: string,
   query: SearchQuery,
 ): Promise<SearchResult> {
@@ -131,7 +131,7 @@ function toVector(field: Field, vector: unknown): unknown {
 }
 
 async function readInput(
-  call: CollectionCaller,
+  call: ServiceClient,
   name: string,
   schema: Schema,
   field: Field,

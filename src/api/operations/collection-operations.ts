@@ -29,7 +29,6 @@ import { requireTransactions } from '../../server/collections/service/define-con
 import { defineIndex } from '../../server/collections/service/define-indexes.ts'
 import type { SchemaField } from '../field-types.ts'
 import { HoldfastError } from '../holdfast-error.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import {
   type CreateOptions,
   columnField,
@@ -47,6 +46,7 @@ import {
   indexedPaths,
   parseIndex,
 } from './scalar-indexes.ts'
+import type { ServiceClient } from './service-client.ts'
 import { createUnique, hasUnique, parseUnique } from './unique-constraints.ts'
 
 export type CollectionOperations = {
@@ -61,7 +61,7 @@ export type CollectionOperations = {
   dropIndex(name: string, field: string | readonly string[]): Promise<void>
 }
 
-export function collectionOperations(caller: CollectionCaller): CollectionOperations {
+export function collectionOperations(caller: ServiceClient): CollectionOperations {
   const load = (name: string): Promise<void> =>
     caller.run('LoadCollection', name, async (call, target) => {
       await call.catalog.change({ kind: 'load', ...nameOf(call, target), partitions: null })
@@ -103,7 +103,7 @@ export function collectionOperations(caller: CollectionCaller): CollectionOperat
 }
 
 async function ensureCollection(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   definition: Definition,
 ): Promise<Collection> {
@@ -168,7 +168,7 @@ function requireVector(
  * still starts.
  */
 async function ensureColumns(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   schema: Schema,
   columns: readonly SchemaField[],
@@ -207,7 +207,7 @@ function requireColumn(name: string, found: Field | null, wanted: SchemaField): 
 }
 
 async function ensureVectorIndex(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   collection: Collection,
   { metric, vectorIndex = {} }: Definition,
@@ -235,7 +235,7 @@ async function ensureVectorIndex(
 
 /** Only a missing index requires the privilege to create one. Other indexes of the collection are kept. */
 async function ensureIndexes(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   fields: Definition['indexes'],
 ): Promise<void> {
@@ -244,22 +244,18 @@ async function ensureIndexes(
   for (const field of missing) await createIndex(caller, name, field)
 }
 
-function createIndex(caller: CollectionCaller, name: string, field: unknown): Promise<void> {
+function createIndex(caller: ServiceClient, name: string, field: unknown): Promise<void> {
   return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
 }
 
-async function ensureUnique(
-  caller: CollectionCaller,
-  name: string,
-  lists: Definition['unique'],
-): Promise<void> {
+async function ensureUnique(caller: ServiceClient, name: string, lists: Definition['unique']): Promise<void> {
   const collection = await caller.describe(name)
   for (const fields of lists.filter((one) => !hasUnique(collection, one)))
     await addConstraint(caller, name, fields)
 }
 
 /** It also needs `Query`, because its error names a duplicate value. */
-function addConstraint(caller: CollectionCaller, name: string, fields: unknown): Promise<void> {
+function addConstraint(caller: ServiceClient, name: string, fields: unknown): Promise<void> {
   return caller.run(
     'CreateIndex',
     name,

@@ -6,12 +6,12 @@ import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../c
 import { isEnabled } from '../../milvus/properties.ts'
 import { nameOf, requireVersion } from '../../server/collections/service/call.ts'
 import { addField } from '../../server/collections/service/define-collections.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import { type Definition, hasShortStrings, schemaOf } from './collection-schema.ts'
+import type { ServiceClient } from './service-client.ts'
 
 /** Resolves with the collection as it is afterwards. A new field would hide a dynamic value of the same name. */
 export async function addOptionalVector(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   collection: Collection,
   definition: Definition,
@@ -26,7 +26,7 @@ export async function addOptionalVector(
 }
 
 export async function applySettings(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   name: string,
   { schema, properties }: Collection,
   { onDisk, longStrings }: Definition,

@@ -7,12 +7,12 @@ import type { KeySession } from '../../redis/call-handler.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { HealthProblem } from '../api.ts'
 import type { AuthenticatedCall } from './call-options.ts'
-import type { CollectionCaller } from './collection-caller.ts'
+import type { ServiceClient } from './service-client.ts'
 
 export type OperationContext = AuthenticatedCall & {
   readonly keys: KeySession
   /** Sends the request ID with every row write. */
-  readonly collections: CollectionCaller
+  readonly collections: ServiceClient
   /** Checks no privilege. */
   readonly keyReservations: RunningNode['keyReservations']
   /** Needs no privilege. */

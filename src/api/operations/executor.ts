@@ -9,9 +9,9 @@ import { internalCommand } from '../../redis/data-request.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { HealthProblem } from '../api.ts'
 import type { CallOptions } from './call-options.ts'
-import { CollectionCaller } from './collection-caller.ts'
 import type { AdminContext, OperationContext } from './context.ts'
 import { createRequestWindow, type RequestWindow } from './request-window.ts'
+import { ServiceClient } from './service-client.ts'
 import { OPERATIONS, type Operations } from './table.ts'
 import { countValues } from './value-size.ts'
 
@@ -90,8 +90,8 @@ class Context implements OperationContext {
   }
 
   /** Built on demand, because key operations do not need it. */
-  get collections(): CollectionCaller {
-    return new CollectionCaller(
+  get collections(): ServiceClient {
+    return new ServiceClient(
       this.#node.collections,
       this,
       this.#admit,

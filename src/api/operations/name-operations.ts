@@ -12,13 +12,13 @@ import {
 import { changeReceipt } from '../../server/collections/service/request-tags.ts'
 import type { Collections } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
-import type { CollectionCaller } from './collection-caller.ts'
+import type { ServiceClient } from './service-client.ts'
 
 export type NameOperations = Pick<Collections, 'rename' | 'setAlias' | 'dropAlias'> & {
   aliases(): Promise<Record<string, string>>
 }
 
-export function nameOperations(caller: CollectionCaller): NameOperations {
+export function nameOperations(caller: ServiceClient): NameOperations {
   return {
     rename(from, to, options = {}) {
       checkOptions('rename()', options, ['keepAlias'])

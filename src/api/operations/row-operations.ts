@@ -15,7 +15,6 @@ import type { Filter, Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import { countBy, type GroupOptions } from './grouped-counts.ts'
 import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
@@ -29,6 +28,7 @@ import {
   QUERY_OPTIONS,
 } from './read-options.ts'
 import { type Cursor, type Page, readPage } from './row-pages.ts'
+import type { ServiceClient } from './service-client.ts'
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
@@ -47,7 +47,7 @@ const DEFAULT_PAGE_ROWS = 100
 
 const projections = new PlanCache<Pick<QueryRequest, 'output' | 'orderBy'>>()
 
-export function rowOperations(caller: Pick<CollectionCaller, 'read'>): RowOperations {
+export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperations {
   const query = (name: string, options: OrderedQuery): Promise<Row[]> =>
     caller.read('Query', name, (call, collection) => runQuery(call, collection, options), options)
   return {

@@ -29,10 +29,10 @@ import type { FlatHits } from '../flat-hits.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import type { ExplainOptions } from '../schema-types.ts'
 import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../value-types.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'
 import { encodeVector } from './row-encoding.ts'
 import { ORDERED_QUERY_OPTIONS, planQuery } from './row-operations.ts'
+import type { ServiceClient } from './service-client.ts'
 
 const SEARCH_LIMIT = 10
 const ALL_FIELDS = ['*']
@@ -45,7 +45,7 @@ export type SearchOperations = {
   explain(name: string, options: ExplainOptions): Promise<Explanation>
 }
 
-export function searchOperations(caller: CollectionCaller): SearchOperations {
+export function searchOperations(caller: ServiceClient): SearchOperations {
   return {
     search(name, query, options) {
       checkOptions('search()', options, SEARCH_OPTIONS)

@@ -28,10 +28,10 @@ import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
 import { encodeValue } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
 import { rowOperations } from './row-operations.ts'
+import type { ServiceClient } from './service-client.ts'
 import { sizeOf } from './value-size.ts'
 import { idsOf, objectsOf, type RowChange, requestOf, resultOf } from './write-operations.ts'
 
@@ -139,7 +139,7 @@ async function withKeyReservations(
 }
 
 function preview(
-  caller: CollectionCaller,
+  caller: ServiceClient,
   statement: Statement,
   {
     rows,
@@ -190,7 +190,7 @@ function preview(
 }
 
 /** A query stores the seed of its sample in `drawn`, unless that has one. */
-function statementRequest(caller: CollectionCaller, statement: Statement, drawn: Drawn): RowRequest {
+function statementRequest(caller: ServiceClient, statement: Statement, drawn: Drawn): RowRequest {
   const { firstKey, seed } = drawn
   if (![firstKey, seed].every((value) => value === undefined || isCount(value)))
     throw invalidArgument('a generated key or a seed is a positive integer')

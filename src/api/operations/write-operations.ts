@@ -19,9 +19,9 @@ import { insertRows, upsertRows } from '../../server/collections/service/write-r
 import type { Filter, Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
-import type { CollectionCaller } from './collection-caller.ts'
 import { selectionOf } from './read-options.ts'
 import { rowSource } from './row-encoding.ts'
+import type { ServiceClient } from './service-client.ts'
 
 type Selection = readonly Id[] | Filter
 type Required = readonly string[] | undefined
@@ -70,7 +70,7 @@ const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Delete', ['returning']],
 ])
 
-export function writeOperations(caller: CollectionCaller): WriteOperations {
+export function writeOperations(caller: ServiceClient): WriteOperations {
   const run = async <Result extends ChangeResult>(change: RowChange, hasOptions = false): Promise<Result> => {
     const {
       method,
@@ -98,7 +98,7 @@ export function writeOperations(caller: CollectionCaller): WriteOperations {
   }
 }
 
-export function requestOf(caller: CollectionCaller, change: RowChange, use: Use): RowRequest {
+export function requestOf(caller: ServiceClient, change: RowChange, use: Use): RowRequest {
   const allowed = Array.isArray(change) ? OPTIONS.get(change[0]) : undefined
   if (allowed === undefined) throw invalidArgument('a row change is an Insert, Upsert, Update or Delete')
   const [kind, name, , , options = {}] = change

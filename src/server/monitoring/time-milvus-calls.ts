@@ -4,7 +4,7 @@ import { type OperationStatus, statusOf, type TimedOperation } from '../../base/
 import type { Clock } from '../../env/clock.ts'
 import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
-import type { CallObserver } from '../collections/service/collection-calls.ts'
+import type { CallObserver } from '../collections/service/call-dispatcher.ts'
 import type { Measurements } from './measurements.ts'
 
 const OPERATIONS: ReadonlyMap<string, TimedOperation> = new Map([

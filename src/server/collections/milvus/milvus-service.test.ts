@@ -5,7 +5,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
 import type { Status } from '../../../milvus/status.ts'
 import type { CollectionParts } from '../service/call.ts'
-import { createCollectionCalls } from '../service/collection-calls.ts'
+import { createCallDispatcher } from '../service/call-dispatcher.ts'
 import { createMilvusService } from './milvus-service.ts'
 
 test('a failed write is retryable by clients only if it was certainly not applied', async () => {
@@ -17,7 +17,7 @@ test('a failed write is retryable by clients only if it was certainly not applie
       logger: { error: (line: string) => logged.push(line) },
     } as unknown as CollectionParts
     const access = createMemoryAccess()
-    const calls = createCollectionCalls(() => parts, access)
+    const calls = createCallDispatcher(() => parts, access)
     return createMilvusService(calls, access, parts.logger).call('Insert', {}, () => undefined)
   }
   const cause = storageError('noLeader')

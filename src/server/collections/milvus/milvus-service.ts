@@ -17,8 +17,8 @@ import type { Logger } from '../../../env/logger.ts'
 import { refuseFields } from '../../../milvus/request-fields.ts'
 import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
-import type { CallContext, Metadata } from '../service/call.ts'
-import { type CallerContext, type CollectionCalls, originOf } from '../service/collection-calls.ts'
+import type { Metadata, PortContext } from '../service/call.ts'
+import { type AuthenticatedContext, type CallDispatcher, originOf } from '../service/call-dispatcher.ts'
 import type { Method } from './method.ts'
 import { METHODS } from './method-table.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
@@ -26,7 +26,7 @@ import { EXTENSION_METHODS } from './row-ids.ts'
 export interface MilvusService {
   readonly workingMemory: MemoryLeases
   /** Authenticates and authorizes the caller. Rejects with `PermissionDenied`, or, if cancelled, with the reason of the signal. */
-  call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
+  call(method: string, request: unknown, metadata: Metadata, context?: PortContext): Promise<unknown>
   /** As `call`, for root within the process: rejects with the error itself instead of encoding it in the reply. */
   execute(method: string, request: unknown, metadata?: Metadata): Promise<unknown>
   /** Returns the reply for a call that shutdown interrupts, or null if the call may fail with a retryable error instead. */
@@ -67,11 +67,11 @@ const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
 type Logins = Pick<Access, 'anonymous' | 'authenticate'>
 
 export function createMilvusService(
-  calls: CollectionCalls,
+  calls: CallDispatcher,
   access: Logins,
   logger: Pick<Logger, 'error'>,
 ): MilvusService {
-  const execute = (name: string, request: unknown, context: CallerContext): Promise<object> => {
+  const execute = (name: string, request: unknown, context: AuthenticatedContext): Promise<object> => {
     const method = methodNamed(name)
     refuseFields(`${name}Request`, request)
     return calls.run(name, request, method, context)

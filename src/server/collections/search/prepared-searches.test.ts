@@ -13,7 +13,7 @@ import { decodeSearch } from '../../../milvus/search-request.ts'
 import { PermissionDenied } from '../../../milvus/status.ts'
 import { createMilvusService } from '../milvus/milvus-service.ts'
 import type { Action, CollectionParts, OfCollection } from '../service/call.ts'
-import { createCollectionCalls } from '../service/collection-calls.ts'
+import { createCallDispatcher } from '../service/call-dispatcher.ts'
 import { collectionToRead } from '../service/read-rows.ts'
 import { searchCollection } from './prepared-searches.ts'
 import type { Found } from './run-search.ts'
@@ -102,7 +102,7 @@ function createNode() {
   const hits = { kind: 'hits', counts: [0], scores: new Float32Array(), rows }
   const reader = { nextSequence: async () => 1, ask: async () => hits }
   const access = createMemoryAccess()
-  const calls = createCollectionCalls(
+  const calls = createCallDispatcher(
     () => ({ catalog, reader, clock: { wallMs: () => 1 } }) as unknown as CollectionParts,
     access,
   )

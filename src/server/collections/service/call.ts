@@ -41,7 +41,7 @@ export type CollectionParts = {
 /** Returns a header of the call. */
 export type Metadata = (name: string) => string | undefined
 
-export type CallContext = {
+export type PortContext = {
   /** The client's IP address. Absent for calls from within the process. */
   readonly address?: string | undefined
   /** For the audit log. Default: the Milvus port and `address`. */
@@ -66,7 +66,7 @@ export type CallContext = {
 }
 
 export type Call = Omit<CollectionParts, 'catalog'> &
-  CallContext & {
+  PortContext & {
     /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
     readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
     readonly lease: MemoryLease

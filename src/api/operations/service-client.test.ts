@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { readWithNewFields } from './collection-caller.ts'
+import { readWithNewFields } from './service-client.ts'
 
 test('a read is repeated only if a field was added while it ran', async () => {
   for (const [nextFieldId, expected] of [

@@ -10,7 +10,10 @@ import {
   describedCollection,
   type OfCollection,
 } from '../../server/collections/service/call.ts'
-import type { CallerContext, CollectionCalls } from '../../server/collections/service/collection-calls.ts'
+import type {
+  AuthenticatedContext,
+  CallDispatcher,
+} from '../../server/collections/service/call-dispatcher.ts'
 import { collectionToRead } from '../../server/collections/service/read-rows.ts'
 import { newestVersion } from '../../server/collections/service/shard-draft.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
@@ -26,9 +29,9 @@ const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearc
  */
 const LOAD_ATTEMPTS_MAX = 30
 
-export class CollectionCaller {
-  readonly #service: CollectionCalls
-  readonly #context: CallerContext
+export class ServiceClient {
+  readonly #service: CallDispatcher
+  readonly #context: AuthenticatedContext
   readonly #database: string
   readonly #admit: RequestWindow
   readonly #methods: readonly string[]
@@ -38,7 +41,7 @@ export class CollectionCaller {
    * generated from those declarations.
    */
   constructor(
-    service: CollectionCalls,
+    service: CallDispatcher,
     { principal, origin, database, requestId: tag, signal, lease }: AuthenticatedCall,
     admit: RequestWindow,
     methods: readonly string[],

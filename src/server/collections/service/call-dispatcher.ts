@@ -20,25 +20,25 @@ import { type FailureKind, MilvusError } from '../../../milvus/status.ts'
 import { type CommitRequest, type CommitResult, commitAtomically } from './atomic-commit.ts'
 import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
-import type { Action, Call, CallContext, CollectionParts, Metadata } from './call.ts'
+import type { Action, Call, CollectionParts, Metadata, PortContext } from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
 import { leasedReader } from './leased-reader.ts'
 
-export interface CollectionCalls {
+export interface CallDispatcher {
   readonly workingMemory: MemoryLeases
   /** Runs `action` under the method name `method` (method-privileges.ts). `request` names the objects to authorize. */
   run<Request, Result>(
     method: string,
     request: Request,
     action: Action<Request, Result>,
-    context: CallerContext,
+    context: AuthenticatedContext,
   ): Promise<Result>
   /** An atomic commit. Each row change is authorized separately. */
-  commit(request: CommitRequest, context?: CallerContext): Promise<CommitResult>
+  commit(request: CommitRequest, context?: AuthenticatedContext): Promise<CommitResult>
 }
 
 /** Without a principal, the caller is in the process and acts as root. */
-export type CallerContext = CallContext & {
+export type AuthenticatedContext = PortContext & {
   readonly principal?: Principal
   readonly metadata?: Metadata | undefined
 }
@@ -59,13 +59,16 @@ const MISSED: ReadonlySet<FailureKind> = new Set([
 ])
 
 /** `parts` returns null until the node is ready to serve requests. */
-export function createCollectionCalls(
+export function createCallDispatcher(
   parts: () => CollectionParts | null,
   access: Access,
   observe: CallObserver = () => {},
   workingMemory: MemoryLeases = UNLIMITED_LEASES,
-): CollectionCalls {
-  const enter = <Result>(context: CallerContext, work: (call: Call) => Promise<Result>): Promise<Result> => {
+): CallDispatcher {
+  const enter = <Result>(
+    context: AuthenticatedContext,
+    work: (call: Call) => Promise<Result>,
+  ): Promise<Result> => {
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
     const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
@@ -123,7 +126,7 @@ function createCall(
     signal,
     requestId,
     stream,
-  }: CallerContext,
+  }: AuthenticatedContext,
 ): Call {
   return {
     clock: parts.clock,
