@@ -31,6 +31,13 @@ it('reports a citation that names no test', () => {
     assert.deepEqual(check(`| A | ${citation} | |`), [`A: no such test: ${citation}`])
 })
 
+it('accepts a further citation without a name only if it is a test file', () => {
+  const citing = (path: string) => check(`| A | \`src/a.test.ts#one test\`<br>\`${path}\` | |`)
+  assert.deepEqual(citing('src/a.test.ts'), [])
+  for (const path of ['src/b.test.ts', 'src/a.ts'])
+    assert.deepEqual(citing(path), [`A: no such test: \`${path}\``])
+})
+
 it('reports empty, duplicate and malformed rows, and an empty page', () => {
   assert.deepEqual(check('| A | | |'), ['A: has neither a test nor a gap'])
   assert.deepEqual(check('| A | | Later |', '| A | | Later |'), ['A: listed twice'])

@@ -1,6 +1,6 @@
 /**
  * Checks docs/internals/requirements.md against the test files. Each table row is a requirement,
- * the tests that prove it (`path#name`), and its known gaps.
+ * the tests that prove it (`path#name` for the first, `path` for further files), and its known gaps.
  */
 import type { SourceFile } from './source-files.ts'
 
@@ -21,8 +21,11 @@ export function checkRequirements(page: string, files: readonly SourceFile[]): r
     else if (tests === '' && gaps === '') problems.push(`${requirement}: has neither a test nor a gap`)
     if (seen.has(requirement)) problems.push(`${requirement}: listed twice`)
     seen.add(requirement)
-    for (const citation of tests === '' ? [] : tests.split('<br>'))
-      if (!testExists(citation, files)) problems.push(`${requirement}: no such test: ${citation}`)
+    const [first = '', ...others] = tests.split('<br>')
+    if (first !== '' && !testExists(first, files)) problems.push(`${requirement}: no such test: ${first}`)
+    for (const citation of others)
+      if (!testExists(citation, files) && !testFileExists(citation, files))
+        problems.push(`${requirement}: no such test: ${citation}`)
   }
   return problems
 }
@@ -35,4 +38,8 @@ function testExists(citation: string, files: readonly SourceFile[]): boolean {
   return [...text.matchAll(/\b(?:describe|it|test|suite)\(\s*(['"`])(.*?)\1\s*,/g)].some(
     ([, , name]) => name === test,
   )
+}
+
+function testFileExists(citation: string, files: readonly SourceFile[]): boolean {
+  return citation.includes('.test.') && files.some(({ path }) => citation === `\`${path}\``)
 }
