@@ -4,7 +4,7 @@
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { PROJECT_ROOT } from './source-files.ts'
 
@@ -57,6 +57,12 @@ export function entryPointOf(release: PreviousRelease): string {
 /** Imports one of the release's modules. Installs the release on first use. */
 export function importFromRelease(release: PreviousRelease, path: string): Promise<unknown> {
   return import(pathToFileURL(join(directoryOf(release), path)).href)
+}
+
+/** The directory of the release with this name, such as 0.5.0. Any other text is the path of a checkout. */
+export function checkoutOf(nameOrPath: string): string {
+  const release = PREVIOUS_RELEASES.find(({ name }) => name === nameOrPath)
+  return release === undefined ? resolve(nameOrPath) : directoryOf(release)
 }
 
 function directoryOf(release: PreviousRelease): string {

@@ -24,11 +24,18 @@ import {
   sourceOf,
 } from './workload.ts'
 
+type Result = { readonly rowCount: number; readonly rows: readonly unknown[] }
 type Client = {
   connect(): Promise<void>
   query(copy: Writable): Writable
-  query(query: string | object): Promise<{ readonly rowCount: number }>
+  query(query: string | object): Promise<Result>
   end(): Promise<void>
+}
+type Connections = {
+  readonly clients: readonly Client[]
+  readonly first: Client
+  /** Runs a prepared statement on the caller's connection. */
+  readonly query: (caller: number, text: string, values?: readonly unknown[]) => Promise<Result>
 }
 type Execute = (caller: number, text: string, values?: readonly unknown[]) => Promise<number>
 
@@ -47,7 +54,7 @@ const INDEXES = `
   CREATE INDEX ON chunks ((meta->>'source'))`
 const PREWARM = "SELECT pg_prewarm(oid) FROM pg_class WHERE relname ~ '^(chunks|keys)'"
 
-export async function postgresClient(url: string, callers: number): Promise<StoreClient> {
+export async function connectPostgres(url: string, callers: number): Promise<Connections> {
   const clients = Array.from({ length: callers }, () => new pg.Client(url))
   await Promise.all(clients.map((client) => client.connect()))
   // Otherwise PostgreSQL plans the key range again for each call.
@@ -55,10 +62,16 @@ export async function postgresClient(url: string, callers: number): Promise<Stor
   const first = clients[0] as Client
   await first.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
   const names = new Map<string, string>()
-  const execute: Execute = async (caller, text, values) => {
+  const query: Connections['query'] = (caller, text, values) => {
     if (!names.has(text)) names.set(text, `s${names.size}`)
-    return (await (clients[caller] as Client).query({ name: names.get(text), text, values })).rowCount
+    return (clients[caller] as Client).query({ name: names.get(text), text, values })
   }
+  return { clients, first, query }
+}
+
+export async function postgresClient(url: string, callers: number): Promise<StoreClient> {
+  const { clients, first, query } = await connectPostgres(url, callers)
+  const execute: Execute = async (caller, text, values) => (await query(caller, text, values)).rowCount
   return {
     loadRows: async (data) => {
       await load(first, data)

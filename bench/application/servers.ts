@@ -11,6 +11,7 @@ import { startPostgres } from '../vectors/servers.ts'
 
 export type MeasuredServer = {
   readonly url: string
+  readonly pid: number
   cpuUs(): number
   memoryMib(): number
   stop(): Promise<void>
@@ -22,7 +23,7 @@ export const requirePeer = createRequire(new URL('../../.programs/application-pe
 /** The share of the host's CPU time below which the host counts as idle. */
 const IDLE_SHARE = 0.12
 
-function temporaryDirectory(): string {
+export function temporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-application-'))
   process
     .setMaxListeners(0)
@@ -30,12 +31,17 @@ function temporaryDirectory(): string {
   return directory
 }
 
-/** `profiles` is a directory for CPU profiles of the node. */
-export async function holdfastServer(profiles?: string): Promise<MeasuredServer> {
-  const node = new BenchNode(temporaryDirectory(), profiles)
+/** The arguments are those of `BenchNode`. */
+export async function holdfastServer(
+  profiles?: string,
+  program?: string,
+  variables?: Readonly<Record<string, string>>,
+): Promise<MeasuredServer> {
+  const node = new BenchNode(temporaryDirectory(), profiles, program, variables)
   await node.start()
   return {
     url: `holdfast://${node.redisAddress}`,
+    pid: node.pid,
     cpuUs: () => cpuMicroseconds([node.pid]),
     memoryMib: () => residentMib([node.pid]),
     stop: () => node.stop(),
@@ -60,7 +66,13 @@ export async function redisServer(): Promise<MeasuredServer> {
 }
 
 function processTree(url: string, pid: number, stop: () => Promise<void>): MeasuredServer {
-  return { url, cpuUs: () => processTreeCpuMicroseconds(pid), memoryMib: () => processTreeMib(pid), stop }
+  return {
+    url,
+    pid,
+    cpuUs: () => processTreeCpuMicroseconds(pid),
+    memoryMib: () => processTreeMib(pid),
+    stop,
+  }
 }
 
 /** Waits until index builds, compaction and other programs have left the host idle for `windowMs`. */

@@ -10,14 +10,19 @@ export class BenchNode {
   readonly #node: NodeProcess
 
   /** `profiles`: a directory for profiles of its threads. `program`: the entry point of another release. */
-  constructor(directory: string, profiles: string | undefined, program?: string) {
+  constructor(
+    directory: string,
+    profiles: string | undefined,
+    program?: string,
+    variables: Readonly<Record<string, string>> = {},
+  ) {
     const environment =
       profiles === undefined ? {} : { NODE_OPTIONS: `--cpu-prof --cpu-prof-dir=${profiles}` }
     this.#node = new NodeProcess({
       id: 'n1',
       directory: join(directory, 'holdfast'),
       flags: ANY_PORTS,
-      environment,
+      environment: { ...environment, ...variables },
       ...(program === undefined ? {} : { program }),
     })
   }

@@ -1,0 +1,87 @@
+/** The results of the request benchmark as tables and as targets. */
+import { DASH, short, table } from '../markdown.ts'
+import type { RunRecord } from '../results.ts'
+import { summarize } from '../rounds.ts'
+import type { Target } from '../targets.ts'
+import { LOADS, type LoadName } from './workload.ts'
+
+export const SUBJECTS = {
+  open: '`open()`',
+  shared: '`shared`',
+  connect: '`connect()`',
+  postgres: 'PostgreSQL',
+  sqlite: 'SQLite',
+  handoffs: 'Empty handoffs',
+}
+export type SubjectName = keyof typeof SUBJECTS
+export const HANDLES: readonly SubjectName[] = ['open', 'shared', 'connect']
+
+/** One value per round. */
+export type Cell = { readonly perSecond: number[]; readonly cpuUs: number[]; functionCalls?: number }
+export type Cells = Partial<Record<`${SubjectName}/${LoadName}`, Cell>>
+export type RequestRun = RunRecord & {
+  readonly rounds: number
+  readonly measureMs: number
+  readonly cells: Cells
+}
+
+const median = (values: readonly number[]): number => summarize(values).median
+
+function rateRatio(cells: Cells, load: LoadName, name: SubjectName, against: SubjectName): number | null {
+  const [ours, theirs] = [cells[`${name}/${load}`], cells[`${against}/${load}`]]
+  if (ours === undefined || theirs === undefined) return null
+  return median(ours.perSecond.map((rate, round) => rate / (theirs.perSecond[round] as number)))
+}
+
+/** With the cells of another build, a figure reads "before → after". */
+export function renderRequest({ cells, rounds, measureMs }: RequestRun, before: Cells = {}): string {
+  type Show = (cell: Cell, load: LoadName, name: SubjectName) => string
+  const render = (heading: string, loads: readonly LoadName[], show: Show): string => {
+    const text = (name: SubjectName, load: LoadName): string =>
+      [before, cells]
+        .flatMap((build) => build[`${name}/${load}`] ?? [])
+        .map((cell) => show(cell, load, name))
+        .filter((shown) => shown !== DASH)
+        .join(' → ')
+    const names = (Object.keys(SUBJECTS) as SubjectName[]).filter((name) =>
+      loads.some((load) => text(name, load) !== ''),
+    )
+    const rows = loads
+      .filter((load) => names.some((name) => text(name, load) !== ''))
+      .map((load) => [LOADS[load].title, ...names.map((name) => text(name, load) || DASH)])
+    return rows.length === 0 ? '' : `${table([heading, ...names.map((name) => SUBJECTS[name])], rows)}\n`
+  }
+  const rate: Show = (cell, load, name) => {
+    const ratio = rateRatio({ ...cells, [`${name}/${load}`]: cell }, load, name, 'postgres')
+    return (
+      short(median(cell.perSecond)) + (ratio === null || name === 'postgres' ? '' : ` (${short(ratio)}×)`)
+    )
+  }
+  const all = Object.keys(LOADS) as LoadName[]
+  return [
+    render('Turns/s (÷ PostgreSQL)', all.slice(0, 2), rate),
+    render('Mean latency, µs', all.slice(2), (cell) => short(1e6 / median(cell.perSecond))),
+    render('CPU time of client and server, µs', all, (cell) => short(median(cell.cpuUs))),
+    render('JavaScript function calls', all, (cell) => short(cell.functionCalls ?? null)),
+    `Medians of ${rounds} rounds of ${measureMs / 1_000} s.\n`,
+  ].join('')
+}
+
+export function requestTargets({ cells }: RequestRun): readonly Target[] {
+  return [
+    ...HANDLES.map(
+      (name): Target => ({
+        what: `Chat turns/s with 32 callers, ${SUBJECTS[name]} ÷ PostgreSQL`,
+        bound: ['≥', name === 'connect' ? 1 : 1.5],
+        measured: rateRatio(cells, 'turns', name, 'postgres'),
+      }),
+    ),
+    ...(['get', 'commit'] as const).map(
+      (load): Target => ({
+        what: `${LOADS[load].title}: latency of \`open()\` ÷ empty handoffs`,
+        bound: ['≤', 2],
+        measured: rateRatio(cells, load, 'handoffs', 'open'),
+      }),
+    ),
+  ]
+}
