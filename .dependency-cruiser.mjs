@@ -21,30 +21,15 @@ const may = {
   milvus: 'base|collections|auth',
   server: 'base|dashboard|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus',
   'env-node': 'base|env',
-  api: 'base|dashboard|env|kv|collections|auth|redis|milvus|server',
+  api: 'base|dashboard|env|kv|collections|auth|redis|server',
   runtime: 'base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|api',
-  library: 'base|env|kv|collections|auth|redis|milvus|server|env-node|api|runtime|client',
+  library: 'base|env|kv|collections|auth|redis|server|env-node|api|runtime|client',
   client: 'base|env',
   cli: 'client|base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|runtime|api|library',
 }
 
 /** Node's modules that compute and do nothing else. */
 const PURE_NODE_MODULES = '^(node:)?(assert|buffer|zlib|crypto|util)(/|$)'
-
-/** The modules of src/milvus with the rules, plans and values that the library shares. */
-const SHARED_WITH_MILVUS = [
-  'bytes-fields',
-  'consistency',
-  'data-types',
-  'order-by',
-  'output-fields',
-  'properties',
-  'read-plans',
-  'schema-rules',
-  'status',
-  'timestamps',
-  'json/(bad-value|exact-json|scalar-values|stored-values|value-columns|vector-values)',
-]
 
 const from = (layer) => ({ path: `^src/${layer}/`, pathNot: '[.]test[.]ts$' })
 const ban = (name, comment, fromWhere, toWhere) => ({
@@ -85,12 +70,9 @@ export default {
     }),
     ban(
       'api-without-milvus',
-      'the library calls the collection service, and knows no Milvus message or method',
+      'the library calls the collection service, and knows no Milvus method',
       from('(api|library)'),
-      {
-        path: '^src/(server/collections/)?milvus/',
-        pathNot: `^src/milvus/(${SHARED_WITH_MILVUS.join('|')})[.]ts$`,
-      },
+      { path: '^src/server/collections/milvus/' },
     ),
     ban(
       'service-below-milvus',

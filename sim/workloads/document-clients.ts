@@ -5,11 +5,11 @@
  * Some seeds create the collection without a hash tag, so that slot moves separate its rows from the keys.
  */
 import assert from 'node:assert/strict'
+import { ConsistencyLevel } from '../../src/collections/request/read-plans.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { randomHex } from '../../src/env/random.ts'
 import { ABSENT_REVISION } from '../../src/kv/atomic-outcome.ts'
 import type { Reply } from '../../src/kv/reply.ts'
-import { ConsistencyLevel } from '../../src/milvus/consistency.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
 import type { CommitRequest, CommitResult } from '../../src/server/collections/service/atomic-commit.ts'
 import {

@@ -1,6 +1,6 @@
 /** Serializes an application's value as JSON, and rejects values that JSON cannot represent. */
 import { isTypedArray } from 'node:util/types'
-import { toExactItem } from '../milvus/json/exact-json.ts'
+import { toExactItem } from '../collections/values/exact-json.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 
 /** `what` names the value in the error. */

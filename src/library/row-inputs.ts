@@ -7,8 +7,8 @@ import type { Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { SchemaField } from '../api/field-types.ts'
 import { DataType } from '../collections/schema.ts'
-import { narrow } from '../milvus/json/exact-json.ts'
-import { parseTimestamp } from '../milvus/timestamps.ts'
+import { narrow } from '../collections/values/exact-json.ts'
+import { parseTimestamp } from '../collections/values/timestamps.ts'
 
 /** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field. */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {

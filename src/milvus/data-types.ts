@@ -1,51 +1,15 @@
-/** Milvus' names for data types, and the message field that carries each. Used by error messages and both codecs. */
+/** The data types of Milvus, and the message field that carries each. */
 import { DataType } from '../collections/schema.ts'
+import { typeName } from '../collections/type-names.ts'
 import type { ScalarFieldMessage, VectorFieldMessage } from './messages.ts'
 
 export type ScalarKey = Exclude<keyof ScalarFieldMessage, 'valid_data'>
 export type VectorKey = Exclude<keyof VectorFieldMessage, 'dim' | 'valid_data'>
 
-const NAMES: Readonly<Record<number, string>> = {
-  [DataType.bool]: 'Bool',
-  [DataType.int8]: 'Int8',
-  [DataType.int16]: 'Int16',
-  [DataType.int32]: 'Int32',
-  [DataType.int64]: 'Int64',
-  [DataType.float]: 'Float',
-  [DataType.double]: 'Double',
-  [DataType.varChar]: 'VarChar',
-  [DataType.array]: 'Array',
-  [DataType.json]: 'JSON',
-  [DataType.geometry]: 'Geometry',
-  [DataType.text]: 'Text',
-  [DataType.timestamptz]: 'Timestamptz',
-  [DataType.bytes]: 'Bytes',
-  [DataType.binaryVector]: 'BinaryVector',
-  [DataType.floatVector]: 'FloatVector',
-  [DataType.float16Vector]: 'Float16Vector',
-  [DataType.bfloat16Vector]: 'BFloat16Vector',
-  [DataType.sparseFloatVector]: 'SparseFloatVector',
-  [DataType.int8Vector]: 'Int8Vector',
-  // Unsupported types, named only for error messages.
-  0: 'None',
-  20: 'String',
-  27: 'Mol',
-  28: 'Date',
-  29: 'Time',
-  30: 'Decimal',
-  106: 'ArrayOfVector',
-  200: 'ArrayOfStruct',
-  201: 'Struct',
-}
-
 export const MILVUS_TYPES: readonly DataType[] = Object.values(DataType).filter(
   (type) => type !== DataType.bytes,
 )
 const TYPES: ReadonlySet<number> = new Set(MILVUS_TYPES)
-
-export function typeName(type: number): string {
-  return NAMES[type] ?? `data type ${type}`
-}
 
 /** The inverse of `typeName`, ignoring case. Returns null for an unknown or unsupported type. */
 export function typeNamed(name: string): DataType | null {

@@ -1,11 +1,13 @@
 /**
  * Converts a field between Milvus' message and `Field`, and enforces Milvus' rules for fields.
  *
- * Failure model: an invalid field is a `MilvusError` that names it and says what to change.
+ * Failure model: an invalid field is a `RequestError` that names it and says what to change.
  */
 
 import { Buffer } from 'node:buffer'
 import type { CollectionsChange } from '../collections/catalog/change.ts'
+import { RequestError } from '../collections/request/request-error.ts'
+import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from '../collections/request/schema-rules.ts'
 import {
   DataType,
   DIMENSION_MAX,
@@ -14,15 +16,15 @@ import {
   isVector,
   type ScalarValue,
 } from '../collections/schema.ts'
-import { toMilvusField } from './bytes-fields.ts'
-import { isDataType, SCALAR_KEYS, type ScalarType, typeName } from './data-types.ts'
+import { typeName } from '../collections/type-names.ts'
+import { toMilvusField } from '../collections/values/bytes-fields.ts'
+import { INT_RANGES } from '../collections/values/scalar-values.ts'
+import { formatTimestamp, isTimestamp, parseTimestamp } from '../collections/values/timestamps.ts'
+import { wellKnownTextProblem } from '../collections/values/well-known-text.ts'
+import { isDataType, SCALAR_KEYS, type ScalarType } from './data-types.ts'
 import type { FieldSchemaMessage, KeyValue, ValueFieldMessage } from './messages.ts'
 import { checkFlags } from './properties.ts'
-import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from './schema-rules.ts'
-import { MilvusError } from './status.ts'
 import { decodeTextSettings, encodeTextSettings } from './text-schema.ts'
-import { formatTimestamp, isTimestamp, parseTimestamp } from './timestamps.ts'
-import { wellKnownTextProblem } from './well-known-text.ts'
 
 const DESCRIPTION_PROPERTY = 'field.description'
 const INTERPRETED_PARAMETERS: ReadonlySet<string> = new Set([
@@ -46,12 +48,6 @@ const ELEMENT_TYPES: ReadonlySet<number> = new Set([
   DataType.double,
   DataType.varChar,
 ])
-
-export const INT_RANGES: Readonly<Record<number, readonly [number, number]>> = {
-  [DataType.int8]: [-128, 127],
-  [DataType.int16]: [-32_768, 32_767],
-  [DataType.int32]: [-2_147_483_648, 2_147_483_647],
-}
 
 export function decodeField(message: FieldSchemaMessage, id: number): Field {
   const { name, data_type: type } = message
@@ -190,7 +186,7 @@ function parameter(
   max: number,
 ): number {
   const text = valueOf(type_params, key)
-  if (text === null) throw new MilvusError('parameterMissing', `field '${name}' needs ${key} (1 to ${max})`)
+  if (text === null) throw new RequestError('parameterMissing', `field '${name}' needs ${key} (1 to ${max})`)
   const value = /^\d{1,9}$/.test(text) ? Number(text) : 0
   if (value < 1 || value > max) throw invalid(name, `has ${key} ${text}; it must be from 1 to ${max}`)
   return value
@@ -247,6 +243,6 @@ function encodeDefault(type: DataType, value: ScalarValue): ValueFieldMessage {
   return { [SCALAR_KEYS[type as ScalarType]]: typeof value === 'bigint' ? String(value) : value }
 }
 
-function invalid(name: string, what: string): MilvusError {
-  return new MilvusError('parameterInvalid', `field '${name}' ${what}`)
+function invalid(name: string, what: string): RequestError {
+  return new RequestError('parameterInvalid', `field '${name}' ${what}`)
 }

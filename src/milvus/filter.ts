@@ -1,14 +1,14 @@
 /**
  * Decodes the filter expression and template values of a Delete, Query or Search request.
  *
- * Failure model: a value of a type that filters cannot compare is a `MilvusError` that names it.
+ * Failure model: a value of a type that filters cannot compare is a `RequestError` that names it.
  */
 import { Buffer } from 'node:buffer'
-import { narrow, parseExactJson } from './json/exact-json.ts'
+import { checkValueName, type Filter, type FilterValue } from '../collections/request/read-plans.ts'
+import { RequestError } from '../collections/request/request-error.ts'
+import { narrow, parseExactJson } from '../collections/values/exact-json.ts'
 import type { TemplateArrayMessage, TemplateValueMessage } from './messages.ts'
 import { unpackBooleans, unpackDoubles, unpackLongs } from './packed.ts'
-import { checkValueName, type Filter, type FilterValue } from './read-plans.ts'
-import { MilvusError } from './status.ts'
 
 export function decodeFilter(
   expression: string,
@@ -25,7 +25,7 @@ function decodeValue(name: string, message: TemplateValueMessage | null): Filter
   if (message?.array_val !== undefined) return decodeArray(name, message.array_val)
   const value = message?.bool_val ?? message?.float_val ?? message?.string_val
   if (value !== undefined) return value
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `the filter's value '${name}' must be a boolean, a number, a string or an array of these`,
   )
@@ -45,7 +45,7 @@ function parseJson(name: string, text: string): FilterValue {
   try {
     return parseExactJson(text) as FilterValue
   } catch {
-    throw new MilvusError('parameterInvalid', `the filter's value '${name}' has an item that is not JSON`)
+    throw new RequestError('parameterInvalid', `the filter's value '${name}' has an item that is not JSON`)
   }
 }
 

@@ -1,14 +1,15 @@
 /**
  * Decodes the highlighter of a search request.
  *
- * Failure model: an invalid or unsupported setting is a `MilvusError` that names it.
+ * Failure model: an invalid or unsupported setting is a `RequestError` that names it.
  */
+
+import { RequestError } from '../collections/request/request-error.ts'
 import { type Field, fieldNamed, type Schema } from '../collections/schema.ts'
 import { isOptions } from '../collections/text/analyzer-options.ts'
 import type { HighlightStyle } from '../collections/text/highlight.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'
-import { MilvusError } from './status.ts'
 
 export type HighlighterMessage = { readonly type: number; readonly params: readonly KeyValue[] }
 
@@ -36,7 +37,7 @@ const PARAMETERS = [
 
 export function decodeHighlighter(schema: Schema, { type, params }: HighlighterMessage): Highlighter {
   if (type !== LEXICAL)
-    throw new MilvusError('unimplemented', 'the semantic highlighter is not supported; use the lexical one')
+    throw new RequestError('unimplemented', 'the semantic highlighter is not supported; use the lexical one')
   const unknown = params.find(({ key }) => !PARAMETERS.includes(key))
   if (unknown !== undefined) throw invalid(unknown.key, `is not supported; use ${PARAMETERS.join(', ')}`)
   const parameters = readParameters(params)
@@ -87,6 +88,6 @@ function arrayOf(parameters: Parameters, name: string): readonly unknown[] | nul
   throw invalid(name, 'must be a JSON array')
 }
 
-function invalid(name: string, what: string): MilvusError {
-  return new MilvusError('parameterInvalid', `the highlighter parameter ${name} ${what}`)
+function invalid(name: string, what: string): RequestError {
+  return new RequestError('parameterInvalid', `the highlighter parameter ${name} ${what}`)
 }

@@ -1,11 +1,11 @@
 /** Primary keys in the form of replies and searches by id: integers or strings. */
 import assert from 'node:assert/strict'
 import type { Column } from '../collections/column.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 import { DataType, type Field } from '../collections/schema.ts'
+import { joinBytes, splitBytes } from '../collections/values/joined-bytes.ts'
 import type { IdsMessage } from './messages.ts'
 import { packLongs, unpackLongs } from './packed.ts'
-import { MilvusError } from './status.ts'
-import { joinBytes, splitBytes } from './texts.ts'
 
 export function encodeIds(column: Column): IdsMessage {
   if (column.kind === 'longs') return { int_id: { data: packLongs(column.values) } }
@@ -20,5 +20,5 @@ export function decodeIds({ name, type }: Field, { int_id, str_id }: IdsMessage)
   }
   if (type === DataType.varChar && str_id !== undefined)
     return { kind: 'texts', length: str_id.data.length, validity: null, ...joinBytes(str_id.data) }
-  throw new MilvusError('parameterInvalid', `the ids do not match the type of the primary key '${name}'`)
+  throw new RequestError('parameterInvalid', `the ids do not match the type of the primary key '${name}'`)
 }

@@ -1,8 +1,9 @@
 /** Validates index parameters against Milvus' ranges, so that a definition accepted here is also accepted there. */
+
+import { RequestError } from '../collections/request/request-error.ts'
 import type { KeyValue } from './messages.ts'
 import { readParameters } from './parameters.ts'
 import { checkFlags } from './properties.ts'
-import { MilvusError } from './status.ts'
 
 const INT32_MAX = 2 ** 31 - 1
 const RANGES: readonly (readonly [types: RegExp, name: string, min: number, max: number])[] = [
@@ -21,5 +22,8 @@ export function checkIndexParameters(pairs: readonly KeyValue[]): void {
   for (const [types, name, min, max] of RANGES) if (types.test(type)) integer(name, min, max)
   const ratio = number('drop_ratio_build') ?? 0
   if (ratio < 0 || ratio >= 1)
-    throw new MilvusError('parameterInvalid', `drop_ratio_build must be at least 0 and below 1, not ${ratio}`)
+    throw new RequestError(
+      'parameterInvalid',
+      `drop_ratio_build must be at least 0 and below 1, not ${ratio}`,
+    )
 }

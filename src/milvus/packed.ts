@@ -6,9 +6,9 @@
  * message. Integers are varints: seven bits per byte, least significant first, with negative values extended
  * to 64 bits.
  *
- * Failure model: a malformed array is a `MilvusError`.
+ * Failure model: a malformed array is a `RequestError`.
  */
-import { MilvusError } from './status.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 
 const VARINT_BYTES_MAX = 10
 
@@ -97,8 +97,8 @@ function checkWhole(bytes: Uint8Array, width: number): void {
   if (bytes.length % width !== 0) throw broken()
 }
 
-function broken(): MilvusError {
-  return new MilvusError('parameterInvalid', 'a numeric array in the request is truncated or malformed')
+function broken(): RequestError {
+  return new RequestError('parameterInvalid', 'a numeric array in the request is truncated or malformed')
 }
 
 /** Reads a varint into two words, low word first, and returns the offset of the next varint. */

@@ -2,10 +2,11 @@
  * Reads search and query parameters: named strings, some of them nested in a JSON object called `params`.
  * Clients differ in where they put a parameter, and some send it in both places; the outer value wins.
  *
- * Failure model: an invalid value is a `MilvusError` that names the parameter and its range.
+ * Failure model: an invalid value is a `RequestError` that names the parameter and its range.
  */
+
+import { RequestError } from '../collections/request/request-error.ts'
 import type { KeyValue } from './messages.ts'
-import { MilvusError } from './status.ts'
 
 export type Parameters = {
   /** Null if the parameter is absent or empty. */
@@ -59,6 +60,6 @@ function parseInner(text: string): Readonly<Record<string, unknown>> {
   throw invalid('params', text, 'a JSON object')
 }
 
-function invalid(name: string, value: string, expected: string): MilvusError {
-  return new MilvusError('parameterInvalid', `the parameter ${name} must be ${expected}, not '${value}'`)
+function invalid(name: string, value: string, expected: string): RequestError {
+  return new RequestError('parameterInvalid', `the parameter ${name} must be ${expected}, not '${value}'`)
 }

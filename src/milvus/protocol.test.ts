@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
 import { loadSync } from '@grpc/proto-loader'
-import { failedReply, MilvusError } from './status.ts'
+import { RequestError } from '../collections/request/request-error.ts'
+import { failedReply } from './status.ts'
 
 type FieldShape = {
   readonly id: number
@@ -125,7 +126,7 @@ test('every method is declared with its messages', () => {
 })
 
 test("every method's reply can carry an error status", () => {
-  const reply = failedReply(new MilvusError('unimplemented', 'not supported'))
+  const reply = failedReply(new RequestError('unimplemented', 'not supported'))
   const service = ours[`${PACKAGE}milvus.MilvusService`] as unknown as Record<
     string,
     { responseSerialize: (value: unknown) => Buffer; responseDeserialize: (bytes: Buffer) => object }

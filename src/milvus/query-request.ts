@@ -5,16 +5,17 @@
  */
 
 import { UTC } from '../collections/filter/time-zone.ts'
+import { parseOrderBy } from '../collections/request/order-by.ts'
+import { resolveQueryOutput } from '../collections/request/output-fields.ts'
+import { type QueryRequest, RESULTS_MAX, withTimeZone } from '../collections/request/read-plans.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 import type { Schema } from '../collections/schema.ts'
+import type { OrderKey } from '../collections/view/row-order.ts'
 import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue, TemplateValueMessage } from './messages.ts'
-import { decodeOrderBy } from './order-by.ts'
-import { resolveQueryOutput } from './output-fields.ts'
-import { readParameters } from './parameters.ts'
-import { type QueryRequest, RESULTS_MAX, withTimeZone } from './read-plans.ts'
+import { type Parameters, readParameters } from './parameters.ts'
 import { refuseParameters } from './request-parameters.ts'
-import { MilvusError } from './status.ts'
 import { decodeTimeFormat } from './time-format.ts'
 
 export type QueryRequestMessage = ConsistencyMessage & {
@@ -36,7 +37,7 @@ export function decodeQuery(
   const filter = withTimeZone(decodeFilter(message.expr, message.expr_template_values), time.zone)
   const orderBy = decodeOrderBy(schema, parameters)
   if (orderBy.length > 0 && parameters.isSet('iterator'))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       'an iterator pages by primary key and cannot use order_by_fields',
     )
@@ -44,10 +45,10 @@ export function decodeQuery(
   // Iterators send -1 for no limit.
   const limit = parameters.text('limit') === '-1' ? null : parameters.integer('limit', 1, RESULTS_MAX)
   if (limit === null && filter.expression === '' && output !== null)
-    throw new MilvusError('parameterInvalid', 'a query without a filter needs a limit')
+    throw new RequestError('parameterInvalid', 'a query without a filter needs a limit')
   const offset = parameters.integer('offset', 0, RESULTS_MAX) ?? 0
   if (limit !== null && limit + offset > RESULTS_MAX)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterTooLarge',
       `offset plus limit must not exceed ${RESULTS_MAX}; use an iterator, or filter on keys above the last one`,
     )
@@ -60,4 +61,9 @@ export function decodeQuery(
     offset,
     consistency: decodeConsistency(message),
   }
+}
+
+/** Returns an empty list if the request specifies no order. */
+export function decodeOrderBy(schema: Schema, parameters: Parameters): readonly OrderKey[] {
+  return parseOrderBy(schema, parameters.text('order_by_fields') ?? '', 'order_by_fields')
 }

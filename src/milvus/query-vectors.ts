@@ -1,16 +1,17 @@
 /**
  * Decodes a search's query vectors into a column, and validates them against the searched field.
  *
- * Failure model: a wrong type or dimension is a `MilvusError` that states the expected one.
+ * Failure model: a wrong type or dimension is a `RequestError` that states the expected one.
  */
 import { isUtf8 } from 'node:buffer'
 import type { Column } from '../collections/column.ts'
+import { QUERY_TEXTS_BYTES_MAX } from '../collections/request/read-plans.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 import { DataType, type Field, vectorBytes } from '../collections/schema.ts'
-import { typeName } from './data-types.ts'
-import { QUERY_TEXTS_BYTES_MAX } from './read-plans.ts'
-import { MilvusError } from './status.ts'
-import { joinBytes } from './texts.ts'
-import { findNotFinite, sortSparse, wrongDimension } from './vector-decoder.ts'
+import { typeName } from '../collections/type-names.ts'
+import { joinBytes } from '../collections/values/joined-bytes.ts'
+import { findNotFinite, sortSparse } from '../collections/values/vector-checks.ts'
+import { wrongDimension } from './vector-decoder.ts'
 
 const QUERIES_MAX = 16_384
 
@@ -23,17 +24,17 @@ export function decodeQueryVectors(field: Field, { placeholders }: PlaceholderGr
   const [placeholder] = placeholders
   const vectors = placeholder?.values ?? []
   if (placeholder === undefined || vectors.length === 0)
-    throw new MilvusError('parameterMissing', 'the search has no query vectors')
+    throw new RequestError('parameterMissing', 'the search has no query vectors')
   if (placeholders.length > 1 || vectors.length > QUERIES_MAX)
-    throw new MilvusError('parameterTooLarge', `a search accepts up to ${QUERIES_MAX} query vectors`)
+    throw new RequestError('parameterTooLarge', `a search accepts up to ${QUERIES_MAX} query vectors`)
   if (field.bm25 !== undefined) return decodeQueryTexts(field, placeholder.type, vectors)
   if (placeholder.type !== field.type)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `field '${field.name}' is ${typeName(field.type)}; search it with such vectors, not ${typeName(placeholder.type)}`,
     )
   const fail = (what: string): never => {
-    throw new MilvusError('parameterInvalid', `the search for '${field.name}': ${what}`)
+    throw new RequestError('parameterInvalid', `the search for '${field.name}': ${what}`)
   }
   const length = vectors.length
   if (field.type === DataType.sparseFloatVector)
@@ -53,17 +54,17 @@ export function decodeQueryVectors(field: Field, { placeholders }: PlaceholderGr
 
 function decodeQueryTexts({ name }: Field, type: number, texts: readonly Uint8Array[]): Column {
   if (type !== DataType.varChar)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `field '${name}' is the output of a BM25 function; search it with text, not ${typeName(type)}`,
     )
   const joined = joinBytes(texts)
   if (joined.values.length > QUERY_TEXTS_BYTES_MAX)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterTooLarge',
       `a search accepts up to ${QUERY_TEXTS_BYTES_MAX} bytes of query text`,
     )
   if (!texts.every((text) => isUtf8(text)))
-    throw new MilvusError('parameterInvalid', 'a query text is not valid UTF-8')
+    throw new RequestError('parameterInvalid', 'a query text is not valid UTF-8')
   return { kind: 'texts', length: texts.length, validity: null, ...joined }
 }

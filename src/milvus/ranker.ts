@@ -1,8 +1,9 @@
 /** Decodes the ranker, which fuses the hits of a hybrid search into one list. */
+
+import { type Ranker, RRF_K_DEFAULT } from '../collections/request/read-plans.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 import type { KeyValue } from './messages.ts'
 import type { Parameters } from './parameters.ts'
-import { type Ranker, RRF_K_DEFAULT } from './read-plans.ts'
-import { MilvusError } from './status.ts'
 
 const RRF_K_MAX = 16_384
 
@@ -47,13 +48,13 @@ function makeRanker(
 ): Ranker {
   if (strategy === 'rrf') {
     if (typeof k === 'number' && k > 0 && k < RRF_K_MAX) return { kind: 'rrf', k }
-    throw new MilvusError('parameterInvalid', `the k of rrf must be above 0 and below ${RRF_K_MAX}`)
+    throw new RequestError('parameterInvalid', `the k of rrf must be above 0 and below ${RRF_K_MAX}`)
   }
   if (strategy !== 'weighted')
-    throw new MilvusError('parameterInvalid', `unknown ranker '${strategy}'; use rrf or weighted`)
+    throw new RequestError('parameterInvalid', `unknown ranker '${strategy}'; use rrf or weighted`)
   const isList = Array.isArray(weights) && weights.length === searchCount
   if (!isList || !weights.every((weight) => typeof weight === 'number' && weight >= 0 && weight <= 1))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `the weighted ranker needs ${searchCount} weights from 0 to 1, one for each search`,
     )

@@ -3,7 +3,7 @@
  * A field is honoured by its handler, or cannot affect a result, or is refused here before the handler runs. Tests compare this table
  * with the descriptors of the Node.js SDK and pymilvus.
  */
-import { MilvusError } from './status.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 
 export type Treatments = {
   /** Field names, separated by white space. The handler applies these fields, or rejects the values that it cannot apply. */
@@ -281,7 +281,7 @@ export function refuseFields(type: string, message: unknown): void {
   const fields = message as Readonly<Record<string, unknown>>
   for (const [name, reason] of check.refused)
     if (hasValue(name, fields[name]))
-      throw new MilvusError('unimplemented', `${name} in ${type} is not supported: ${reason}`)
+      throw new RequestError('unimplemented', `${name} in ${type} is not supported: ${reason}`)
   for (const [name, innerType] of check.nested) {
     const value = fields[name] ?? null
     if (Array.isArray(value)) for (const inner of value) refuseFields(innerType, inner)

@@ -2,9 +2,10 @@
  * The treatment of every parameter that Milvus' clients send with a search or query; request-fields.ts explains the treatments. Like
  * Milvus, Holdfast ignores names that it does not know.
  */
+
+import { RequestError } from '../collections/request/request-error.ts'
 import type { Parameters } from './parameters.ts'
 import type { Treatments } from './request-fields.ts'
-import { MilvusError } from './status.ts'
 
 const JSON_GROUPS = 'group by a field of booleans, integers or VarChar'
 
@@ -38,5 +39,5 @@ export const PARAMETER_TREATMENTS: Readonly<Record<'search' | 'query', Treatment
 export function refuseParameters(kind: 'search' | 'query', { text }: Parameters): void {
   for (const [name, instead] of Object.entries(PARAMETER_TREATMENTS[kind].refused ?? {}))
     if (text(name) !== null)
-      throw new MilvusError('unimplemented', `the ${kind} parameter ${name} is not supported: ${instead}`)
+      throw new RequestError('unimplemented', `the ${kind} parameter ${name} is not supported: ${instead}`)
 }

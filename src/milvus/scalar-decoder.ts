@@ -1,15 +1,18 @@
 /**
  * Decodes scalar values into a column, and validates them against their field.
  *
- * Failure model: a value of the wrong type or out of range is a `MilvusError` that names the field and row.
+ * Failure model: a value of the wrong type or out of range is a `RequestError` that names the field and row.
  */
-import { Buffer, isUtf8 } from 'node:buffer'
+import { Buffer } from 'node:buffer'
 import { type Column, makeNumbers } from '../collections/column.ts'
 import { DataType, type Field } from '../collections/schema.ts'
-import { fromBase64 } from './bytes-fields.ts'
+import { fromBase64 } from '../collections/values/bytes-fields.ts'
+import { joinBytes } from '../collections/values/joined-bytes.ts'
+import { INT_RANGES } from '../collections/values/scalar-values.ts'
+import { decodeTexts, decodeTimestamps } from '../collections/values/text-columns.ts'
+import { isTimestamp } from '../collections/values/timestamps.ts'
+import { refuse, type ValueSource, wrongType } from '../collections/values/value-source.ts'
 import { SCALAR_KEYS, type ScalarType } from './data-types.ts'
-import { INT_RANGES } from './field-codec.ts'
-import { checkJson } from './json-values.ts'
 import type { ByteTexts, Packed, ScalarFieldMessage } from './messages.ts'
 import {
   countVarints,
@@ -19,10 +22,6 @@ import {
   unpackInts,
   unpackLongs,
 } from './packed.ts'
-import { joinBytes } from './texts.ts'
-import { isTimestamp, parseTimestamp } from './timestamps.ts'
-import { isMissing, refuse, type ValueSource, wrongType } from './value-source.ts'
-import { wellKnownTextProblem } from './well-known-text.ts'
 
 export function decodeScalars(source: ValueSource, message: ScalarFieldMessage): Column {
   const { type } = source.field
@@ -80,45 +79,6 @@ function makeInts(source: ValueSource, given: Int32Array): Column {
   return { kind: 'numbers', length: given.length, validity: null, values }
 }
 
-export function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Column {
-  const values = BigInt64Array.from(texts, (bytes, index) => {
-    if (isMissing(source, index, texts.length)) return 0n
-    const text = Buffer.from(bytes).toString()
-    return (
-      parseTimestamp(text, source.timeZone) ??
-      refuse(
-        source,
-        index,
-        texts.length,
-        `'${text}' is not a valid timestamp; use the form 2026-01-31T12:00:00Z`,
-      )
-    )
-  })
-  return { kind: 'longs', length: values.length, validity: null, values }
-}
-
-export function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): Column {
-  const { type, maxLength } = source.field
-  const count = texts.length
-  for (let index = 0; index < count; index++) {
-    const text = texts[index] as Uint8Array
-    if (maxLength > 0 && text.length > maxLength)
-      refuse(source, index, count, `a string has ${text.length} bytes, more than max_length ${maxLength}`)
-    if (type === DataType.json && !isMissing(source, index, count))
-      checkJson(source.field, text, (what) => refuse(source, index, count, what), source.schema.fields)
-    if (type === DataType.geometry && !isMissing(source, index, count)) {
-      const problem = wellKnownTextProblem(Buffer.from(text).toString())
-      if (problem !== null) refuse(source, index, count, problem)
-    }
-  }
-  const joined = joinBytes(texts)
-  if (!isUtf8(joined.values) || texts.some(beginsInside)) {
-    const wrong = texts.findIndex((text) => !isUtf8(text))
-    if (wrong >= 0) refuse(source, wrong, count, 'a string is not UTF-8')
-  }
-  return { kind: 'texts', length: count, validity: null, ...joined }
-}
-
 function decodeBase64(source: ValueSource, texts: readonly Uint8Array[]): Column {
   const { length } = texts
   const { maxLength } = source.field
@@ -129,11 +89,6 @@ function decodeBase64(source: ValueSource, texts: readonly Uint8Array[]): Column
     return bytes
   })
   return { kind: 'texts', length, validity: null, ...joinBytes(values) }
-}
-
-/** Detects a UTF-8 character split across two strings. Both are invalid, although their concatenation is valid. */
-function beginsInside(text: Uint8Array): boolean {
-  return text.length > 0 && ((text[0] as number) & 0xc0) === 0x80
 }
 
 /** Decodes an array field. The items of all rows are decoded together as one column. */

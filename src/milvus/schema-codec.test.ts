@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { RequestError } from '../collections/request/request-error.ts'
 import { DataType, DYNAMIC_FIELD_NAME } from '../collections/schema.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from './messages.ts'
 import { decodeSchema, encodeSchema } from './schema-codec.ts'
-import { MilvusError } from './status.ts'
 
 type Change = Partial<FieldSchemaMessage> & { readonly parameters?: Readonly<Record<string, string>> }
 
@@ -124,7 +124,7 @@ test('an invalid schema is rejected with a reason', () => {
   for (const [fields, reason] of REFUSED) {
     assert.throws(
       () => decodeSchema(collection(fields)),
-      (error) => error instanceof MilvusError && error.isInputError && reason.test(error.message),
+      (error) => error instanceof RequestError && error.isInputError && reason.test(error.message),
       String(reason),
     )
   }

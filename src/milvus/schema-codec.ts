@@ -1,15 +1,15 @@
 /**
  * Converts between Milvus' `CollectionSchema` and `Schema`, and enforces Milvus' rules for collections.
  *
- * Failure model: an invalid schema is a `MilvusError` that says what to change. Unsupported features are
+ * Failure model: an invalid schema is a `RequestError` that says what to change. Unsupported features are
  * rejected, never ignored.
  */
 
+import { RequestError } from '../collections/request/request-error.ts'
+import { checkFields, checkName, makeDynamicField } from '../collections/request/schema-rules.ts'
 import { FIRST_FIELD_ID, type Schema } from '../collections/schema.ts'
 import { decodeField, encodeField } from './field-codec.ts'
 import type { CollectionSchemaMessage } from './messages.ts'
-import { checkFields, checkName, makeDynamicField } from './schema-rules.ts'
-import { MilvusError } from './status.ts'
 import { encodeFunctions, withFunctions } from './text-schema.ts'
 
 export type CollectionDefinition = {
@@ -24,7 +24,7 @@ export function decodeSchema(message: CollectionSchemaMessage): CollectionDefini
   const { name, description } = message
   checkName('collection', name, 'parameterInvalid')
   if (message.struct_array_fields.length > 0)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `collection '${name}' has fields of Struct, which are not supported`,
     )

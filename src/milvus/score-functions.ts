@@ -2,18 +2,24 @@
  * Decodes a search's `function_score`: boost functions, which change the scores of one search, or one reranker (rrf, weighted or
  * decay), which orders the hits of one or more searches.
  *
- * Failure model: an invalid or unsupported function is a `MilvusError` that names the parameter.
+ * Failure model: an invalid or unsupported function is a `RequestError` that names the parameter.
  */
 import { FilterError } from '../collections/filter/filter-error.ts'
 import { compileFilter } from '../collections/filter/parse-filter.ts'
 import type { Condition, Filter } from '../collections/filter/plan.ts'
+import {
+  type Boost,
+  type Boosts,
+  type Ranker,
+  SCORE_MODES,
+  withTimeZone,
+} from '../collections/request/read-plans.ts'
+import { RequestError } from '../collections/request/request-error.ts'
 import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'
 import { decodeRankFunction } from './ranker.ts'
-import { type Boost, type Boosts, type Ranker, SCORE_MODES, withTimeZone } from './read-plans.ts'
-import { MilvusError } from './status.ts'
 
 type FunctionMessage = {
   readonly params: readonly KeyValue[]
@@ -63,7 +69,7 @@ export function decodeScoreFunctions(
   const ranker =
     kinds[0] === 'decay' ? decodeDecay(schema, first) : decodeRankFunction(first.params, searchCount)
   if (ranker !== null) return { ranker, boosts: null }
-  throw new MilvusError(
+  throw new RequestError(
     'unimplemented',
     `the reranker '${kinds[0]}' is not supported; use rrf, weighted, decay or boost`,
   )
@@ -84,7 +90,7 @@ function decodeDecay(schema: Schema, { params, input_field_names: names = [] }: 
   const [origin, scale] = [number('origin'), number('scale')]
   const [offset, decay] = [number('offset') ?? 0, number('decay') ?? 0.5]
   if (shape === null || origin === null || scale === null)
-    throw new MilvusError('parameterMissing', 'the decay reranker needs function, origin and scale')
+    throw new RequestError('parameterMissing', 'the decay reranker needs function, origin and scale')
   if (scale <= 0) throw invalid(`the scale of a decay must be above 0, not ${scale}`)
   if (offset < 0) throw invalid(`the offset of a decay must be at least 0, not ${offset}`)
   if (decay <= 0 || decay >= 1) throw invalid(`decay must be between 0 and 1, not ${decay}`)
@@ -95,7 +101,7 @@ function decodeDecay(schema: Schema, { params, input_field_names: names = [] }: 
 
 function decodeBoost(schema: Schema, { text, number }: Parameters, timeZone: string): Boost {
   const weight = number('weight')
-  if (weight === null) throw new MilvusError('parameterMissing', 'a boost function needs a weight')
+  if (weight === null) throw new RequestError('parameterMissing', 'a boost function needs a weight')
   const [expression, random] = [text('filter'), text('random_score')]
   return {
     filter: expression === null ? null : compileBoostFilter(schema, expression, timeZone),
@@ -116,7 +122,7 @@ function compileBoostFilter(schema: Schema, expression: string, timeZone: string
       withTimeZone(decodeFilter(expression, {}), timeZone).values as never,
     )
     if (matchesText(filter.condition))
-      throw new MilvusError(
+      throw new RequestError(
         'unimplemented',
         'text_match and phrase_match are not supported in the filter of a boost function',
       )
@@ -141,6 +147,6 @@ function decodeRandomScore(schema: Schema, { text, integer }: Parameters): Boost
   return { field: field.id, seed: seed === null ? null : (seed ^ (seed / 2 ** 32)) >>> 0 }
 }
 
-function invalid(message: string): MilvusError {
-  return new MilvusError('parameterInvalid', message)
+function invalid(message: string): RequestError {
+  return new RequestError('parameterInvalid', message)
 }

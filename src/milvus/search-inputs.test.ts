@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../test/support/collections/arbitrary-rows.ts'
+import type { SearchRequest } from '../collections/request/read-plans.ts'
 import { DataType } from '../collections/schema.ts'
 import { packNumbers } from './packed.ts'
-import type { SearchRequest } from './read-plans.ts'
 import { decodeInputs, planKey } from './search-inputs.ts'
 import { decodeSearch, type SearchRequestMessage } from './search-request.ts'
 

@@ -3,9 +3,9 @@
  * applications usually repeat unchanged.
  */
 import { UTC } from '../collections/filter/time-zone.ts'
+import { type SearchInputs, type SearchRequest, withTimeZone } from '../collections/request/read-plans.ts'
 import type { Schema } from '../collections/schema.ts'
 import { decodeFilter } from './filter.ts'
-import { type SearchInputs, type SearchRequest, withTimeZone } from './read-plans.ts'
 import { decodeQueries, type SearchRequestMessage } from './search-request.ts'
 
 /**

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { makeDynamicField } from '../collections/request/schema-rules.ts'
 import { DataType, type Field, type Schema } from '../collections/schema.ts'
 import type { KeyValue } from './messages.ts'
 import { packLongs, packNumbers } from './packed.ts'
 import { decodeQuery, type QueryRequestMessage } from './query-request.ts'
-import { makeDynamicField } from './schema-rules.ts'
 import {
   decodeHybridSearch,
   decodeSearch,

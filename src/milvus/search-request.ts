@@ -1,11 +1,24 @@
 /**
  * Decodes Search and HybridSearch requests, and validates every parameter that does not depend on the index.
  *
- * Failure model: an invalid search is a `MilvusError` that says what to change. Unsupported features are
+ * Failure model: an invalid search is a `RequestError` that says what to change. Unsupported features are
  * rejected, because ignoring them would silently give wrong results.
  */
 
 import { UTC } from '../collections/filter/time-zone.ts'
+import { resolveOutputFields } from '../collections/request/output-fields.ts'
+import {
+  type HybridSearchRequest,
+  type Ranker,
+  RESULTS_MAX,
+  SCORE_MODES,
+  type SearchIterator,
+  type SearchPlan,
+  type SearchRequest,
+  type VectorSearch,
+  withTimeZone,
+} from '../collections/request/read-plans.ts'
+import { type FailureKind, RequestError } from '../collections/request/request-error.ts'
 import {
   DataType,
   type Field,
@@ -18,25 +31,12 @@ import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import { decodeIds } from './ids.ts'
 import type { IdsMessage, KeyValue, TemplateValueMessage } from './messages.ts'
-import { decodeOrderBy } from './order-by.ts'
-import { resolveOutputFields } from './output-fields.ts'
 import { type Parameters, readParameters } from './parameters.ts'
+import { decodeOrderBy } from './query-request.ts'
 import { decodeQueryVectors, type PlaceholderGroup } from './query-vectors.ts'
 import { decodeRanker } from './ranker.ts'
-import {
-  type HybridSearchRequest,
-  type Ranker,
-  RESULTS_MAX,
-  SCORE_MODES,
-  type SearchIterator,
-  type SearchPlan,
-  type SearchRequest,
-  type VectorSearch,
-  withTimeZone,
-} from './read-plans.ts'
 import { refuseParameters } from './request-parameters.ts'
 import { decodeScoreFunctions, type FunctionScoreMessage } from './score-functions.ts'
-import { type FailureKind, MilvusError } from './status.ts'
 import { decodeTimeFormat } from './time-format.ts'
 
 const ROUND_DECIMAL_MAX = 6
@@ -295,6 +295,6 @@ function decodeIterator(parameters: Parameters): SearchIterator | null {
   }
 }
 
-function fail(kind: FailureKind, message: string): MilvusError {
-  return new MilvusError(kind, message)
+function fail(kind: FailureKind, message: string): RequestError {
+  return new RequestError(kind, message)
 }

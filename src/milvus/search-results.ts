@@ -6,10 +6,10 @@
  */
 import assert from 'node:assert/strict'
 import type { Rows } from '../collections/column.ts'
+import type { OutputFields } from '../collections/request/output-fields.ts'
 import { type Field, primaryKeyOf, type Schema } from '../collections/schema.ts'
 import { encodeIds } from './ids.ts'
 import type { FieldDataMessage, IdsMessage } from './messages.ts'
-import type { OutputFields } from './output-fields.ts'
 import { packNumbers } from './packed.ts'
 import { encodeColumn, encodeRows } from './rows-encoder.ts'
 

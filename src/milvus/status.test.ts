@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { MilvusError, statusOf } from './status.ts'
+import { RequestError } from '../collections/request/request-error.ts'
+import { statusOf } from './status.ts'
 
 test('a status has both code and error_code, and marks input errors', () => {
-  assert.deepEqual(statusOf(new MilvusError('collectionNotFound', 'there is no collection stories')), {
+  assert.deepEqual(statusOf(new RequestError('collectionNotFound', 'there is no collection stories')), {
     error_code: 4,
     code: 100,
     reason: 'there is no collection stories',
@@ -11,7 +12,7 @@ test('a status has both code and error_code, and marks input errors', () => {
     retriable: false,
     extra_info: { is_input_error: 'true' },
   })
-  const { code, error_code, retriable, extra_info } = statusOf(new MilvusError('notReady', 'starting'))
+  const { code, error_code, retriable, extra_info } = statusOf(new RequestError('notReady', 'starting'))
   assert.deepEqual([code, error_code, retriable, extra_info], [1, 56, true, {}])
 })
 

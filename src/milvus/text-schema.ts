@@ -1,8 +1,11 @@
 /**
  * The full-text parts of a schema: a field's analyzer settings, and BM25 functions.
  *
- * Failure model: an invalid or unsupported setting is a `MilvusError` that names it.
+ * Failure model: an invalid or unsupported setting is a `RequestError` that names it.
  */
+
+import { RequestError } from '../collections/request/request-error.ts'
+import { requireAnalyzer } from '../collections/request/schema-rules.ts'
 import { ANALYZER_REVISIONS, DataType, FIELD_NAME, type Field } from '../collections/schema.ts'
 import type {
   CollectionSchemaMessage,
@@ -10,8 +13,6 @@ import type {
   FunctionSchemaMessage,
   KeyValue,
 } from './messages.ts'
-import { requireAnalyzer } from './schema-rules.ts'
-import { MilvusError } from './status.ts'
 
 const REVISION_KEY = 'analyzer_revision'
 const BM25 = 1
@@ -24,7 +25,7 @@ export function decodeTextSettings(
   const { name, data_type: type, type_params } = message
   const parameters = new Map(type_params.map(({ key, value }) => [key, value]))
   if (parameters.has('multi_analyzer_params'))
-    throw new MilvusError('unimplemented', `field '${name}': multi_analyzer_params is not supported`)
+    throw new RequestError('unimplemented', `field '${name}': multi_analyzer_params is not supported`)
   const isMatchEnabled = flagOf(name, parameters, 'enable_match')
   if (!flagOf(name, parameters, 'enable_analyzer')) {
     if (isMatchEnabled) throw invalid(`field '${name}' has enable_match, which requires enable_analyzer`)
@@ -108,13 +109,13 @@ function resolveFunction(
   fields: readonly Field[],
   { name, type, input_field_names: inputs, output_field_names: outputs, params }: FunctionSchemaMessage,
 ): { readonly input: Field; readonly output: Field } {
-  const refusal = (what: string): MilvusError => invalid(`function '${name}' ${what}`)
+  const refusal = (what: string): RequestError => invalid(`function '${name}' ${what}`)
   if (!FIELD_NAME.test(name) || name.length > 255)
     throw refusal(
       'needs a name of up to 255 letters, digits and underscores that does not start with a digit',
     )
   if (type !== BM25)
-    throw new MilvusError(
+    throw new RequestError(
       'unimplemented',
       `function '${name}' has the type ${FUNCTION_TYPES[type] ?? type}; only BM25 functions are supported`,
     )
@@ -144,6 +145,6 @@ function flagOf(field: string, parameters: ReadonlyMap<string, string>, key: str
   return value === 'true'
 }
 
-function invalid(message: string): MilvusError {
-  return new MilvusError('parameterInvalid', message)
+function invalid(message: string): RequestError {
+  return new RequestError('parameterInvalid', message)
 }

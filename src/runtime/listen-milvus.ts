@@ -2,6 +2,7 @@
 
 import { fileURLToPath } from 'node:url'
 import { storageError } from '../base/errors/errors.ts'
+import { PermissionDenied } from '../collections/request/request-error.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import type { GrpcService } from '../env-node/grpc-service.ts'
@@ -10,7 +11,6 @@ import { lazyImport } from '../env-node/lazy-import.ts'
 import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
 import { type Endpoint, listenShared, type SharedPort } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
-import { PermissionDenied } from '../milvus/status.ts'
 import type { MilvusService } from '../server/collections/milvus/milvus-service.ts'
 
 const SERVING = 1

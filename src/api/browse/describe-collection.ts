@@ -2,7 +2,7 @@
 
 import { aliasesOf, type Collection } from '../../collections/catalog/collections.ts'
 import { type Field, isVector } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
+import { typeName } from '../../collections/type-names.ts'
 import { callerRights, findCollection } from '../../server/collections/service/call.ts'
 import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
 import type { ServiceClient } from '../operations/service-client.ts'

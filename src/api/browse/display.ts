@@ -1,7 +1,7 @@
 /** Formats rows and the elements of keys as text that is safe to show in a terminal or a page. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { showBytes, showLines, showText, UNSAFE } from '../../base/show-bytes.ts'
-import { toExactItem } from '../../milvus/json/exact-json.ts'
+import { toExactItem } from '../../collections/values/exact-json.ts'
 import type { KeyType } from './list-keys.ts'
 import { pairsOf } from './read-value.ts'
 

@@ -1,7 +1,7 @@
 /** Converts bytes to base64, and floating-point values to the numbers that a person wrote: 0.1, not 0.10000000149011612. */
 
 import { DataType, type Field } from '../../collections/schema.ts'
-import { toBase64 } from '../../milvus/bytes-fields.ts'
+import { toBase64 } from '../../collections/values/bytes-fields.ts'
 
 export function readableValue({ type, elementType }: Field, value: unknown): unknown {
   if (value === null) return null

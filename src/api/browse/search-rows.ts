@@ -1,7 +1,7 @@
 /** Searches a collection by text, by vector, or for the rows that are most similar to a stored one. */
 
 import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../collections/schema.ts'
-import { vectorToBytes } from '../../milvus/json/vector-values.ts'
+import { vectorToBytes } from '../../collections/values/vector-values.ts'
 import { describedCollection } from '../../server/collections/service/call.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { toHits } from '../flat-hits.ts'

@@ -4,10 +4,10 @@
  */
 import type { Origin, Principal } from '../../auth/access.ts'
 import { StorageError } from '../../base/errors/errors.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { type HttpResponse, problemResponse } from '../../env/http.ts'
 import { parseDatabase } from '../../kv/databases.ts'
 import type { ErrorReply } from '../../kv/reply.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import { actionOf, refusalFor } from '../../redis/acl/authorization.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
@@ -69,7 +69,7 @@ function failureResponse(error: unknown): HttpResponse {
   if (code.endsWith('NotFound')) return problemResponse(404, 'Not Found', message)
   if (error instanceof StorageError && error.type === 'temporary')
     return problemResponse(503, 'Service Unavailable', `${message} ${error.hint}`)
-  if (error instanceof StorageError || error instanceof HoldfastError || error instanceof MilvusError)
+  if (error instanceof StorageError || error instanceof HoldfastError || error instanceof RequestError)
     return problemResponse(400, 'Bad Request', message)
   throw error
 }

@@ -16,7 +16,7 @@ import {
   primaryKeyOf,
   type Schema,
 } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
+import { typeName } from '../../collections/type-names.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import { databaseOf, describedCollection, nameOf } from '../../server/collections/service/call.ts'

@@ -4,6 +4,13 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../collections/catalog/graph-parameters.ts'
 import { isHashTag } from '../../collections/catalog/hash-tag.ts'
 import {
+  checkFieldName,
+  checkFields,
+  MAX_CAPACITY_MAX,
+  makeDynamicField,
+  requireAnalyzer,
+} from '../../collections/request/schema-rules.ts'
+import {
   DataType,
   DIMENSION_MAX,
   FIRST_FIELD_ID,
@@ -12,13 +19,6 @@ import {
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
 } from '../../collections/schema.ts'
-import {
-  checkFieldName,
-  checkFields,
-  MAX_CAPACITY_MAX,
-  makeDynamicField,
-  requireAnalyzer,
-} from '../../milvus/schema-rules.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
 import type { CollectionOptions } from '../value-types.ts'

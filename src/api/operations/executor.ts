@@ -2,8 +2,8 @@
 
 import type { Origin, Principal } from '../../auth/access.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { PermissionDenied } from '../../collections/request/request-error.ts'
 import { isError } from '../../kv/reply.ts'
-import { PermissionDenied } from '../../milvus/status.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import type { RunningNode } from '../../server/node-options.ts'

@@ -5,8 +5,8 @@ import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
 import { preparedSyntax } from '../../collections/filter/prepared-syntax.ts'
 import { TokenReader } from '../../collections/filter/read-tokens.ts'
 import type { Syntax } from '../../collections/filter/syntax.ts'
+import type { Filter } from '../../collections/request/read-plans.ts'
 import { DataType, type Schema } from '../../collections/schema.ts'
-import type { Filter } from '../../milvus/read-plans.ts'
 import { invalidArgument } from '../arguments.ts'
 
 /** Unix times in seconds since 2001, and in milliseconds until 2286. As microseconds, all are in the first months of 1970. */

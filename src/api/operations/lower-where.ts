@@ -6,6 +6,8 @@ import { isDate } from 'node:util/types'
 import { kindOfValue } from '../../collections/filter/compile-comparison.ts'
 import { nearNames } from '../../collections/filter/filter-error.ts'
 import { WHERE_TEMPLATE } from '../../collections/filter/parse-syntax.ts'
+import { resolveFieldPath } from '../../collections/request/order-by.ts'
+import type { Filter, FilterValue } from '../../collections/request/read-plans.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -15,11 +17,9 @@ import {
   type ScalarValue,
   type Schema,
 } from '../../collections/schema.ts'
-import { showValue } from '../../milvus/json/bad-value.ts'
-import { narrow } from '../../milvus/json/exact-json.ts'
-import { resolveFieldPath } from '../../milvus/order-by.ts'
-import type { Filter, FilterValue } from '../../milvus/read-plans.ts'
-import { parseTimestamp } from '../../milvus/timestamps.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
+import { narrow } from '../../collections/values/exact-json.ts'
+import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { withoutDate } from './row-encoding.ts'
 

@@ -1,7 +1,7 @@
 /** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
-import { checkName } from '../../milvus/schema-rules.ts'
+import { checkName } from '../../collections/request/schema-rules.ts'
 import {
   type Call,
   callerRights,

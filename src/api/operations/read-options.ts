@@ -1,15 +1,15 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
 
 import { isDate } from 'node:util/types'
-import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
-import { showValue } from '../../milvus/json/bad-value.ts'
-import { narrow } from '../../milvus/json/exact-json.ts'
 import {
   type Filter as BoundFilter,
   checkValueName,
   type FilterValue,
   RESULTS_MAX,
-} from '../../milvus/read-plans.ts'
+} from '../../collections/request/read-plans.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
+import { narrow } from '../../collections/values/exact-json.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'

@@ -13,11 +13,11 @@ import {
   type Schema,
   vectorBytes,
 } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
-import { BadValue } from '../../milvus/json/bad-value.ts'
-import { type Scalar, toScalar } from '../../milvus/json/scalar-values.ts'
-import { rowsFromValues } from '../../milvus/json/value-columns.ts'
-import { vectorToBytes } from '../../milvus/json/vector-values.ts'
+import { typeName } from '../../collections/type-names.ts'
+import { BadValue } from '../../collections/values/bad-value.ts'
+import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
+import { rowsFromValues } from '../../collections/values/value-columns.ts'
+import { vectorToBytes } from '../../collections/values/vector-values.ts'
 import type { RowSource } from '../../server/collections/service/write-rows.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'

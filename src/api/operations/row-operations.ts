@@ -1,13 +1,12 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
 import type { Collection } from '../../collections/catalog/collections.ts'
+import { parseOrderBy } from '../../collections/request/order-by.ts'
+import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
+import { timeZoneOf } from '../../collections/request/property-values.ts'
+import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
-import { ConsistencyLevel } from '../../milvus/consistency.ts'
-import { objectsFromRows } from '../../milvus/json/stored-values.ts'
-import { parseOrderBy } from '../../milvus/order-by.ts'
-import { resolveQueryOutput } from '../../milvus/output-fields.ts'
-import { timeZoneOf } from '../../milvus/properties.ts'
-import { type QueryRequest, withTimeZone } from '../../milvus/read-plans.ts'
+import { objectsFromRows } from '../../collections/values/stored-values.ts'
 import type { Action, Call } from '../../server/collections/service/call.ts'
 import { PlanCache } from '../../server/collections/service/plan-cache.ts'
 import { queryRows, requireCursors } from '../../server/collections/service/query-rows.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { refusalOf } from '../../collections/view/result-size.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import type { QueryOptions, Row } from '../api.ts'
 import { type Page, readPage } from './row-pages.ts'
 
@@ -11,7 +11,7 @@ test('pages shrink when rows grow, even past the result size limit, and return e
   const query = async ({ values, limit }: QueryOptions): Promise<Row[]> => {
     const rows = all.filter(({ id }) => id > Number(values?.['holdfast_scan_after'] ?? -1)).slice(0, limit)
     const refusal = refusalOf(rows.length, rows.filter(({ text }) => text === wide).length * wide.length)
-    if (refusal !== null) throw new MilvusError('parameterInvalid', refusal)
+    if (refusal !== null) throw new RequestError('parameterInvalid', refusal)
     return rows
   }
   const pages: Page[] = []

@@ -13,10 +13,10 @@ import {
 } from '../../collections/catalog/compound-indexes.ts'
 import { constraintsOf, uniqueOn } from '../../collections/catalog/constraints.ts'
 import { isSamePath, pathWithin } from '../../collections/catalog/json-index-path.ts'
+import { resolveFieldPath } from '../../collections/request/order-by.ts'
 import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
-import { showValue } from '../../milvus/json/bad-value.ts'
-import { resolveFieldPath } from '../../milvus/order-by.ts'
+import { typeName } from '../../collections/type-names.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
 import {
   type Call,
   describedCollection,

@@ -3,12 +3,10 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Column } from '../../collections/column.ts'
-import { type Field, isDenseVector, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
-import { ConsistencyLevel } from '../../milvus/consistency.ts'
-import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
-import { resolveOutputFields } from '../../milvus/output-fields.ts'
-import { timeZoneOf } from '../../milvus/properties.ts'
+import { resolveOutputFields } from '../../collections/request/output-fields.ts'
+import { timeZoneOf } from '../../collections/request/property-values.ts'
 import {
+  ConsistencyLevel,
   type HybridSearchRequest,
   QUERY_TEXTS_BYTES_MAX,
   RRF_K_DEFAULT,
@@ -16,7 +14,9 @@ import {
   type SearchPlan,
   type VectorSearch,
   withTimeZone,
-} from '../../milvus/read-plans.ts'
+} from '../../collections/request/read-plans.ts'
+import { type Field, isDenseVector, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
 import { readOffsetPage } from '../../server/collections/search/offset-pages.ts'
 import { searchCollection } from '../../server/collections/search/prepared-searches.ts'
 import { type Found, runHybridSearch } from '../../server/collections/search/run-search.ts'

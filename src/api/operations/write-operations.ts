@@ -2,10 +2,14 @@
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Rows } from '../../collections/column.ts'
+import {
+  type OutputFields,
+  resolveOutputFields,
+  withPrimaryKey,
+} from '../../collections/request/output-fields.ts'
+import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
-import { objectsFromRows, storedValues } from '../../milvus/json/stored-values.ts'
-import { type OutputFields, resolveOutputFields, withPrimaryKey } from '../../milvus/output-fields.ts'
-import { timeZoneOf } from '../../milvus/properties.ts'
+import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import type { Action, OfCollection } from '../../server/collections/service/call.ts'
 import type { RowRequest } from '../../server/collections/service/commit-plan.ts'

@@ -40,7 +40,7 @@ import {
 import { countBits, setBits } from '../../collections/bitmap.ts'
 import type { Column, Validity } from '../../collections/column.ts'
 import { DataType, type Field, type Schema, vectorBytes } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
+import { typeName } from '../../collections/type-names.ts'
 import type { RowEncoder } from './row-encoder.ts'
 
 /** Each call of `encode` writes one record batch. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../../collections/column.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
-import { float16Value } from '../../milvus/json/vector-values.ts'
+import { float16Value } from '../../collections/values/vector-values.ts'
 
 export type Value = boolean | number | bigint | string | readonly Value[] | null
 

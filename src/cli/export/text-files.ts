@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { DataType, type Field, type Schema } from '../../collections/schema.ts'
-import { formatTimestamp } from '../../milvus/timestamps.ts'
+import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { columnValues, doubleText, floatText, type Value } from './column-values.ts'
 import type { CsvOptions, RowEncoder } from './row-encoder.ts'
 

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Column } from '../../collections/column.ts'
 import { gatherRows } from '../../collections/gather-rows.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { DataType, type Field, primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
@@ -13,7 +14,6 @@ import { unpackLongs } from '../../milvus/packed.ts'
 import { checkProperties } from '../../milvus/properties.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import { encodeColumn } from '../../milvus/rows-encoder.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import type { CommandContext } from '../command-context.ts'
 import { type ConnectionOptions, MilvusConnection } from './milvus-connection.ts'
 import { readDefinition } from './read-definition.ts'
@@ -124,7 +124,7 @@ function supported(properties: readonly KeyValue[], warn: Reporter['warn']): Key
       checkProperties([property])
       return true
     } catch (error) {
-      if (!(error instanceof MilvusError) || property.key === 'namespace.enabled') throw error
+      if (!(error instanceof RequestError) || property.key === 'namespace.enabled') throw error
       warn(`not copied: ${error.message}`)
       return false
     }

@@ -6,11 +6,11 @@
  */
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
+import { checkName } from '../../collections/request/schema-rules.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
-import { checkName } from '../../milvus/schema-rules.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { createProgressBar } from '../progress-bar.ts'
@@ -173,9 +173,9 @@ function collectionExists(): StorageError {
   })
 }
 
-/** Converts a `MilvusError`, which the schema codec throws for an invalid name or field, to an invalid input error. */
+/** Converts a `RequestError`, which the schema codec throws for an invalid name or field, to an invalid input error. */
 export function asInputError(thrown: unknown): unknown {
-  return thrown instanceof MilvusError
+  return thrown instanceof RequestError
     ? invalidInput(thrown.message, 'Correct the name or the schema.')
     : thrown
 }

@@ -1,7 +1,7 @@
 /** Prints the fields of a collection, one per line. */
 
 import { type Field, isVector } from '../../collections/schema.ts'
-import { typeName } from '../../milvus/data-types.ts'
+import { typeName } from '../../collections/type-names.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
 import type { Definition } from './source.ts'
 

@@ -7,6 +7,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import { toJsonText } from '../../api/json-text.ts'
 import type { BatchOptions, JobInfo, JobOptions, JobState, QueueOptions } from '../../api/queue-types.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { parseExactJson } from '../../collections/values/exact-json.ts'
 import type { Reply } from '../../kv/reply.ts'
 import {
   INT32_MAX,
@@ -14,7 +15,6 @@ import {
   NAME_BYTES_MAX,
   TIME_MS_MAX,
 } from '../../kv/types/queue/queue-limits.ts'
-import { parseExactJson } from '../../milvus/json/exact-json.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 

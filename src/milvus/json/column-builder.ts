@@ -1,12 +1,13 @@
 /** Collects rows of JavaScript values into the columns of a write request, for the REST API and `holdfast import`. */
 import { Buffer } from 'node:buffer'
 import { DataType, type Field, isVector } from '../../collections/schema.ts'
-import { VECTOR_KEYS, type VectorType } from '../data-types.ts'
-import type { CollectionSchemaMessage, FieldDataMessage } from '../messages.ts'
+import { BadValue } from '../../collections/values/bad-value.ts'
+import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
+import { vectorToBytes } from '../../collections/values/vector-values.ts'
+import { SCALAR_KEYS, type ScalarType, VECTOR_KEYS, type VectorType } from '../data-types.ts'
+import type { CollectionSchemaMessage, FieldDataMessage, ScalarFieldMessage } from '../messages.ts'
+import { packInts, packLongs, packNumbers } from '../packed.ts'
 import { decodeSchema } from '../schema-codec.ts'
-import { BadValue } from './bad-value.ts'
-import { type Scalar, scalarsMessage, toScalar } from './scalar-values.ts'
-import { vectorToBytes } from './vector-values.ts'
 
 const NUMBER_BYTES = 8
 
@@ -96,4 +97,32 @@ export function columnMessage(field: Field, all: readonly (Scalar | null)[]): Fi
   const data = Buffer.concat(contents)
   const packed = type === DataType.floatVector ? { data } : data
   return { ...column, vectors: { dim: field.dimension, [VECTOR_KEYS[type as VectorType]]: packed } }
+}
+
+export function scalarsMessage(
+  type: DataType,
+  elementType: DataType | null,
+  values: readonly Scalar[],
+): ScalarFieldMessage {
+  const key = SCALAR_KEYS[type as ScalarType]
+  const column = (data: unknown): ScalarFieldMessage => ({ [key]: { data } })
+  switch (key) {
+    case 'bool_data':
+      return column(new Uint8Array(values as number[]))
+    case 'int_data':
+      return column(packInts(new Int32Array(values as number[])))
+    case 'long_data':
+      return column(packLongs(new BigInt64Array(values as bigint[])))
+    case 'float_data':
+      return column(packNumbers(new Float32Array(values as number[])))
+    case 'double_data':
+      return column(packNumbers(new Float64Array(values as number[])))
+    case 'array_data': {
+      const element_type = elementType as DataType
+      const data = values.map((items) => scalarsMessage(element_type, null, items as Scalar[]))
+      return { array_data: { data, element_type } }
+    }
+    default:
+      return column(values)
+  }
 }

@@ -1,10 +1,10 @@
 /** Converts the columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
 import { Buffer } from 'node:buffer'
 import { type DataType, vectorBytes } from '../../collections/schema.ts'
+import { narrow } from '../../collections/values/exact-json.ts'
+import { decodeSparse, parseStoredJson } from '../../collections/values/stored-values.ts'
 import type { FieldDataMessage, IdsMessage, ScalarFieldMessage, VectorFieldMessage } from '../messages.ts'
 import { unpackBooleans, unpackDoubles, unpackFloats, unpackInts, unpackLongs } from '../packed.ts'
-import { narrow } from './exact-json.ts'
-import { decodeSparse, parseStoredJson } from './stored-values.ts'
 
 type Row = Record<string, unknown>
 type Id = string | number | bigint

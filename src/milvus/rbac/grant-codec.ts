@@ -1,6 +1,6 @@
-/** Validates the grants of Milvus' two grant APIs, and translates between them and stored grants. Throws `MilvusError`. */
+/** Validates the grants of Milvus' two grant APIs, and translates between them and stored grants. Throws `RequestError`. */
 import type { Grant, GrantScope, PrivilegeGroup } from '../../auth/model.ts'
-import { MilvusError } from '../status.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { ANY, expandPrivilege, isPrivilege, type Level, levelOf, objectTypeOf } from './privileges.ts'
 
 /** An unset message is null or absent. */
@@ -86,7 +86,7 @@ export function encodeGrant(role: string, grant: Grant): GrantEntity {
 
 function checkNames(grant: GrantScope, groups: readonly PrivilegeGroup[]): void {
   if (expandPrivilege(grant, groups) === null)
-    throw new MilvusError('grantFailed', `not found the privilege name[${grant.privilege}]`)
+    throw new RequestError('grantFailed', `not found the privilege name[${grant.privilege}]`)
   for (const name of [grant.database, grant.objectName])
     if (name !== ANY && !/^[^*\s]+$/.test(name))
       throw invalid(`'${name}' is not a valid name in a grant; use an exact name, or * for all`)
@@ -96,6 +96,6 @@ function builtInLevelOf(group: string): Level | undefined {
   return /^(Cluster|Database|Collection)(ReadOnly|ReadWrite|Admin)$/.exec(group)?.[1] as Level | undefined
 }
 
-function invalid(message: string): MilvusError {
-  return new MilvusError('parameterInvalid', message)
+function invalid(message: string): RequestError {
+  return new RequestError('parameterInvalid', message)
 }

@@ -1,9 +1,9 @@
 /** REST routes for collections, their fields, and analyzers. */
 import { Buffer } from 'node:buffer'
 import { z } from 'zod'
-import { stringifyExactJson } from '../json/exact-json.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
+import { stringifyExactJson } from '../../collections/values/exact-json.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../messages.ts'
-import { MilvusError } from '../status.ts'
 import { rowCountOf, type Statistics } from './catalog-routes.ts'
 import { createCollection } from './create-collection.ts'
 import { agreed, listIndexes } from './index-routes.ts'
@@ -208,7 +208,7 @@ async function loadStateOf(
 ): Promise<string> {
   const { state } = await call.rpc<{ state: 0 | 1 | 2 | 3 }>('GetLoadState', request)
   if (state !== 0) return LOAD_STATES[state]
-  throw new MilvusError(
+  throw new RequestError(
     'collectionNotFound',
     `can't find collection[database=${call.database}][collection=${request.collection_name}]`,
   )

@@ -7,7 +7,7 @@
 import { z } from 'zod'
 import { metricsOf } from '../../collections/catalog/index-types.ts'
 import { DataType, isVector } from '../../collections/schema.ts'
-import { typeName } from '../data-types.ts'
+import { typeName } from '../../collections/type-names.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from '../messages.ts'
 import { decodeSchema } from '../schema-codec.ts'
 import { agreed, checkIndexes, INDEX_PARAMS, type IndexRequest } from './index-routes.ts'

@@ -5,8 +5,9 @@
  */
 import { TextDecoder } from 'node:util'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
-import { parseExactJson, stringifyExactJson } from '../json/exact-json.ts'
-import { MilvusError, type Status } from '../status.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
+import { parseExactJson, stringifyExactJson } from '../../collections/values/exact-json.ts'
+import type { Status } from '../status.ts'
 import { CATALOG_ROUTES } from './catalog-routes.ts'
 import { COLLECTION_ROUTES } from './collection-routes.ts'
 import { ENTITY_ROUTES } from './entity-routes.ts'
@@ -61,7 +62,7 @@ export async function translateRequest(
     const members = await (ROUTES[request.route] as Route)(parseBody(request.body), callIn)
     return stringifyExactJson({ code: 0, ...members })
   } catch (error) {
-    throw error instanceof MilvusError ? new RestError(error.code, error.message) : error
+    throw error instanceof RequestError ? new RestError(error.code, error.message) : error
   }
 }
 

@@ -20,11 +20,11 @@ import { type Collection, NO_COLLECTIONS } from '../../collections/catalog/colle
 import type { Column, Rows } from '../../collections/column.ts'
 import { gatherRows } from '../../collections/gather-rows.ts'
 import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../collections/record-batch.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
 import { spreadRows } from '../../collections/spread.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import { batchesOfChange, CollectionWriter, type KeyedInsert } from './collection-writer.ts'
 import type { Call } from './service/call.ts'
 import { deleteRows } from './service/delete-rows.ts'
@@ -173,7 +173,7 @@ test('an autoID insert that stored only its deduplication record fails with a st
           delivery: null,
         })
         .catch((error: unknown) => errors.push(error))
-    const afterReceipt = errors.filter((error) => error instanceof MilvusError)
+    const afterReceipt = errors.filter((error) => error instanceof RequestError)
     assert.deepEqual([errors.includes(refusal), afterReceipt.length], [true, SHARDS - 1])
     for (const { message } of afterReceipt)
       assert.match(message, new RegExp(`^${refusal.code} ${refusal.name}: no row was written`))

@@ -2,7 +2,7 @@
  * Splits a row write into the record batches (`RecordBatch`) of each shard. Inserts and deletes by key reach the shards of one group in
  * one log entry; otherwise each shard gets a command of its own.
  *
- * Failure model: rejects with a `StorageError` or a `MilvusError`. No row was written unless it is
+ * Failure model: rejects with a `StorageError` or a `RequestError`. No row was written unless it is
  * `outcomeUnknown` or `partlyWritten`.
  */
 
@@ -20,13 +20,13 @@ import {
   encodeRecordBatch,
   type RecordBatch,
 } from '../../collections/record-batch.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import type { Field } from '../../collections/schema.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import type { RequestTag } from '../../collections/shard/request-receipts.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import { spreadRows } from '../../collections/spread.ts'
 import { Latches } from '../../env/latches.ts'
-import { MilvusError } from '../../milvus/status.ts'
 import type { ConflictLoop } from './conflict-loop.ts'
 import { checkRowSizes } from './row-size.ts'
 import { type ShardResult, type ShardWrite, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
@@ -185,7 +185,7 @@ async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promis
   for (const error of errors) if (!isRefusal(error)) throw error
   // A dropped collection keeps no part of the write.
   for (const error of errors)
-    if (error instanceof MilvusError && error.kind === 'collectionNotFound') throw error
+    if (error instanceof RequestError && error.kind === 'collectionNotFound') throw error
   const [cause] = errors as [Error]
   if (written.length === 0) throw cause
   const message = `${written.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`
@@ -198,7 +198,7 @@ async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promis
  */
 function rejectWithoutRetry(error: unknown): never {
   if (!(error instanceof StorageError) || !isRefusal(error) || error.name === 'partlyWritten') throw error
-  throw new MilvusError(
+  throw new RequestError(
     'internal',
     `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`,
   )
@@ -206,7 +206,7 @@ function rejectWithoutRetry(error: unknown): never {
 
 /** Whether the error guarantees that its shard wrote nothing. */
 function isRefusal(error: unknown): boolean {
-  return error instanceof MilvusError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
+  return error instanceof RequestError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
 }
 
 /**

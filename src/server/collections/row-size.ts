@@ -1,9 +1,9 @@
 /** The size limit of one row. A larger row would not fit into a Milvus request, so its export could not be imported. */
 
 import type { Rows } from '../../collections/column.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
 import { DataType, type Schema } from '../../collections/schema.ts'
-import { MilvusError } from '../../milvus/status.ts'
 
 const MIB = 1024 * 1024
 const ROW_BYTES_MAX = 60 * MIB
@@ -22,7 +22,7 @@ export function checkRowSizes({ fields }: Schema, rows: Rows): void {
       bytes += type === DataType.bytes ? length * BASE64_FACTOR : length
     }
     if (bytes > ROW_BYTES_MAX)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterTooLarge',
         `a row takes ${Math.ceil(bytes / MIB)} MiB, counting bytes as base64; the limit is ${ROW_BYTES_MAX / MIB} MiB, so split it into several rows`,
       )

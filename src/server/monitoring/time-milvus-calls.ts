@@ -1,8 +1,8 @@
 /** Records the latency and outcome of Milvus searches and row writes, over gRPC, REST or the library. */
 import { StorageError } from '../../base/errors/errors.ts'
 import { type OperationStatus, statusOf, type TimedOperation } from '../../base/operation-latencies.ts'
+import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
 import type { Clock } from '../../env/clock.ts'
-import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { CallObserver } from '../collections/service/call-dispatcher.ts'
 import type { Measurements } from './measurements.ts'
@@ -43,5 +43,5 @@ export function timeMilvusCalls(
 function isRefusal(error: unknown): boolean {
   // The library validates its arguments within the call, and its error class belongs to a higher layer.
   if (error instanceof Error && error.name === 'HoldfastError') return true
-  return [MilvusError, ChangeRefused, PermissionDenied].some((type) => error instanceof type)
+  return [RequestError, ChangeRefused, PermissionDenied].some((type) => error instanceof type)
 }

@@ -4,8 +4,8 @@
  */
 import { isTypedArray } from 'node:util/types'
 import { DataType, type Field, isVector } from '../../../collections/schema.ts'
-import { typeName } from '../../../milvus/data-types.ts'
-import { BadValue } from '../../../milvus/json/bad-value.ts'
+import { typeName } from '../../../collections/type-names.ts'
+import { BadValue } from '../../../collections/values/bad-value.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { EMPTY_TEXT, type FileReader } from '../readers/reader.ts'

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
 import { primaryKeyOf } from '../../../collections/schema.ts'
-import { BadValue } from '../../../milvus/json/bad-value.ts'
+import { BadValue } from '../../../collections/values/bad-value.ts'
 import { ColumnBuilder, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
 import { expandHome } from '../../../runtime/options/expand-home.ts'

@@ -4,6 +4,7 @@
  */
 
 import { metricsOf } from '../../../collections/catalog/index-types.ts'
+import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
 import {
   COLUMN_HINT,
   DataType,
@@ -13,10 +14,10 @@ import {
   isUnicodeName,
   isVector,
 } from '../../../collections/schema.ts'
-import { typeName, typeNamed } from '../../../milvus/data-types.ts'
-import { showValue } from '../../../milvus/json/bad-value.ts'
+import { typeName } from '../../../collections/type-names.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
+import { typeNamed } from '../../../milvus/data-types.ts'
 import { encodeSchema } from '../../../milvus/schema-codec.ts'
-import { makeDynamicField } from '../../../milvus/schema-rules.ts'
 import type { ReadOptions } from '../readers/open-file.ts'
 import type { ColumnType } from '../readers/reader.ts'
 import { type Definition, invalidInput } from '../source.ts'

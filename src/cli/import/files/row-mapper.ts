@@ -1,9 +1,9 @@
 /** Assigns the values of a file's rows to the fields of a collection. Columns without a field go to the dynamic field. */
 import { Buffer } from 'node:buffer'
 import { DataType, type Field } from '../../../collections/schema.ts'
-import { BadValue, expected } from '../../../milvus/json/bad-value.ts'
+import { BadValue, expected } from '../../../collections/values/bad-value.ts'
+import { isJsonObject } from '../../../collections/values/exact-json.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
-import { isJsonObject } from '../../../milvus/json/exact-json.ts'
 import { parseJson } from '../readers/json-parser.ts'
 import type { ColumnUses, FileReader, FileRow } from '../readers/reader.ts'
 import {

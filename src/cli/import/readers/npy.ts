@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer'
 import { type FileHandle, open } from 'node:fs/promises'
 import { DataType } from '../../../collections/schema.ts'
-import { float16Value } from '../../../milvus/json/vector-values.ts'
+import { float16Value } from '../../../collections/values/vector-values.ts'
 import { invalidInput } from '../source.ts'
 import { BLOCK_BYTES, BLOCK_ROWS_MAX, type FileReader, type RowBlock } from './reader.ts'
 import { readView, rowsOfColumns } from './typed-values.ts'

@@ -2,7 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer'
 import type { FileHandle } from 'node:fs/promises'
 import { DataType } from '../../../collections/schema.ts'
-import { formatTimestamp, isTimestamp } from '../../../milvus/timestamps.ts'
+import { formatTimestamp, isTimestamp } from '../../../collections/values/timestamps.ts'
 import { invalidInput } from '../source.ts'
 import type { FileReader, FileRow } from './reader.ts'
 

@@ -1,10 +1,10 @@
 /** RunAnalyzer: shows the terms that an analyzer produces. It runs on the event loop, so its input is limited. */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { crc32 } from 'node:zlib'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { requireAnalyzer } from '../../../collections/request/schema-rules.ts'
 import { fieldNamed } from '../../../collections/schema.ts'
 import { type Analyzer, analyzerOf } from '../../../collections/text/analyzer.ts'
-import { requireAnalyzer } from '../../../milvus/schema-rules.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
 import { defaultAnalyzerRevision } from '../service/define-collections.ts'
 import { type Method, OK } from './method.ts'
@@ -26,14 +26,14 @@ const HASHED_BYTES = 100
 export const runAnalyzer: Method<RunAnalyzerRequest> = async (call, request) => {
   const { placeholder: texts, analyzer_names: names } = request
   if (names.length > 0)
-    throw new MilvusError('unimplemented', 'analyzer_names is not supported: a field has one analyzer')
+    throw new RequestError('unimplemented', 'analyzer_names is not supported: a field has one analyzer')
   if (texts.length > TEXTS_MAX || texts.reduce((sum, { length }) => sum + length, 0) > INPUT_BYTES_MAX)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterTooLarge',
       `RunAnalyzer accepts up to ${TEXTS_MAX} texts with ${INPUT_BYTES_MAX} bytes in total`,
     )
   if (!texts.every((text) => isUtf8(text)))
-    throw new MilvusError('parameterInvalid', 'a text is not valid UTF-8')
+    throw new RequestError('parameterInvalid', 'a text is not valid UTF-8')
   const analyzer = await requestedAnalyzer(call, request)
   const results = texts.map((text) => ({
     tokens: encodeTokens(analyzer, Buffer.from(text).toString(), request),
@@ -46,13 +46,13 @@ async function requestedAnalyzer(call: Call, request: RunAnalyzerRequest): Promi
   if (collection === '' && name === '')
     return requireAnalyzer(params, 'analyzer_params', defaultAnalyzerRevision(call, params))
   if (collection === '' || name === '' || !['', '{}'].includes(params))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       'give either analyzer_params, or collection_name and field_name',
     )
   const field = fieldNamed((await describedCollection(call, request)).schema, name)
   if (field?.analyzerParams === undefined)
-    throw new MilvusError('parameterInvalid', `'${name}' is not a field with enable_analyzer`)
+    throw new RequestError('parameterInvalid', `'${name}' is not a field with enable_analyzer`)
   return analyzerOf(field)
 }
 

@@ -13,13 +13,13 @@ import {
   type Properties,
 } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { checkName, makeDynamicField, maxLengthLimit } from '../../../collections/request/schema-rules.ts'
 import { fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
 import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
-import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
 import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
-import { checkName, makeDynamicField, maxLengthLimit } from '../../../milvus/schema-rules.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import {
   type Call,
   callerRights,
@@ -58,7 +58,7 @@ export const createCollection: Method<
   }
 > = async (call, request) => {
   const { schema: message } = request
-  if (message === null) throw new MilvusError('parameterMissing', 'a collection needs a schema')
+  if (message === null) throw new RequestError('parameterMissing', 'a collection needs a schema')
   await defineCollection(call, request, {
     properties: decodeProperties(call, [...message.properties, ...request.properties]),
     schema: (properties) =>
@@ -103,7 +103,7 @@ export const batchDescribeCollection: Method<
   OfDatabase & { readonly collection_name: readonly string[]; readonly collectionID: readonly string[] }
 > = async (call, { db_name, collection_name: names, collectionID: ids }) => {
   if (names.length + ids.length === 0)
-    throw new MilvusError('parameterInvalid', 'BatchDescribeCollection needs at least one collection name')
+    throw new RequestError('parameterInvalid', 'BatchDescribeCollection needs at least one collection name')
   const wanted =
     names.length > 0
       ? names.map((name) => ({ db_name, collection_name: name, collectionID: '0' }))
@@ -179,10 +179,10 @@ export const alterCollectionField: Method<OfCollection & Altered & { readonly fi
 export const addCollectionField: Method<
   OfCollection & { readonly schema: FieldSchemaMessage | null }
 > = async (call, request) => {
-  if (request.schema === null) throw new MilvusError('parameterMissing', 'the request has no field schema')
+  if (request.schema === null) throw new RequestError('parameterMissing', 'the request has no field schema')
   const zone = timeZoneOf((await describedCollection(call, request)).properties)
   if (request.schema.is_function_output)
-    throw new MilvusError('unimplemented', 'a function output cannot be added to an existing collection')
+    throw new RequestError('unimplemented', 'a function output cannot be added to an existing collection')
   const field = request.schema.is_dynamic
     ? makeDynamicField(0)
     : decodeField(withDefaultInZone(request.schema, zone), 0)
@@ -192,7 +192,7 @@ export const addCollectionField: Method<
 
 /** Clients match on this message and fall back to the older AddCollectionField. */
 export const alterCollectionSchema: Method<object> = async () => {
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     'alter collection schema operation is not supported for external collection, nor for any other here: fields can be added with AddCollectionField, and not dropped',
   )
@@ -231,7 +231,7 @@ export const describeAlias: Method<OfDatabase & { readonly alias: string }> = as
   const database = databaseOf(call, request)
   const collection = collectionNamed(collections, database, request.alias)
   if (collection === null || !aliasesOf(collections, collection).some(({ name }) => name === request.alias))
-    throw new MilvusError('aliasNotFound', `alias not found[alias=${request.alias}]`)
+    throw new RequestError('aliasNotFound', `alias not found[alias=${request.alias}]`)
   return { status: OK, db_name: database, alias: request.alias, collection: collection.name }
 }
 
@@ -254,7 +254,7 @@ export const createDatabase: Method<OfDatabase & { readonly properties: readonly
 ) => {
   const { db_name: database } = request
   if (!/^[A-Za-z_]\w{0,254}$/.test(database))
-    throw new MilvusError(
+    throw new RequestError(
       'databaseNameInvalid',
       `'${database}' is not a valid database name: use letters, digits and _, and do not start with a digit`,
     )

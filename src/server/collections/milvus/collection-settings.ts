@@ -7,12 +7,13 @@ import { withProperties } from '../../../collections/catalog/change.ts'
 import type { Properties } from '../../../collections/catalog/collections.ts'
 import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
 import { UTC } from '../../../collections/filter/time-zone.ts'
+import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
+import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
 import { dynamicFieldOf } from '../../../collections/schema.ts'
-import { ConsistencyLevel } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
-import { checkProperties, isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
-import { makeDynamicField } from '../../../milvus/schema-rules.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import { checkProperties } from '../../../milvus/properties.ts'
 import {
   type Call,
   describedCollection,
@@ -38,7 +39,7 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
   if (
     withProperties(properties, set, request.delete_keys)[HASH_TAG_PROPERTY] !== properties[HASH_TAG_PROPERTY]
   )
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `${HASH_TAG_PROPERTY} is fixed when a collection is created; copy the rows into a new collection to change it`,
     )
@@ -47,7 +48,7 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
   const hasDynamicField = dynamicFieldOf(schema) !== null
   if (DYNAMIC_FIELD_PROPERTY in set && hasDynamicField !== isEnabled(set, DYNAMIC_FIELD_PROPERTY)) {
     if (hasDynamicField)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `${DYNAMIC_FIELD_PROPERTY} cannot be turned off once it is on`,
       )
@@ -75,7 +76,7 @@ export function consistencyLevelOf(given: string | number): number {
   const levels = Object.entries(ConsistencyLevel)
   const found = levels.find((names) => names.map(String).includes(String(given).toLowerCase()))
   if (found !== undefined) return found[1]
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `invalid consistency level '${given}'; use one of ${levels.map(([name]) => name).join(', ')}`,
   )

@@ -5,9 +5,9 @@
  */
 
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { parseMergesReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
 import { type Method, OK } from './method.ts'
 import { segmentId } from './status-methods.ts'
@@ -25,7 +25,7 @@ type CompactionRequest = { readonly compactionID: string }
 export const manualCompaction: Method<ManualCompactionRequest> = async (call, request) => {
   const { target_size: target = '0' } = request
   if (Number(target) !== 0 && Number(target) < TARGET_MEGABYTES_MIN)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `target_size must be at least ${TARGET_MEGABYTES_MIN} MB, not ${target}; a compaction never splits a shard`,
     )
@@ -73,7 +73,7 @@ async function plansOf(
 ): Promise<{ readonly executing: number; readonly completed: number }> {
   const collection = collectionWithId(await call.catalog.read(), Number(compactionID))
   if (collection === null)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `there is no compaction ${compactionID}, or its collection is gone`,
     )

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict'
 import type { Rows } from '../../../collections/column.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { ArrayOperation, ArrayOperations } from '../service/array-operations.ts'
 
 export type FieldOperationMessage = { readonly field_name: string; readonly op: number }
@@ -28,7 +28,7 @@ export function decodeOperations(
     if (op === REPLACE) continue
     const operation = OPERATIONS[op]
     if (operation === undefined)
-      throw new MilvusError(
+      throw new RequestError(
         'unimplemented',
         `field_ops of '${name}': only REPLACE, ARRAY_APPEND and ARRAY_REMOVE are supported`,
       )
@@ -51,13 +51,13 @@ function refuseRepeatedKeys(schema: Schema, rows: Rows): void {
   for (let row = 0; row < rows.count; row++) {
     seen.set(keys, row, row)
     if (seen.size <= row)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `row ${row} repeats a primary key; an upsert with field_ops names each row once`,
       )
   }
 }
 
-function invalid(name: string, what: string): MilvusError {
-  return new MilvusError('parameterInvalid', `field_ops of '${name}': ${what}`)
+function invalid(name: string, what: string): RequestError {
+  return new RequestError('parameterInvalid', `field_ops of '${name}': ${what}`)
 }

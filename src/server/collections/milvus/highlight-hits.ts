@@ -5,6 +5,8 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import type { VectorSearch } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { analyzerOf } from '../../../collections/text/analyzer.ts'
 import { highlight } from '../../../collections/text/highlight.ts'
@@ -12,10 +14,8 @@ import { type TextColumn, textAt } from '../../../collections/text/inverted-inde
 import { sleep } from '../../../env/clock.ts'
 import { decodeConsistency } from '../../../milvus/consistency.ts'
 import { decodeHighlighter, type Highlighter, type HighlighterMessage } from '../../../milvus/highlighter.ts'
-import type { VectorSearch } from '../../../milvus/read-plans.ts'
 import { decodeSearch, type SearchRequestMessage } from '../../../milvus/search-request.ts'
 import type { SearchResultDataMessage } from '../../../milvus/search-results.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { Call, OfCollection } from '../service/call.ts'
 import { collectionToRead } from '../service/read-rows.ts'
 import type { Method } from './method.ts'
@@ -62,13 +62,16 @@ export function withHighlighting(search: Search): Search {
 
 function checkContext({ style: { fragmentOffset, fragmentCount } }: Highlighter): void {
   if (Math.min(fragmentOffset, ANALYZED_BYTES_MAX) * fragmentCount > CONTEXT_CHARS_MAX)
-    throw new MilvusError('parameterTooLarge', 'lower fragment_offset or num_of_fragments of the highlighter')
+    throw new RequestError(
+      'parameterTooLarge',
+      'lower fragment_offset or num_of_fragments of the highlighter',
+    )
 }
 
 function searchTextOf(collection: Collection, { field: { bm25 }, queries }: VectorSearch): SearchText {
   const field = bm25 === undefined ? null : fieldWithId(collection, bm25.input)
   if (field === null || queries.kind !== 'vectors' || queries.column.kind !== 'texts')
-    throw new MilvusError('parameterInvalid', 'highlight_search_text requires a BM25 search by text')
+    throw new RequestError('parameterInvalid', 'highlight_search_text requires a BM25 search by text')
   return { field, queries: queries.column }
 }
 
@@ -108,7 +111,7 @@ function pacer({ clock, signal }: Call): Pace {
     analyzed += text.length
     produced += fragments.reduce((sum, { length }) => sum + length, 0)
     if (produced > FRAGMENT_CHARS_MAX)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterTooLarge',
         `the highlights exceed ${FRAGMENT_CHARS_MAX} characters; ask for fewer hits or fragments`,
       )

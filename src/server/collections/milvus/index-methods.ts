@@ -4,11 +4,11 @@ import { indexNamed } from '../../../collections/catalog/change-indexes.ts'
 import type { Collection, Index, Properties } from '../../../collections/catalog/collections.ts'
 import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
 import { jsonPathOf } from '../../../collections/catalog/json-index-path.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { dynamicFieldOf, type Field, fieldNamed } from '../../../collections/schema.ts'
 import { checkIndexParameters } from '../../../milvus/index-parameters.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import { readParameters } from '../../../milvus/parameters.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, describedCollection, nameOf, type OfCollection } from '../service/call.ts'
 import { defineIndex, effectiveParameters, fieldNameOf } from '../service/define-indexes.ts'
 import { countRows } from '../service/row-counts.ts'
@@ -61,7 +61,7 @@ function indexTarget(
       parameters: root === undefined ? { ...parameters, json_path: name } : parameters,
     }
   const hint = dynamic === null ? '' : '; an index on a dynamic key needs json_cast_type'
-  throw new MilvusError(
+  throw new RequestError(
     'requestInvalid',
     `cannot create index on non-exist field: ${name}; collection ${collection} has ${schema.fields.map((one) => one.name).join(', ')}${hint}`,
   )
@@ -96,7 +96,7 @@ export const dropIndex: Method<OfIndex> = async (call, request) => {
 function onlyIndexName(collection: Collection, field: string): string {
   const found = collection.indexes.filter((index) => field === '' || fieldNameOf(collection, index) === field)
   if (found.length > 1)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterMissing',
       field === ''
         ? `collection ${collection.name} has several indexes; give index_name or field_name`
@@ -168,7 +168,7 @@ function indexesOf(
       (name === '' || index.name === name) && (field === '' || fieldNameOf(collection, index) === field),
   )
   if (found.length === 0)
-    throw new MilvusError(
+    throw new RequestError(
       'indexNotFound',
       `index not found[collection=${collection.name}][index=${name || field}]`,
     )

@@ -4,10 +4,10 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { checkPartitionName } from '../../../collections/request/schema-rules.ts'
 import { fieldNamed } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { checkPartitionName } from '../../../milvus/schema-rules.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, describedCollection, nameOf, type OfCollection, partitionOf } from '../service/call.ts'
 import { refuseOwnPartitions } from '../service/read-rows.ts'
 import { change, type Method, OK } from './method.ts'
@@ -46,7 +46,7 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
   await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
     if (!(error instanceof StorageError)) throw error
     // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
-    throw new MilvusError(
+    throw new RequestError(
       'internal',
       `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they are deleted with the collection`,
     )
@@ -88,7 +88,7 @@ async function load(
 ): Promise<object> {
   const { resource_groups: groups = [], load_fields: fields = [] } = request
   if (groups.some((name) => name !== RESOURCE_GROUP))
-    throw new MilvusError(
+    throw new RequestError(
       'unimplemented',
       'resource_groups is not supported: the cluster places replicas itself',
     )
@@ -96,7 +96,7 @@ async function load(
     const { schema } = await describedCollection(call, request)
     const unknown = fields.find((name) => fieldNamed(schema, name) === null)
     if (unknown !== undefined)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `load_fields names '${unknown}', which is not a field of the collection`,
       )
@@ -129,7 +129,7 @@ export const getLoadingProgress: Method<OfPartitions> = async (call, request) =>
 export const getLoadState: Method<OfPartitions> = async (call, request) => {
   const known = await describedCollection(call, request).catch((error: unknown) => {
     // Only a Milvus error means that the collection is absent. Unavailability must be reported as such.
-    if (error instanceof MilvusError) return null
+    if (error instanceof RequestError) return null
     throw error
   })
   if (known === null) return { status: OK, state: LoadState.notExist }

@@ -13,9 +13,14 @@ import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import type { MemoryLeases } from '../../../base/memory-lease.ts'
 import type { RefusalKind } from '../../../collections/catalog/change.ts'
 import { countFilterValues } from '../../../collections/filter/limits.ts'
+import {
+  type FailureKind,
+  PermissionDenied,
+  RequestError,
+} from '../../../collections/request/request-error.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { refuseFields } from '../../../milvus/request-fields.ts'
-import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
+import { failedReply } from '../../../milvus/status.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Metadata, PortContext } from '../service/call.ts'
 import { type AuthenticatedContext, type CallDispatcher, originOf } from '../service/call-dispatcher.ts'
@@ -38,7 +43,7 @@ export interface MilvusService {
   refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
 }
 
-const NOT_AUTHENTICATED = new MilvusError(
+const NOT_AUTHENTICATED = new RequestError(
   'notAuthenticated',
   'auth check failure: wrong user name or password; the user root has the password of the node',
 )
@@ -88,7 +93,7 @@ export function createMilvusService(
       try {
         const login = logIn(access, metadata('authorization'), originOf(context.address))
         const principal = principalOf(login instanceof Promise ? await login : login)
-        if (principal instanceof MilvusError) throw principal
+        if (principal instanceof RequestError) throw principal
         return await execute(name, request, {
           principal,
           metadata,
@@ -125,7 +130,7 @@ function countValues(request: unknown): number {
 function methodNamed(name: string): Method<unknown> {
   const method = METHODS.get(name) ?? EXTENSION_METHODS.get(name)
   if (method !== undefined) return method as Method<unknown>
-  throw new MilvusError(
+  throw new RequestError(
     'unimplemented',
     `${name} is not supported by this server; see docs/reference/milvus.md`,
   )
@@ -135,13 +140,13 @@ function methodNamed(name: string): Method<unknown> {
  * Returns the authenticated principal, or the error to send in the reply. Throws a temporary error if the node cannot check
  * credentials now.
  */
-function principalOf(login: Login): Principal | MilvusError {
+function principalOf(login: Login): Principal | RequestError {
   if (login.kind === 'denied') return NOT_AUTHENTICATED
   if (login.kind === 'unavailable') {
     const { error } = login
     if (error.type === 'temporary') throw error
     const kind = error.name === 'tooManyLogins' ? 'rateLimit' : 'internal'
-    return new MilvusError(kind, `${error.code} ${error.name}: ${error.message}. ${error.hint}`)
+    return new RequestError(kind, `${error.code} ${error.name}: ${error.message}. ${error.hint}`)
   }
   if (login.principal.status === 'suspended') throw storageError('usersUnavailable')
   return login.principal.status === 'active' ? login.principal : NOT_AUTHENTICATED
@@ -149,11 +154,11 @@ function principalOf(login: Login): Principal | MilvusError {
 
 function refusalOf(login: Login): object | null {
   const principal = principalOf(login)
-  return principal instanceof MilvusError ? failedReply(principal) : null
+  return principal instanceof RequestError ? failedReply(principal) : null
 }
 
 function isExpected(error: unknown): boolean {
-  return [MilvusError, ChangeRefused, StorageError, PermissionDenied].some((type) => error instanceof type)
+  return [RequestError, ChangeRefused, StorageError, PermissionDenied].some((type) => error instanceof type)
 }
 
 function unknownOutcome(reason: string): object {
@@ -163,16 +168,17 @@ function unknownOutcome(reason: string): object {
 }
 
 function answerTo(error: unknown): object {
-  if (error instanceof MilvusError) return failedReply(error)
-  if (error instanceof ChangeRefused) return failedReply(new MilvusError(REFUSALS[error.kind], error.message))
+  if (error instanceof RequestError) return failedReply(error)
+  if (error instanceof ChangeRefused)
+    return failedReply(new RequestError(REFUSALS[error.kind], error.message))
   if (error instanceof AccessRefused)
     return failedReply(
-      new MilvusError(error.kind === 'builtIn' ? 'notPermitted' : 'parameterInvalid', error.message),
+      new RequestError(error.kind === 'builtIn' ? 'notPermitted' : 'parameterInvalid', error.message),
     )
   // The transport reports denials, logs unexpected errors, and reports temporary ones as UNAVAILABLE.
   if (!(error instanceof StorageError)) throw error
   if (error.type === 'temporary' && error.name !== 'partlyWritten') throw error
   return failedReply(
-    new MilvusError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
+    new RequestError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
   )
 }

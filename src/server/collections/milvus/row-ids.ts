@@ -1,5 +1,5 @@
 /** The RPC that reserves the primary keys of an autoID collection for an import (protocols/holdfast.proto). */
-import { MilvusError } from '../../../milvus/status.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { reserveIds } from '../service/auto-ids.ts'
 import { describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
 import { type Method, OK } from './method.ts'
@@ -10,7 +10,7 @@ const reserveRowIds: Method<OfCollection & { readonly count: number }> = async (
   requireVersion3(call, 'an import with generated keys')
   const { count } = request
   if (count < 1 || count > RESERVED_MAX)
-    throw new MilvusError('parameterInvalid', `count must be from 1 to ${RESERVED_MAX}, not ${count}`)
+    throw new RequestError('parameterInvalid', `count must be from 1 to ${RESERVED_MAX}, not ${count}`)
   const first = await reserveIds(call, await describedCollection(call, request), count)
   return { status: OK, first: String(first) }
 }

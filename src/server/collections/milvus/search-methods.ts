@@ -2,12 +2,13 @@
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { timeZoneOf } from '../../../collections/request/property-values.ts'
+import type { SearchPlan } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { type ConsistencyMessage, decodeConsistency } from '../../../milvus/consistency.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
-import { timeZoneOf } from '../../../milvus/properties.ts'
 import { decodeQuery, type QueryRequestMessage } from '../../../milvus/query-request.ts'
-import type { SearchPlan } from '../../../milvus/read-plans.ts'
 import { encodeCount, encodeRows } from '../../../milvus/rows-encoder.ts'
 import { decodeInputs, planKey } from '../../../milvus/search-inputs.ts'
 import {
@@ -17,7 +18,6 @@ import {
   type SearchRequestMessage,
 } from '../../../milvus/search-request.ts'
 import { encodeSearchResults, type ResultOptions } from '../../../milvus/search-results.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { searchCollection } from '../search/prepared-searches.ts'
 import { runHybridSearch } from '../search/run-search.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
@@ -75,7 +75,7 @@ async function iteratedCollection(
   if (id === '0' || id === String(known.id)) return known
   const current = await describedCollection(call, request)
   if (id === String(current.id)) return current
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `collection_id ${id} is not the id of '${request.collection_name}': the name or alias now means another collection; start a new iterator`,
   )

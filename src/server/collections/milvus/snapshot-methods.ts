@@ -5,7 +5,7 @@
 
 import { collectionNamed } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Call, callerRights, nameOf, type OfCollection } from '../service/call.ts'
 import {
   checkName,
@@ -88,7 +88,7 @@ export const restoreSnapshot: Method<
 export const getRestoreSnapshotState: Method<{ readonly job_id: string }> = async (call, request) => {
   const job = await call.snapshots.job(Number(request.job_id))
   if (!(await visibleJobs(call))(job))
-    throw new MilvusError('snapshotNotFound', `restore job not found[job=${job.id}]`)
+    throw new RequestError('snapshotNotFound', `restore job not found[job=${job.id}]`)
   return { status: OK, info: encodeJob(job) }
 }
 

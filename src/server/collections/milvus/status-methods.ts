@@ -5,10 +5,10 @@
 
 import { HOLDFAST_VERSION } from '../../../base/version.ts'
 import { type Collection, collectionWithId, fieldWithId } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { isVector } from '../../../collections/schema.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { parseShardId, type ShardName, shardId } from '../../../collections/shard/shard-records.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { callerRights, describedCollection, type OfCollection } from '../service/call.ts'
 import { shardsOf } from '../snapshots/snapshot-context.ts'
 import { channelOf } from './collection-methods.ts'
@@ -35,7 +35,7 @@ type OfSegments = { readonly dbName: string; readonly collectionName: string }
 /** As in Milvus, the request and the response are JSON strings. */
 export const getMetrics: Method<{ readonly request: string }> = async ({ views }, { request }) => {
   if (!/"metric_type"\s*:\s*"system_info"/.test(request))
-    throw new MilvusError('parameterInvalid', 'the only metric_type is system_info; /metrics has all others')
+    throw new RequestError('parameterInvalid', 'the only metric_type is system_info; /metrics has all others')
   const shards = await views.status()
   const memoryBytes = shards.reduce((sum, shard) => sum + shard.memoryBytes, 0)
   const nodes_info = ROLES.map(({ type, serves }, at) => ({
@@ -71,7 +71,7 @@ export const describeResourceGroup: Method<{ readonly resource_group: string }> 
   { resource_group: name },
 ) => {
   if (name !== RESOURCE_GROUP)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `resource group not found[rg=${name}]; the only one is ${RESOURCE_GROUP}`,
     )

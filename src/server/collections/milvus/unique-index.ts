@@ -6,9 +6,9 @@
 import { type Collection, fieldWithId, type Properties } from '../../../collections/catalog/collections.ts'
 import { checkColumns } from '../../../collections/catalog/compound-indexes.ts'
 import { constraintsOf, UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { isIndexable } from '../../../collections/scalar-index/key-column.ts'
 import { DataType, fieldNamed } from '../../../collections/schema.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
 import { addUnique } from '../service/define-constraints.ts'
@@ -24,7 +24,7 @@ export function withUniqueProperty(collection: Collection): Properties {
 /** It needs `Query` too, because a violation reveals a value. */
 export function createUniqueIndex(names: string): Action<OfCollection, void> {
   const refuse = (reason: string): never => {
-    throw new MilvusError('parameterInvalid', `'${names}' cannot be unique: ${reason}`)
+    throw new RequestError('parameterInvalid', `'${names}' cannot be unique: ${reason}`)
   }
   return authorized('Query', async (call, target) => {
     const collection = await describedCollection(call, target)

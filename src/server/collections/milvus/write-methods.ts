@@ -2,11 +2,11 @@
 
 import type { Column, Rows } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { decodeFilter } from '../../../milvus/filter.ts'
 import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
 import { deleteRows } from '../service/delete-rows.ts'
 import type { Planner } from '../service/mutation.ts'
@@ -92,7 +92,7 @@ async function writeRows(
   const { schema_timestamp: seen } = request
   const written = await writeOnce(call, request, write, (collection) => {
     if (seen === '0' || seen === schemaTimestamp(collection)) return collection
-    throw new MilvusError(
+    throw new RequestError(
       'schemaMismatch',
       `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
     )

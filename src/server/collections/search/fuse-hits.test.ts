@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeColumn, makeField, valuesOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import type { Ranker } from '../../../collections/request/read-plans.ts'
 import { DataType, type Schema } from '../../../collections/schema.ts'
-import type { Ranker } from '../../../milvus/read-plans.ts'
 import type { Hits } from '../view-messages.ts'
 import { fuse } from './fuse-hits.ts'
 

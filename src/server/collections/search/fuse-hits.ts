@@ -7,10 +7,10 @@ import { type Column, hasValue, type Rows } from '../../../collections/column.ts
 import { isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
+import type { DecayCurve, Ranker } from '../../../collections/request/read-plans.ts'
 import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { createKeyIndex, NO_ROW } from '../../../collections/view/key-index.ts'
 import { compareKeysOf } from '../../../collections/view/key-order.ts'
-import type { DecayCurve, Ranker } from '../../../milvus/read-plans.ts'
 import type { Hits } from '../view-messages.ts'
 import { combineScores } from './reorder-hits.ts'
 

@@ -6,9 +6,9 @@
  * gateway keeps no state, and repeats those searches instead. If the ranking is exact, the result is its plain slice.
  */
 import assert from 'node:assert/strict'
+import { RESULTS_MAX } from '../../../collections/request/read-plans.ts'
 import { groupName } from '../../../collections/view/group-hits.ts'
 import { isResultSizeError } from '../../../collections/view/result-size.ts'
-import { RESULTS_MAX } from '../../../milvus/read-plans.ts'
 import type { Hits } from '../view-messages.ts'
 import { selectHits } from './reorder-hits.ts'
 import type { Batch } from './search-batches.ts'

@@ -6,8 +6,6 @@ import { metricOf, metricsOf, searchKindOf } from '../../../collections/catalog/
 import { type Column, hasValue } from '../../../collections/column.ts'
 import { isCloser, isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
-import { NO_ROW } from '../../../collections/view/key-index.ts'
 import type {
   HybridSearchRequest,
   Ranker,
@@ -15,9 +13,11 @@ import type {
   SearchPlan,
   SearchRequest,
   VectorSearch,
-} from '../../../milvus/read-plans.ts'
+} from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
+import { NO_ROW } from '../../../collections/view/key-index.ts'
 import type { ResultOptions } from '../../../milvus/search-results.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { Call } from '../service/call.ts'
 import {
   askForHits,
@@ -283,7 +283,7 @@ function checkRange(metric: Metric, { radius, rangeFilter, iterator, isLegacyPag
   if (iterator !== null || isLegacyPage) return
   if (radius === null || rangeFilter === null || !isCloser(metric, radius, rangeFilter)) return
   const farther = isLargerCloser(metric) ? 'below' : 'above'
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `radius ${radius} must be ${farther} range_filter ${rangeFilter}: radius is the outer bound, and with ${metric} the nearest rows have the ${isLargerCloser(metric) ? 'largest' : 'smallest'} scores`,
   )
@@ -308,14 +308,14 @@ async function vectorsOf(
   const places = placesOfKeys(collection, found, keys)
   const absent = places.filter((place) => place === NO_ROW).length
   if (absent > 0)
-    throw new MilvusError('parameterInvalid', `${absent} of the ids to search by are not in the collection`)
+    throw new RequestError('parameterInvalid', `${absent} of the ids to search by are not in the collection`)
   const vectors = gatherColumn(
     found.columns.get(source) ?? assert.fail('the reply lacks the requested field'),
     places,
   )
   const empty = places.findIndex((_, row) => !hasValue(vectors.validity, row))
   if (empty >= 0)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `a search by ids needs their vectors; the row of id number ${empty + 1} has none in '${field.name}'`,
     )
@@ -328,12 +328,12 @@ function metricFor(collection: Collection, { field, metric }: VectorSearch): Met
   const own = metricOf(field, index?.parameters ?? null)
   if (metric === null || metric === own) return own
   if (index?.parameters['metric_type'] !== undefined)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `metric type not match: expected=${own}, actual=${metric}; the index of '${field.name}' has ${own}`,
     )
   if (!metricsOf(field).includes(metric))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `'${field.name}' is searched by ${metricsOf(field).join(', ')}, not by ${metric}`,
     )

@@ -3,9 +3,9 @@
  * long a merge blocks the loop. The first batch also predicts whether the whole result will exceed the size limit.
  */
 
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { refusalOf } from '../../../collections/view/result-size.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { joinHits } from '../merge-replies.ts'
 import type { Hits } from '../view-messages.ts'
 
@@ -45,7 +45,7 @@ export async function searchInBatches(
     bytes += rowsBytes(hits.rows)
     const scale = isUniform && hitCount >= PREDICTING_HITS_MIN ? queryCount / done : 1
     const refusal = refusalOf(Math.round(hitCount * scale), bytes * scale)
-    if (refusal !== null) throw new MilvusError('parameterInvalid', refusal)
+    if (refusal !== null) throw new RequestError('parameterInvalid', refusal)
     // Size the next batch by the actual hit count, because a small collection or a selective filter returns far fewer hits than
     // the limit.
     size = Math.min(size * GROWTH_MAX, fitting(examined / count))

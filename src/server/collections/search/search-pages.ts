@@ -6,8 +6,8 @@
 
 import { isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
-import type { SearchIterator, VectorSearch } from '../../../milvus/read-plans.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import type { SearchIterator, VectorSearch } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Hits } from '../view-messages.ts'
 
 /** A constant token. Clients require one, but the last score is the iterator's whole state. */
@@ -25,7 +25,7 @@ export async function nextPage(
 ): Promise<Page> {
   const { batchSize, lastBound } = search.iterator as SearchIterator
   if (search.queries.column.length !== 1)
-    throw new MilvusError('parameterInvalid', 'an iterator searches for one vector')
+    throw new RequestError('parameterInvalid', 'an iterator searches for one vector')
   for (let limit = batchSize + 1; ; limit *= 2) {
     const rangeFilter = lastBound === null ? search.rangeFilter : nextScore(lastBound, isLargerCloser(metric))
     const hits = await ask({ ...search, limit, offset: 0, rangeFilter })

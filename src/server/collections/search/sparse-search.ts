@@ -5,9 +5,9 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { bm25ParametersOf } from '../../../collections/catalog/bm25-parameters.ts'
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
 import type { Column } from '../../../collections/column.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field } from '../../../collections/schema.ts'
 import { mergeStatistics } from '../../../collections/text/bm25.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { Call } from '../service/call.ts'
 import type { ViewReply, ViewRequest } from '../view-messages.ts'
 
@@ -25,7 +25,7 @@ export function encodeQueries(
   // An older node would read the request as a dense search. A BM25 field needs no check, because it can exist only once all nodes
   // are upgraded.
   if (field.bm25 === undefined && call.clusterVersion() < FEATURE_VERSIONS.fullText)
-    throw new MilvusError(
+    throw new RequestError(
       'unimplemented',
       `sparse vector search requires cluster version ${FEATURE_VERSIONS.fullText}; finish the upgrade first`,
     )

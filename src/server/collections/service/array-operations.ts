@@ -7,9 +7,9 @@ import { setBits } from '../../../collections/bitmap.ts'
 import { type Column, hasValue } from '../../../collections/column.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { groupName } from '../../../collections/view/group-hits.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 
 export type ArrayOperation = 'append' | 'remove'
 /** By field id. */
@@ -34,7 +34,7 @@ export function applyOperation(
     const operand = itemsOf(given, row, stored.items.length)
     const after = operation === 'append' ? [...before, ...operand] : without(items, before, operand)
     if (after.length > field.maxCapacity)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `field '${field.name}', row ${positions[row]}: the array would have ${after.length} items, more than max_capacity ${field.maxCapacity}`,
       )

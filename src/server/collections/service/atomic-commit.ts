@@ -3,13 +3,14 @@
  * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
  * row changes.
  *
- * Failure model: rejects with a `StorageError`, a `MilvusError` or `PermissionDenied`. Nothing was written unless the error
+ * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error
  * is `outcomeUnknown`.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   bypassedReservation,
   parseGuardedOutcome,
@@ -20,7 +21,6 @@ import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
 import { type Attempted, type Footprint, leaseFor, type RetryGuards } from '../conflict-loop.ts'
@@ -212,7 +212,7 @@ class Committer {
     if (outcome.kind !== 'shardRefused') return { result: { outcome } }
     const { kind } = parseGuardedOutcome(outcome.reply)
     if (kind === 'dropped')
-      throw new MilvusError('collectionNotFound', 'a collection was dropped during the commit')
+      throw new RequestError('collectionNotFound', 'a collection was dropped during the commit')
     // The client retries in its ordered session, as after a change of leader.
     if (isPipelined)
       throw storageError('groupUnavailable', {
@@ -290,7 +290,7 @@ function validate(call: Call, request: CommitRequest): void {
   for (const { info } of commands) {
     const reason = reasonToExclude(info)
     if (reason !== null)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `'${info.name}' cannot be part of an atomic commit: ${reason}`,
       )
@@ -304,7 +304,7 @@ function reasonToExclude(info: CommandInfo): string | null {
 }
 
 function requireAtMost(count: number, max: number, what: string): void {
-  if (count > max) throw new MilvusError('parameterInvalid', `an atomic commit has at most ${max} ${what}`)
+  if (count > max) throw new RequestError('parameterInvalid', `an atomic commit has at most ${max} ${what}`)
 }
 
 function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonly ShardStep[]): void {

@@ -4,6 +4,7 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { Rows } from '../../../collections/column.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import {
@@ -12,7 +13,6 @@ import {
   type KeyRange,
   parseRanges,
 } from '../../../collections/shard/given-keys.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { type Call, requireVersion3 } from './call.ts'
 import { constrain } from './define-constraints.ts'
 import { type Mutation, shardNumbers } from './mutation.ts'
@@ -43,7 +43,7 @@ export function checkAutoIdMin(call: Call, properties: Properties): void {
   if (text === undefined) return
   requireVersion3(call, `the property ${AUTO_ID_MIN_PROPERTY}`)
   if (!/^\d+$/.test(text) || Number(text) > AUTO_ID_MIN_LIMIT)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `${AUTO_ID_MIN_PROPERTY} must be an integer from 0 to ${AUTO_ID_MIN_LIMIT}, not '${text}'`,
     )

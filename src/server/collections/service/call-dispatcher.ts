@@ -2,7 +2,7 @@
  * The entry point of the typed collection service. Every call of the library and of the Milvus protocols passes through it
  * once, for its privilege check, audit event and latency metric.
  *
- * Failure model: rejects with a `MilvusError`, `ChangeRefused`, `PermissionDenied` or `StorageError`, or with the reason of
+ * Failure model: rejects with a `RequestError`, `ChangeRefused`, `PermissionDenied` or `StorageError`, or with the reason of
  * the caller's signal.
  */
 
@@ -16,7 +16,7 @@ import {
   UNLIMITED_LEASES,
 } from '../../../base/memory-lease.ts'
 import { DEFAULT_DATABASE } from '../../../collections/catalog/collections.ts'
-import { type FailureKind, MilvusError } from '../../../milvus/status.ts'
+import { type FailureKind, RequestError } from '../../../collections/request/request-error.ts'
 import { type CommitRequest, type CommitResult, commitAtomically } from './atomic-commit.ts'
 import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
@@ -106,7 +106,7 @@ async function retryIfStale<Request, Result>(
   try {
     return await action(call, request)
   } catch (error) {
-    if (!(error instanceof MilvusError) || !MISSED.has(error.kind)) throw error
+    if (!(error instanceof RequestError) || !MISSED.has(error.kind)) throw error
     const now = await catalog.read()
     if (now.version === version) throw error
     return action(call, request)

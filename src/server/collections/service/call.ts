@@ -10,11 +10,11 @@ import {
   type Partition,
   partitionNamed,
 } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
 import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
 import type { CollectionWriter } from '../collection-writer.ts'
@@ -115,7 +115,7 @@ export function findCollection(
   const found = collectionNamed(collections, database, name)
   // Clients match on the beginning of this message.
   if (found === null)
-    throw new MilvusError(
+    throw new RequestError(
       'collectionNotFound',
       `can't find collection[database=${database}][collection=${name}]`,
     )
@@ -124,7 +124,7 @@ export function findCollection(
 
 export function requireDatabase(collections: Collections, name: string): Database {
   const found = databaseNamed(collections, name)
-  if (found === null) throw new MilvusError('databaseNotFound', `database not found[database=${name}]`)
+  if (found === null) throw new RequestError('databaseNotFound', `database not found[database=${name}]`)
   return found
 }
 
@@ -135,7 +135,7 @@ export function requireVersion3(call: Call, feature: string): void {
 
 export function requireVersion({ clusterVersion }: Call, version: number, feature: string): void {
   if (clusterVersion() < version)
-    throw new MilvusError(
+    throw new RequestError(
       'unimplemented',
       `${feature} requires cluster version ${version}; finish the rolling upgrade first`,
     )
@@ -143,7 +143,7 @@ export function requireVersion({ clusterVersion }: Call, version: number, featur
 
 export function partitionOf(collection: Collection, name: string): Partition {
   const found = partitionNamed(collection, name)
-  if (found === null) throw new MilvusError('partitionNotFound', `partition not found[partition=${name}]`)
+  if (found === null) throw new RequestError('partitionNotFound', `partition not found[partition=${name}]`)
   return found
 }
 

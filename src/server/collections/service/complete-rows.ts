@@ -8,12 +8,12 @@ import type { Column, Rows } from '../../../collections/column.ts'
 import { ColumnBuffer } from '../../../collections/column-buffer.ts'
 import { gatherColumn, gatherRows } from '../../../collections/gather-rows.ts'
 import { joinObject, splitObject } from '../../../collections/json-object.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
+import { joinBytes, splitBytes } from '../../../collections/values/joined-bytes.ts'
+import { checkJson } from '../../../collections/values/json-values.ts'
+import { isOptional, makeFiller } from '../../../collections/values/spread-column.ts'
 import { NO_ROW } from '../../../collections/view/key-index.ts'
-import { checkJson } from '../../../milvus/json-values.ts'
-import { isOptional, makeFiller } from '../../../milvus/spread-column.ts'
-import { MilvusError } from '../../../milvus/status.ts'
-import { joinBytes, splitBytes } from '../../../milvus/texts.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
 import { type ArrayOperations, applyOperation } from './array-operations.ts'
 import { placesOfKeys } from './read-rows.ts'
@@ -94,7 +94,7 @@ function refuseIncomplete(open: readonly Field[], places: Uint32Array, positions
   const required = open.filter((field) => !isOptional(field))
   const absent = places.indexOf(NO_ROW)
   if (absent < 0 || required.length === 0) return
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `row ${positions[absent]} is not in the collection yet, and lacks ${required.map(({ name }) => name).join(', ')}: send all fields`,
   )
@@ -120,7 +120,7 @@ export function mergeObjects(field: Field, before: Column, given: Column, positi
     if (members.size === 0) return old[row] as Uint8Array
     const object = joinObject(new Map([...splitObject(old[row] as Uint8Array), ...members]))
     checkJson(field, object, (what) => {
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `row ${positions[row]}, merged with its stored values: ${what}`,
       )

@@ -10,6 +10,10 @@ import {
   SHARDS_MAX,
 } from '../../../collections/catalog/collections.ts'
 import { HASH_TAG_PROPERTY, isHashTag, placementOf } from '../../../collections/catalog/hash-tag.ts'
+import { checkExpiryField } from '../../../collections/request/property-values.ts'
+import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { checkName } from '../../../collections/request/schema-rules.ts'
 import {
   ANALYZER_REVISION_MAX,
   type AnalyzerRevision,
@@ -20,12 +24,8 @@ import {
   type Schema,
 } from '../../../collections/schema.ts'
 import { isValidAnalyzer } from '../../../collections/text/analyzer.ts'
+import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
-import { fromMilvusField } from '../../../milvus/bytes-fields.ts'
-import { ConsistencyLevel } from '../../../milvus/consistency.ts'
-import { checkExpiryField } from '../../../milvus/properties.ts'
-import { checkName } from '../../../milvus/schema-rules.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { checkAutoIdMin } from './auto-ids.ts'
 import {
   type Call,
@@ -94,12 +94,12 @@ export function randomRequestId({ random }: Call): string {
 /** The catalog assigns the field's ID. */
 export async function addField(call: Call, target: OfCollection, field: Field): Promise<void> {
   if (field.isPartitionKey)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `field '${field.name}' cannot be the partition key: existing rows are already partitioned`,
     )
   if (!field.isNullable && field.defaultValue === null)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `field '${field.name}' must be nullable: existing rows have no value`,
     )
@@ -135,7 +135,7 @@ export async function visibleDatabases(call: Call): Promise<Database[]> {
 function countOf(parts: string, given: number, usual: number, max: number): number {
   if (given === 0) return usual
   if (given > 0 && given <= max) return given
-  throw new MilvusError('parameterInvalid', `a collection has 1 to ${max} ${parts}, not ${given}`)
+  throw new RequestError('parameterInvalid', `a collection has 1 to ${max} ${parts}, not ${given}`)
 }
 
 export function checkSchemaProperties(call: Call, schema: Schema, properties: Properties): void {
@@ -147,12 +147,12 @@ function checkHashTag(properties: Properties, shardCount: number): void {
   const tag = properties[HASH_TAG_PROPERTY]
   if (tag === undefined) return
   if (!isHashTag(tag))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `${HASH_TAG_PROPERTY} must be text without braces, such as 'app' for the keys {app}…, not '${tag}'`,
     )
   if (shardCount !== 1)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `a collection with a ${HASH_TAG_PROPERTY} has one shard, not ${shardCount}`,
     )

@@ -12,10 +12,10 @@ import {
   collectionWithId,
 } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
 import { asRejection } from './mutation.ts'
@@ -40,7 +40,7 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
   if (uniqueOn(found, fields)?.isValid === true) return
   requireTransactions(call, 'a unique constraint')
   if (found.shardCount > 1)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `a unique constraint requires one shard, but collection '${found.name}' has ${found.shardCount}`,
     )
@@ -60,7 +60,7 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
   if (uniqueOn(changed, fields)?.isValid !== true)
     throw (
       duplicate ??
-      new MilvusError('indexNotFound', 'the constraint was dropped while it was validated; create it again')
+      new RequestError('indexNotFound', 'the constraint was dropped while it was validated; create it again')
     )
 }
 

@@ -7,13 +7,13 @@ import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import type { FilterTemplates } from '../../../collections/filter/parse-filter.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
 import { deletionsOf } from '../../../collections/record-batch.ts'
+import { timeZoneOf } from '../../../collections/request/property-values.ts'
+import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { SEQUENCE_RESULT_BASE } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { spreadRows } from '../../../collections/spread.ts'
-import { timeZoneOf } from '../../../milvus/properties.ts'
-import { type Filter, withTimeZone } from '../../../milvus/read-plans.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { mergeRows } from '../merge-replies.ts'
 import { type Call, partitionOf } from './call.ts'
 import { type Mutation, type Planner, shardNumbers } from './mutation.ts'
@@ -124,7 +124,7 @@ export function selectRows(
 } {
   const { id, schema, properties } = collection
   if (given.expression === '')
-    throw new MilvusError('parameterMissing', `${write} requires a filter expression`)
+    throw new RequestError('parameterMissing', `${write} requires a filter expression`)
   const filter = withTimeZone(given, timeZoneOf(properties))
   const keys = parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))
   const named = keys && rowsOfKeys(schema, keys)

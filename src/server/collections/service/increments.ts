@@ -3,10 +3,10 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, makeNumbers } from '../../../collections/column.ts'
 import { joinObject, splitObject } from '../../../collections/json-object.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, dynamicFieldOf, type Field, fieldNamed, type Schema } from '../../../collections/schema.ts'
-import { parseStoredJson } from '../../../milvus/json/stored-values.ts'
-import { MilvusError } from '../../../milvus/status.ts'
-import { joinBytes, splitBytes } from '../../../milvus/texts.ts'
+import { joinBytes, splitBytes } from '../../../collections/values/joined-bytes.ts'
+import { parseStoredJson } from '../../../collections/values/stored-values.ts'
 import { Rejection } from './mutation.ts'
 import { scalarsOf } from './staged-rows.ts'
 
@@ -22,7 +22,7 @@ const INTEGER_BITS: ReadonlyMap<DataType, number> = new Map([
 
 export function resolveIncrement(schema: Schema, name: string, by: Amount): FieldIncrement {
   const refuse = (reason: string): never => {
-    throw new MilvusError('parameterInvalid', `cannot increment '${name}': ${reason}`)
+    throw new RequestError('parameterInvalid', `cannot increment '${name}': ${reason}`)
   }
   const field =
     fieldNamed(schema, name) ?? dynamicFieldOf(schema) ?? refuse('the collection has no such field')

@@ -5,9 +5,9 @@ import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Rows } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { RowChange } from '../collection-writer.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from './call.ts'
@@ -83,7 +83,7 @@ export type Planner = (call: Call, collection: Collection) => Mutation
  * An error that depends on the stored rows. An earlier attempt of the same request or a concurrent write may have caused it, so
  * it is reported only after the shard has confirmed the reads and recorded it under the request's ID.
  */
-export class Rejection extends MilvusError {
+export class Rejection extends RequestError {
   toJSON(): Pick<Rejection, 'kind' | 'message'> {
     return { kind: this.kind, message: this.message }
   }

@@ -5,12 +5,11 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
+import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
-import { ConsistencyLevel } from '../../../milvus/consistency.ts'
-import type { Filter } from '../../../milvus/read-plans.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { mergeHits, mergeRows } from '../merge-replies.ts'
 import { withStatistics } from '../search/sparse-search.ts'
 import { withinGroups } from '../search/within-groups.ts'
@@ -72,7 +71,7 @@ export function refuseOwnPartitions(
   kind: 'parameterInvalid' | 'requestInvalid',
 ): void {
   if (collection.hasPartitionKey && names.some((name) => partitionNamed(collection, name) === null))
-    throw new MilvusError(
+    throw new RequestError(
       kind,
       `collection ${collection.name} has a partition key, so a partition name is not allowed`,
     )
@@ -147,13 +146,13 @@ export async function askAll(
   // than this read.
   earlySequences.discard()
   for (const reply of replies)
-    if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+    if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
   return replies
 }
 
 export function requireLoaded({ name, loaded }: Collection): void {
   if (loaded === null)
-    throw new MilvusError(
+    throw new RequestError(
       'collectionNotLoaded',
       `collection not loaded[collection=${name}]; load it before you search or query it, or delete with a filter other than a list of primary keys`,
     )
@@ -167,7 +166,7 @@ export function partitionIdsOf(collection: Collection, names: readonly string[])
   return names.map((name) => {
     const { id } = partitionOf(collection, name)
     if (loaded?.includes(id) === false)
-      throw new MilvusError(
+      throw new RequestError(
         'partitionNotLoaded',
         `partition not loaded[partition=${name}]; load it before you search it`,
       )

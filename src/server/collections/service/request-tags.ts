@@ -12,12 +12,12 @@ import { toWideJson } from '../../../base/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
+import { makeFiller } from '../../../collections/values/spread-column.ts'
 import { sleep } from '../../../env/clock.ts'
 import { randomHex } from '../../../env/random.ts'
-import { makeFiller } from '../../../milvus/spread-column.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { Call } from './call.ts'
 
 export const REQUEST_ID_HEADER = 'holdfast-request-id'
@@ -68,7 +68,7 @@ export async function explicitTag(
   const id = requestIdOf(call)
   if (id === '') return null
   if (!call.writer.supportsGuards)
-    throw new MilvusError(
+    throw new RequestError(
       'unimplemented',
       'request ids require cluster version 2; finish the upgrade of the cluster, or send the write without one',
     )

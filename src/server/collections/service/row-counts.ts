@@ -1,9 +1,9 @@
 /** Row counts. A strong count is exact whether or not the collection is loaded. */
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import type { Call } from './call.ts'
 
@@ -31,7 +31,7 @@ export async function countRows(
       const shard = shardId({ collection: id, number })
       if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
       const reply = await reader.ask(shard, request, isStrong, signal, earlySequences?.of(id, number))
-      if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+      if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
       return reply.kind === 'count' ? reply.count : 0
     }),
   )

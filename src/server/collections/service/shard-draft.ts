@@ -12,13 +12,13 @@ import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import { compileFilter } from '../../../collections/filter/parse-filter.ts'
 import type { Condition, Filter } from '../../../collections/filter/plan.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf, type Watches } from '../../../collections/shard/watches.ts'
 import { listedKeys } from '../../../collections/view/access-paths.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import { batchesOfChange, type RowChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
 import type { ShardWrite } from '../shard-writer.ts'
@@ -241,7 +241,7 @@ export class ShardDraft {
       .then((sequence) => ({ sequence, isOutdated: this.#hasNewFields() }))
     const { sequence, isOutdated } = await this.#start
     const [reply] = await Promise.all([reader.askAt(this.shard, request, sequence, signal), isOutdated])
-    if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+    if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
     return reply
   }
 
@@ -262,7 +262,7 @@ export function parsed<Result>(parse: () => Result): Result {
     return parse()
   } catch (error) {
     if (!(error instanceof FilterError)) throw error
-    throw new MilvusError('parameterInvalid', `cannot parse expression: ${error.message}`)
+    throw new RequestError('parameterInvalid', `cannot parse expression: ${error.message}`)
   }
 }
 

@@ -19,10 +19,10 @@ import {
 import { WatchIndex } from '../../../collections/shard/watch-index.ts'
 import { hashesOf, hashesOfColumn } from '../../../collections/shard/watches.ts'
 import { finish } from '../../../collections/task.ts'
+import { narrow } from '../../../collections/values/exact-json.ts'
+import { joinBytes } from '../../../collections/values/joined-bytes.ts'
+import { makeFiller } from '../../../collections/values/spread-column.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
-import { narrow } from '../../../milvus/json/exact-json.ts'
-import { makeFiller } from '../../../milvus/spread-column.ts'
-import { joinBytes } from '../../../milvus/texts.ts'
 import type { RowChange } from '../collection-writer.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
 

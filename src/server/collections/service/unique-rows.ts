@@ -4,10 +4,10 @@ import { type Collection, fieldWithId } from '../../../collections/catalog/colle
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf, type ScalarValue } from '../../../collections/schema.ts'
-import { showValue } from '../../../milvus/json/bad-value.ts'
-import { storedValues } from '../../../milvus/json/stored-values.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
+import { storedValues } from '../../../collections/values/stored-values.ts'
 import type { RowChoice } from '../view-messages.ts'
 import { Rejection } from './mutation.ts'
 import type { ShardDraft } from './shard-draft.ts'
@@ -117,7 +117,7 @@ export function everyRow(
   values: RowChoice['values'],
 ): RowChoice {
   if (loaded === null)
-    throw new MilvusError(
+    throw new RequestError(
       'collectionNotLoaded',
       `collection not loaded[collection=${name}]; load it, so that its rows can be checked for duplicates`,
     )

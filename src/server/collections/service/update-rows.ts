@@ -8,12 +8,12 @@
 import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
+import { timeZoneOf } from '../../../collections/request/property-values.ts'
+import type { Filter } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import type { Field } from '../../../collections/schema.ts'
-import { timeZoneOf } from '../../../milvus/properties.ts'
-import type { Filter } from '../../../milvus/read-plans.ts'
-import { DECODED_BYTES_MAX } from '../../../milvus/rows-decoder.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import { DECODED_BYTES_MAX } from '../../../collections/values/assemble-rows.ts'
 import type { RowChange } from '../collection-writer.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
 import { partitionOf } from './call.ts'
@@ -114,7 +114,7 @@ function changeRows(
 function checkSize(count: number, bytes: number): void {
   if (bytes <= DECODED_BYTES_MAX) return
   const most = Math.floor((count * DECODED_BYTES_MAX) / bytes)
-  throw new MilvusError(
+  throw new RequestError(
     'parameterTooLarge',
     `the update would rewrite ${count} rows of a shard (${bytes} bytes) and changed nothing; update up to ${most} at a time`,
   )

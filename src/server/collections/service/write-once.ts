@@ -9,8 +9,8 @@ import { Buffer } from 'node:buffer'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { decodeRows } from '../../../collections/rows-codec.ts'
-import { MilvusError } from '../../../milvus/status.ts'
 import type { KeyedInsert } from '../collection-writer.ts'
 import type { ShardResult, ShardWrite } from '../shard-writer.ts'
 import { declareGivenKeys } from './auto-ids.ts'
@@ -67,7 +67,7 @@ async function receiptIn(call: Call, collection: Collection, planner: Planner): 
     return (await explicitTag(call, collection, planner(call, collection).content))?.id
   } catch (error) {
     const isInvalid =
-      error instanceof MilvusError
+      error instanceof RequestError
         ? error.isInputError
         : (error as { code?: unknown }).code === 'parameterInvalid'
     if (isInvalid) return undefined
@@ -168,5 +168,5 @@ function settle(
 }
 
 function refuseDropped(): never {
-  throw new MilvusError('collectionNotFound', 'the collection was dropped while it was written to')
+  throw new RequestError('collectionNotFound', 'the collection was dropped while it was written to')
 }

@@ -4,12 +4,12 @@ import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { Rows } from '../../../collections/column.ts'
 import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
+import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { spreadRows } from '../../../collections/spread.ts'
-import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
-import type { WriteRules } from '../../../milvus/rows-decoder.ts'
-import { MilvusError } from '../../../milvus/status.ts'
+import type { WriteRules } from '../../../collections/values/assemble-rows.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { ArrayOperations } from './array-operations.ts'
 import {
@@ -216,7 +216,7 @@ export function footprintOf({ id, schema }: Collection, rows: Rows): Footprint {
 
 function writtenPartition(collection: Collection, partitionName: string): number {
   if (collection.hasPartitionKey && partitionName !== '')
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       'the collection has a partition key, so a partition name is not allowed',
     )

@@ -10,10 +10,10 @@ import {
   textSearch,
   where,
 } from '../../../../test/support/collections/hosted-shard.ts'
+import { parseOrderBy } from '../../../collections/request/order-by.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { encodePosition } from '../../../collections/view/order-position.ts'
 import { withKeyOrder } from '../../../collections/view/row-order.ts'
-import { parseOrderBy } from '../../../milvus/order-by.ts'
 import type { ViewRequest } from '../view-messages.ts'
 
 const ROW_COUNT = Number(process.env['ROWS'] ?? 20_000)

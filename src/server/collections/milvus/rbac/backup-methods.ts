@@ -17,6 +17,7 @@ import {
   PUBLIC_ROLE,
   type Role,
 } from '../../../../auth/model.ts'
+import { RequestError } from '../../../../collections/request/request-error.ts'
 import {
   decodeGrantV1,
   type Entity,
@@ -24,7 +25,6 @@ import {
   type GrantEntity,
   nameIn,
 } from '../../../../milvus/rbac/grant-codec.ts'
-import { MilvusError } from '../../../../milvus/status.ts'
 import type { Call } from '../../service/call.ts'
 import { type Method, OK } from '../method.ts'
 import { changeAccess, checkEntityName } from './change-access.ts'
@@ -68,7 +68,7 @@ export const restoreRbac: Method<{ readonly RBAC_meta: RbacMeta | null }> = asyn
   call,
   { RBAC_meta: meta },
 ) => {
-  if (meta === null) throw new MilvusError('parameterMissing', 'the request has no RBAC_meta')
+  if (meta === null) throw new RequestError('parameterMissing', 'the request has no RBAC_meta')
   checkCount('users', meta.users, ACCESS_LIMITS.users)
   checkCount('roles', meta.roles, ACCESS_LIMITS.roles)
   checkCount('privilege groups', meta.privilege_groups, ACCESS_LIMITS.privilegeGroups)
@@ -117,7 +117,7 @@ function restoredRoles(
     const name = nameIn(entity.role)
     const existing = findNamed(state.roles, name)
     const role = roles.get(name) ?? (existing && { ...existing, grants: [...existing.grants] })
-    if (role === undefined) throw new MilvusError('grantFailed', `not found the role[${name}] of a grant`)
+    if (role === undefined) throw new RequestError('grantFailed', `not found the role[${name}] of a grant`)
     roles.set(name, role)
     const grant = {
       ...decodeGrantV1(entity, call.database, allGroups),
@@ -132,7 +132,7 @@ function restoredRoles(
 function restoredUser({ user: name, password, roles }: UserInfo): AccessEdit {
   const credentials = parseCredentials(password)
   if (credentials === null && password !== '')
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `the password of user [${name}] is not a Holdfast hash; for a backup of Milvus, clear each password and set it after the restore`,
     )
@@ -148,14 +148,14 @@ function refuseExisting(
   const taken = new Set(entries.map(({ name }) => name))
   for (const name of names) {
     if (taken.has(name))
-      throw new MilvusError('grantFailed', `${what} [${name}] already exists; nothing was restored`)
+      throw new RequestError('grantFailed', `${what} [${name}] already exists; nothing was restored`)
     taken.add(name)
   }
 }
 
 function checkCount(what: string, entries: readonly unknown[], max: number): void {
   if (entries.length > max)
-    throw new MilvusError('parameterTooLarge', `a restore is limited to ${max} ${what}`)
+    throw new RequestError('parameterTooLarge', `a restore is limited to ${max} ${what}`)
 }
 
 function isBuiltInRole(name: string): boolean {

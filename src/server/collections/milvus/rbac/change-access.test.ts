@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { createMemoryAccess } from '../../../../../sim/access/memory-access.ts'
 import { type AccessEdit, passwordDigest } from '../../../../auth/edits.ts'
-import { PermissionDenied } from '../../../../milvus/status.ts'
+import { PermissionDenied } from '../../../../collections/request/request-error.ts'
 import type { Call } from '../../service/call.ts'
 import { createCredential, updateCredential } from './user-methods.ts'
 

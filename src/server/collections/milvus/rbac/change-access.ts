@@ -1,8 +1,12 @@
 /** Shared by the RBAC methods: proposing a change, and the rule that users grant and revoke only privileges that they hold. */
 import type { AccessEdit } from '../../../../auth/edits.ts'
 import { type AccessState, ADMIN_ROLE, findNamed, type Grant, type Role } from '../../../../auth/model.ts'
+import {
+  type FailureKind,
+  PermissionDenied,
+  RequestError,
+} from '../../../../collections/request/request-error.ts'
 import { Rights, rightsOf } from '../../../../milvus/rbac/rights.ts'
-import { type FailureKind, MilvusError, PermissionDenied } from '../../../../milvus/status.ts'
 import type { Call } from '../../service/call.ts'
 import { OK } from '../method.ts'
 
@@ -28,7 +32,7 @@ export async function changeAccess(
 
 export function requireRole(state: AccessState, name: string, kind: FailureKind): Role {
   const role = findNamed(state.roles, name)
-  if (role === undefined) throw new MilvusError(kind, `not found the role[${name}]`)
+  if (role === undefined) throw new RequestError(kind, `not found the role[${name}]`)
   return role
 }
 
@@ -53,7 +57,7 @@ export function requireRoleHeld(call: Call, state: AccessState, { name, grants }
 /** Milvus' rule for the names of roles and privilege groups. */
 export function checkEntityName(what: 'role' | 'privilege group', name: string): void {
   if (!/^[A-Za-z_][\w$-]*$/.test(name))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `'${name}' is not a valid ${what} name: use letters, digits, _, $ and -, and start with a letter or _`,
     )

@@ -1,8 +1,8 @@
 /** Milvus' methods for privilege groups. A grant refers to a group by name, so a change of the group changes its grants. */
 import { findNamed, type PrivilegeGroup } from '../../../../auth/model.ts'
+import { type FailureKind, RequestError } from '../../../../collections/request/request-error.ts'
 import { type Entity, nameIn } from '../../../../milvus/rbac/grant-codec.ts'
 import { BUILT_IN_GROUPS, isPrivilege, isReservedName } from '../../../../milvus/rbac/privileges.ts'
-import { type FailureKind, MilvusError } from '../../../../milvus/status.ts'
 import { type Method, OK } from '../method.ts'
 import { changeAccess, checkEntityName, requireGrantsHeld } from './change-access.ts'
 import { isAddition } from './role-methods.ts'
@@ -14,7 +14,7 @@ export const createPrivilegeGroup: Method<OfGroup> = async (call, { group_name: 
   checkCustomName(name, 'createGroupFailed')
   return changeAccess(call, 'CreatePrivilegeGroup', ({ privilegeGroups }) => {
     if (findNamed(privilegeGroups, name) !== undefined)
-      throw new MilvusError('createGroupFailed', `privilege group [${name}] already exists`)
+      throw new RequestError('createGroupFailed', `privilege group [${name}] already exists`)
     return [{ kind: 'putPrivilegeGroup', name, privileges: [] }]
   })
 }
@@ -24,7 +24,7 @@ export const dropPrivilegeGroup: Method<OfGroup> = async (call, { group_name: na
   return changeAccess(call, 'DropPrivilegeGroup', ({ roles }) => {
     const holder = roles.find(({ grants }) => grants.some(({ privilege }) => privilege === name))
     if (holder !== undefined)
-      throw new MilvusError(
+      throw new RequestError(
         'dropGroupFailed',
         `privilege group [${name}] is used by role [${holder.name}]; revoke it first`,
       )
@@ -44,7 +44,7 @@ export const operatePrivilegeGroup: Method<GroupMessage & { readonly type: numbe
     (state) => {
       const group = findNamed(state.privilegeGroups, name)
       if (group === undefined)
-        throw new MilvusError('alterGroupFailed', `there is no privilege group [${name}]`)
+        throw new RequestError('alterGroupFailed', `there is no privilege group [${name}]`)
       const grants = state.roles.flatMap((role) => role.grants).filter(({ privilege }) => privilege === name)
       requireGrantsHeld(call, { ...state, privilegeGroups: [{ name, privileges: named }] }, grants)
       const others = group.privileges.filter((one) => !named.includes(one))
@@ -70,12 +70,12 @@ export function decodeGroup(
   const names = [...new Set(privileges.map(nameIn))]
   const unknown = names.find((one) => !isPrivilege(one))
   if (unknown !== undefined)
-    throw new MilvusError(kind, `there is no privilege [${unknown}]; a group cannot contain groups`)
+    throw new RequestError(kind, `there is no privilege [${unknown}]; a group cannot contain groups`)
   return { name, privileges: names }
 }
 
 function checkCustomName(name: string, kind: FailureKind): void {
   checkEntityName('privilege group', name)
   if (isReservedName(name))
-    throw new MilvusError(kind, `[${name}] is the name of a built-in privilege or privilege group`)
+    throw new RequestError(kind, `[${name}] is the name of a built-in privilege or privilege group`)
 }

@@ -8,6 +8,7 @@ import {
   isSameGrant,
   PUBLIC_ROLE,
 } from '../../../../auth/model.ts'
+import { RequestError } from '../../../../collections/request/request-error.ts'
 import {
   decodeGrantV1,
   decodeGrantV2,
@@ -19,7 +20,6 @@ import {
 } from '../../../../milvus/rbac/grant-codec.ts'
 import { ANY } from '../../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../../milvus/rbac/rights.ts'
-import { MilvusError } from '../../../../milvus/status.ts'
 import { type Call, databaseOf, type OfCollection } from '../../service/call.ts'
 import { type Method, OK } from '../method.ts'
 import {
@@ -36,7 +36,7 @@ type Operation = { readonly type: number }
 
 /** In each of the protocol's enumerations, 0 adds and 1 removes. */
 export function isAddition({ type }: Operation): boolean {
-  if (type !== 0 && type !== 1) throw new MilvusError('parameterInvalid', `invalid operation type ${type}`)
+  if (type !== 0 && type !== 1) throw new RequestError('parameterInvalid', `invalid operation type ${type}`)
   return type === 0
 }
 
@@ -45,7 +45,7 @@ export const createRole: Method<{ readonly entity: Entity }> = async (call, { en
   checkEntityName('role', name)
   return changeAccess(call, 'CreateRole', ({ roles }) => {
     if (findNamed(roles, name) !== undefined)
-      throw new MilvusError('createRoleFailed', `role [${name}] already exists`)
+      throw new RequestError('createRoleFailed', `role [${name}] already exists`)
     return [{ kind: 'putRole', name, grants: [], description: entity?.description ?? '' }]
   })
 }
@@ -66,7 +66,7 @@ export const dropRole: Method<OfRole & { readonly force_drop: boolean }> = async
   return changeAccess(call, 'DropRole', (state) => {
     const role = requireRole(state, request.role_name, 'dropRoleFailed')
     if (role.grants.length > 0 && !request.force_drop)
-      throw new MilvusError(
+      throw new RequestError(
         'dropRoleFailed',
         `fail to drop the role that it has privileges; revoke the grants of ${role.name} first, or set force_drop`,
       )
@@ -82,11 +82,11 @@ export const operateUserRole: Method<OfRole & Operation & { readonly username: s
   const { username: name } = request
   const isAdded = isAddition(request)
   if (isBuiltInUser(name))
-    throw new MilvusError('notPermitted', `the user ${name} is built in and always has the admin role`)
+    throw new RequestError('notPermitted', `the user ${name} is built in and always has the admin role`)
   return changeAccess(call, `OperateUserRole ${isAdded ? 'add' : 'remove'} ${request.role_name}`, (state) => {
     const role = requireRole(state, request.role_name, 'userRoleFailed')
     const user = findNamed(state.users, name)
-    if (user === undefined) throw new MilvusError('userRoleFailed', `not found the user[${name}]`)
+    if (user === undefined) throw new RequestError('userRoleFailed', `not found the user[${name}]`)
     requireRoleHeld(call, state, role)
     const others = user.roles.filter((one) => one !== role.name)
     return [{ kind: 'putUser', name, roles: isAdded ? [...others, role.name] : others }]
@@ -152,7 +152,7 @@ function changeGrant(
 ): Promise<object> {
   const isGranted = isAddition(operation)
   if (nameIn(operation.role) === ADMIN_ROLE)
-    throw new MilvusError('notPermitted', 'the role admin has every privilege, so it takes no grants')
+    throw new RequestError('notPermitted', 'the role admin has every privilege, so it takes no grants')
   return changeAccess(
     call,
     `OperatePrivilege ${isGranted ? 'grant' : 'revoke'} ${operation.subject}`,
@@ -167,13 +167,13 @@ function changeGrant(
 }
 
 function requireEntity(entity: GrantEntity | null): GrantEntity {
-  if (entity === null) throw new MilvusError('parameterInvalid', 'the request has no grant entity')
+  if (entity === null) throw new RequestError('parameterInvalid', 'the request has no grant entity')
   return entity
 }
 
 function refuseBuiltIn(role: string): void {
   if (role === ADMIN_ROLE || role === PUBLIC_ROLE)
-    throw new MilvusError(
+    throw new RequestError(
       'notPermitted',
       `the role[${role}] is a default role, which cannot be altered or dropped`,
     )

@@ -10,9 +10,9 @@ import {
   type User,
 } from '../../../../auth/model.ts'
 import type { ByteString } from '../../../../base/bytes.ts'
+import { RequestError } from '../../../../collections/request/request-error.ts'
 import type { Entity } from '../../../../milvus/rbac/grant-codec.ts'
 import { Rights } from '../../../../milvus/rbac/rights.ts'
-import { MilvusError } from '../../../../milvus/status.ts'
 import type { Call } from '../../service/call.ts'
 import { type Method, OK } from '../method.ts'
 import { changeAccess, requireHeld } from './change-access.ts'
@@ -25,14 +25,14 @@ type OfUser = { readonly username: string; readonly description?: string | null 
 export const createCredential: Method<OfUser & { readonly password: string }> = async (call, request) => {
   const { username: name } = request
   if (!/^[A-Za-z][\w.@-]*$/.test(name))
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `'${name}' is not a valid user name: use letters, digits, _, ., @ and -, and start with a letter`,
     )
   const passwords = replacing(request.password)
   return changeAccess(call, 'CreateCredential', ({ users }) => {
     if (isBuiltInUser(name) || findNamed(users, name) !== undefined)
-      throw new MilvusError('createUserFailed', `user already exists: ${name}`)
+      throw new RequestError('createUserFailed', `user already exists: ${name}`)
     return [{ kind: 'putUser', name, isEnabled: true, passwords, ...descriptionOf(request) }]
   })
 }
@@ -52,7 +52,7 @@ export const updateCredential: Method<
   try {
     return await changeAccess(call, 'UpdateCredential', ({ users }) => {
       const user = findNamed(users, name)
-      if (user === undefined) throw new MilvusError('updateUserFailed', `user not found: ${name}`)
+      if (user === undefined) throw new RequestError('updateUserFailed', `user not found: ${name}`)
       // Removing the old password fails if it was replaced after the check, so a queued password change cannot undo a reset.
       const removal =
         old === null || user.isPasswordless ? [] : [{ kind: 'remove', sha256: passwordDigest(old) } as const]
@@ -111,13 +111,13 @@ async function checkOldPassword({ access, origin }: Call, name: string, password
   if (login.kind === 'denied') throw wrongOldPassword(name)
 }
 
-function wrongOldPassword(name: string): MilvusError {
-  return new MilvusError('notAuthenticated', `old password not correct for ${name}`)
+function wrongOldPassword(name: string): RequestError {
+  return new RequestError('notAuthenticated', `old password not correct for ${name}`)
 }
 
 function refuseBuiltIn(name: string): void {
   if (isBuiltInUser(name))
-    throw new MilvusError(
+    throw new RequestError(
       'notPermitted',
       `the user ${name} is built in and cannot be changed or deleted; its password is the node's password option`,
     )
@@ -130,7 +130,7 @@ function descriptionOf({ description }: OfUser): { readonly description?: string
 function replacing(encoded: string): readonly PasswordEdit[] {
   const password = decodePassword(encoded)
   if (password.length < PASSWORD_BYTES_MIN || password.length > PASSWORD_BYTES_MAX)
-    throw new MilvusError(
+    throw new RequestError(
       'parameterInvalid',
       `invalid password length: a password has ${PASSWORD_BYTES_MIN} to ${PASSWORD_BYTES_MAX} bytes`,
     )
@@ -140,6 +140,6 @@ function replacing(encoded: string): readonly PasswordEdit[] {
 function decodePassword(encoded: string): ByteString {
   const bytes = Buffer.from(encoded, 'base64')
   if (bytes.toString('base64') !== encoded)
-    throw new MilvusError('parameterInvalid', 'a password must be sent in base64')
+    throw new RequestError('parameterInvalid', 'a password must be sent in base64')
   return bytes.toString('latin1')
 }

@@ -1,22 +1,25 @@
 /**
- * Converts a scalar from JSON or a file reader to the value for a column message. Only lossless conversions are accepted,
+ * Converts a scalar from JSON or a file reader to the value for a column. Only lossless conversions are accepted,
  * such as "7" for an integer or 7 for a string. Throws `BadValue`.
  */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field } from '../../collections/schema.ts'
-import { SCALAR_KEYS, type ScalarType, typeName } from '../data-types.ts'
-import { INT_RANGES } from '../field-codec.ts'
-import { checkJson } from '../json-values.ts'
-import type { ScalarFieldMessage } from '../messages.ts'
-import { packInts, packLongs, packNumbers } from '../packed.ts'
-import { parseTimestamp } from '../timestamps.ts'
-import { wellKnownTextProblem } from '../well-known-text.ts'
+import { DataType, type Field } from '../schema.ts'
+import { typeName } from '../type-names.ts'
 import { BadValue, expected } from './bad-value.ts'
 import { stringifyExactJson } from './exact-json.ts'
+import { checkJson } from './json-values.ts'
+import { parseTimestamp } from './timestamps.ts'
+import { wellKnownTextProblem } from './well-known-text.ts'
 
 /** Booleans are 0 or 1, strings and JSON are UTF-8. */
 export type Scalar = number | bigint | Uint8Array | readonly Scalar[]
+
+export const INT_RANGES: Readonly<Record<number, readonly [number, number]>> = {
+  [DataType.int8]: [-128, 127],
+  [DataType.int16]: [-32_768, 32_767],
+  [DataType.int32]: [-2_147_483_648, 2_147_483_647],
+}
 
 export const INTEGER_TEXT = /^[+-]?\d+$/
 export const NUMBER_TEXT = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i
@@ -45,34 +48,6 @@ export function toScalar(field: Field, value: unknown, type: DataType = field.ty
       return toGeometry(value)
     default:
       return toText(field, value)
-  }
-}
-
-export function scalarsMessage(
-  type: DataType,
-  elementType: DataType | null,
-  values: readonly Scalar[],
-): ScalarFieldMessage {
-  const key = SCALAR_KEYS[type as ScalarType]
-  const column = (data: unknown): ScalarFieldMessage => ({ [key]: { data } })
-  switch (key) {
-    case 'bool_data':
-      return column(new Uint8Array(values as number[]))
-    case 'int_data':
-      return column(packInts(new Int32Array(values as number[])))
-    case 'long_data':
-      return column(packLongs(new BigInt64Array(values as bigint[])))
-    case 'float_data':
-      return column(packNumbers(new Float32Array(values as number[])))
-    case 'double_data':
-      return column(packNumbers(new Float64Array(values as number[])))
-    case 'array_data': {
-      const element_type = elementType as DataType
-      const data = values.map((items) => scalarsMessage(element_type, null, items as Scalar[]))
-      return { array_data: { data, element_type } }
-    }
-    default:
-      return column(values)
   }
 }
 

@@ -3,13 +3,13 @@
  * `decodeRows` yields for the same rows, because request tags hash them.
  */
 import { Buffer } from 'node:buffer'
-import { type Column, kindOf, makeNumbers, type Rows } from '../../collections/column.ts'
-import { DataType, type Schema, vectorBytes } from '../../collections/schema.ts'
-import { assembleRows, type WriteRules, withNullRows } from '../rows-decoder.ts'
-import { decodeTexts, decodeTimestamps } from '../scalar-decoder.ts'
-import { joinBytes } from '../texts.ts'
-import { makeSource, type ValueSource } from '../value-source.ts'
+import { type Column, kindOf, makeNumbers, type Rows } from '../column.ts'
+import { DataType, type Schema, vectorBytes } from '../schema.ts'
+import { assembleRows, type WriteRules, withNullRows } from './assemble-rows.ts'
+import { joinBytes } from './joined-bytes.ts'
 import type { Scalar } from './scalar-values.ts'
+import { decodeTexts, decodeTimestamps } from './text-columns.ts'
+import { makeSource, type ValueSource } from './value-source.ts'
 
 /** `given` has the `count` values of each field that the rows set, by field ID. */
 export function rowsFromValues(

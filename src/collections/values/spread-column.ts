@@ -5,9 +5,9 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, kindOf, makeNumbers, type Validity } from '../collections/column.ts'
-import { type Field, vectorBytes } from '../collections/schema.ts'
-import { joinBytes } from './texts.ts'
+import { type Column, kindOf, makeNumbers, type Validity } from '../column.ts'
+import { type Field, vectorBytes } from '../schema.ts'
+import { joinBytes } from './joined-bytes.ts'
 
 /** `valid` has one byte per row: 1 if it has a value. `column` has either all rows or only the valid ones. */
 export function spreadColumn(field: Field, column: Column, valid: Uint8Array): Column {

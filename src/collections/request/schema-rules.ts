@@ -1,10 +1,10 @@
 /**
  * The rules for the names and fields of a collection, which are those of Milvus, except that a vector field is optional.
  *
- * Failure model: a violation is a `MilvusError` that says what to change.
+ * Failure model: a violation is a `RequestError` that says what to change.
  */
 
-import { FIELDS_MAX } from '../collections/catalog/change-collections.ts'
+import { FIELDS_MAX } from '../catalog/change-collections.ts'
 import {
   ANALYZER_REVISION_MAX,
   type AnalyzerRevision,
@@ -15,11 +15,11 @@ import {
   isVector,
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
-} from '../collections/schema.ts'
-import { type Analyzer, analyzerOf } from '../collections/text/analyzer.ts'
-import { AnalyzerError } from '../collections/text/analyzer-options.ts'
-import { BASE64_LENGTH_MAX, isBase64Field } from './bytes-fields.ts'
-import { type FailureKind, MilvusError } from './status.ts'
+} from '../schema.ts'
+import { type Analyzer, analyzerOf } from '../text/analyzer.ts'
+import { AnalyzerError } from '../text/analyzer-options.ts'
+import { BASE64_LENGTH_MAX, isBase64Field } from '../values/bytes-fields.ts'
+import { type FailureKind, RequestError } from './request-error.ts'
 
 export const NAME_CHARS_MAX = 255
 const VECTOR_FIELDS_MAX = 10
@@ -35,11 +35,11 @@ const KEYWORDS: ReadonlySet<string> = new Set(
 
 /** Validates the name of a collection, alias or field. */
 export function checkName(what: string, name: string, kind: FailureKind, pattern = /^[A-Za-z_]\w*$/): void {
-  if (name === '') throw new MilvusError(kind, `a ${what} needs a name`)
+  if (name === '') throw new RequestError(kind, `a ${what} needs a name`)
   if (name.length > NAME_CHARS_MAX)
-    throw new MilvusError(kind, `a ${what} name is limited to ${NAME_CHARS_MAX} characters: '${name}'`)
+    throw new RequestError(kind, `a ${what} name is limited to ${NAME_CHARS_MAX} characters: '${name}'`)
   if (!pattern.test(name))
-    throw new MilvusError(
+    throw new RequestError(
       kind,
       `'${name}' is not a valid ${what} name: use ${pattern === FIELD_NAME ? '' : 'ASCII '}letters, digits and underscores, and do not start with a digit`,
     )
@@ -47,7 +47,7 @@ export function checkName(what: string, name: string, kind: FailureKind, pattern
 
 export function checkPartitionName(name: string): void {
   if (/^\w[\w-]{0,254}$/.test(name)) return
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `'${name}' is not a valid partition name: use up to ${NAME_CHARS_MAX} letters, digits, _ and -, and do not start with -`,
   )
@@ -56,7 +56,7 @@ export function checkPartitionName(name: string): void {
 export function checkFieldName(name: string): void {
   checkName('field', name, 'fieldNameInvalid', FIELD_NAME)
   if (KEYWORDS.has(name))
-    throw new MilvusError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
+    throw new RequestError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
 }
 
 /** The highest `max_length` of a field. Keys and arrays stay in memory, so their strings are short. */
@@ -113,11 +113,11 @@ export function requireAnalyzer(
     return analyzerOf({ analyzerParams: params, analyzerRevision: revision })
   } catch (error) {
     throw error instanceof AnalyzerError
-      ? new MilvusError('parameterInvalid', `${source}: ${error.message}`)
+      ? new RequestError('parameterInvalid', `${source}: ${error.message}`)
       : error
   }
 }
 
-function invalid(name: string, what: string): MilvusError {
-  return new MilvusError('parameterInvalid', `collection '${name}' ${what}`)
+function invalid(name: string, what: string): RequestError {
+  return new RequestError('parameterInvalid', `collection '${name}' ${what}`)
 }

@@ -1,11 +1,10 @@
 /** Converts a vector from JSON or a file reader to its bytes. Throws `BadValue`. */
 import { Buffer } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field, vectorBytes } from '../../collections/schema.ts'
-import { packNumbers } from '../packed.ts'
-import { findNotFinite, sortSparse } from '../vector-decoder.ts'
+import { DataType, type Field, vectorBytes } from '../schema.ts'
 import { BadValue, expected } from './bad-value.ts'
 import { isJsonObject } from './exact-json.ts'
+import { findNotFinite, sortSparse } from './vector-checks.ts'
 
 type VectorField = Pick<Field, 'type' | 'dimension'>
 
@@ -31,7 +30,8 @@ function denseBytes(field: VectorField, value: unknown): Uint8Array {
   if (type === DataType.binaryVector) throw expected(`${width} bytes (dim ${dimension})`, items)
   if (items.length !== dimension || isBase64) throw expected(`a vector of dim ${dimension}`, items)
   const floats = toFloats(items)
-  if (type === DataType.floatVector) return packNumbers(floats)
+  if (type === DataType.floatVector)
+    return new Uint8Array(floats.buffer, floats.byteOffset, floats.byteLength)
   const halves = Uint16Array.from(floats, type === DataType.float16Vector ? float16Bits : bfloat16Bits)
   return new Uint8Array(halves.buffer)
 }

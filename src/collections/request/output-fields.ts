@@ -3,7 +3,7 @@
  * unknown name is a key of that field: the reply then contains the dynamic field with only those keys, and
  * clients extract the values.
  *
- * Failure model: a name that is neither a field nor a dynamic key is a `MilvusError`.
+ * Failure model: a name that is neither a field nor a dynamic key is a `RequestError`.
  */
 
 import {
@@ -14,9 +14,9 @@ import {
   fieldOfColumn,
   type Schema,
   storedSchema,
-} from '../collections/schema.ts'
-import { MilvusError } from './status.ts'
-import type { TimeFormat } from './time-format.ts'
+} from '../schema.ts'
+import type { TimeFormat } from '../values/timestamps.ts'
+import { RequestError } from './request-error.ts'
 
 export type OutputFields = {
   /** In the order of the schema. */
@@ -37,7 +37,7 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
   for (const name of asked.map((text) => withoutMeta(text.trim()))) {
     const field = fieldNamed(schema, name) ?? fieldOfColumn(schema, name)
     if (field?.bm25 !== undefined)
-      throw new MilvusError(
+      throw new RequestError(
         'parameterInvalid',
         `field '${name}' is the output of a BM25 function and cannot be returned`,
       )
@@ -48,7 +48,7 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
     }
     if (fields.length > 0) continue
     if (dynamic === null || !FIELD_NAME.test(name))
-      throw new MilvusError('parameterInvalid', `the collection has no field '${name}' to return`)
+      throw new RequestError('parameterInvalid', `the collection has no field '${name}' to return`)
     dynamicKeys.push(name)
     names.add(name)
   }
@@ -85,5 +85,5 @@ export function resolveQueryOutput(
   if (!asked.some((name) => COUNT.test(name)))
     return { ...withPrimaryKey(schema, resolveOutputFields(schema, asked)), time }
   if (asked.length === 1) return null
-  throw new MilvusError('parameterInvalid', 'count(*) cannot be returned together with fields')
+  throw new RequestError('parameterInvalid', 'count(*) cannot be returned together with fields')
 }

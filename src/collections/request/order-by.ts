@@ -1,14 +1,13 @@
-/** Parses `order_by_fields`: `price:desc,meta["year"]:asc:nulls_first`. As in PostgreSQL, nulls sort as the largest value by default. */
+/** Parses a sort order: `price:desc,meta["year"]:asc:nulls_first`. As in PostgreSQL, nulls sort as the largest value by default. */
 
-import { findField } from '../collections/filter/compile-operands.ts'
-import { FilterError } from '../collections/filter/filter-error.ts'
-import { importedName } from '../collections/filter/imported-columns.ts'
-import { parseSyntax } from '../collections/filter/parse-syntax.ts'
-import { DataType, isComparable, type Schema } from '../collections/schema.ts'
-import type { OrderKey } from '../collections/view/row-order.ts'
-import { typeName } from './data-types.ts'
-import type { Parameters } from './parameters.ts'
-import { MilvusError } from './status.ts'
+import { findField } from '../filter/compile-operands.ts'
+import { FilterError } from '../filter/filter-error.ts'
+import { importedName } from '../filter/imported-columns.ts'
+import { parseSyntax } from '../filter/parse-syntax.ts'
+import { DataType, isComparable, type Schema } from '../schema.ts'
+import { typeName } from '../type-names.ts'
+import type { OrderKey } from '../view/row-order.ts'
+import { RequestError } from './request-error.ts'
 
 type Refusal = (what: string) => Error
 
@@ -18,14 +17,9 @@ const TEXT_CHARS_MAX = 4_096
 const ITEM = /(?:"[^"]*"|'[^']*'|[^,])+/g
 const PART = /(?:"[^"]*"|'[^']*'|[^:])+/g
 
-/** Returns an empty list if the request specifies no order. */
-export function decodeOrderBy(schema: Schema, parameters: Parameters): readonly OrderKey[] {
-  return parseOrderBy(schema, parameters.text('order_by_fields') ?? '', 'order_by_fields')
-}
-
 /** Errors name the caller's `option`. */
 export function parseOrderBy(schema: Schema, text: string, option: string): readonly OrderKey[] {
-  const invalid: Refusal = (what) => new MilvusError('parameterInvalid', `${option} ${what}`)
+  const invalid: Refusal = (what) => new RequestError('parameterInvalid', `${option} ${what}`)
   if (text.length > TEXT_CHARS_MAX) throw invalid(`is limited to ${TEXT_CHARS_MAX} characters`)
   const items = (text.match(ITEM) ?? []).filter((item) => item.trim() !== '')
   if (items.length > KEYS_MAX) throw invalid(`is limited to ${KEYS_MAX} fields`)

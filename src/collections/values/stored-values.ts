@@ -1,12 +1,12 @@
 /** Converts stored columns to JavaScript values. Integers stay exact: those beyond 2^53 become bigints. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, hasValue, type Rows } from '../../collections/column.ts'
-import { pickMembers } from '../../collections/json-object.ts'
-import { DataType, dynamicFieldOf, type Field } from '../../collections/schema.ts'
-import type { OutputFields } from '../output-fields.ts'
-import { formatTimestamp } from '../timestamps.ts'
+import { type Column, hasValue, type Rows } from '../column.ts'
+import { pickMembers } from '../json-object.ts'
+import type { OutputFields } from '../request/output-fields.ts'
+import { DataType, dynamicFieldOf, type Field } from '../schema.ts'
 import { narrow } from './exact-json.ts'
+import { formatTimestamp } from './timestamps.ts'
 
 type Row = Record<string, unknown>
 

@@ -4,7 +4,7 @@
  *
  * Failure model: `parseTimestamp` returns null unless the string is a valid time in the years 1 to 9999.
  */
-import { UTC, wallClockOffsetMs, zoneOffsetMs } from '../collections/filter/time-zone.ts'
+import { UTC, wallClockOffsetMs, zoneOffsetMs } from '../filter/time-zone.ts'
 
 export const TIME_PARTS = ['year', 'month', 'day', 'hour', 'minute', 'second', 'microsecond'] as const
 export type TimePart = (typeof TIME_PARTS)[number]
@@ -92,4 +92,11 @@ function calendarMs(parts: readonly number[]): number | null {
   date.setUTCFullYear(year, month - 1, day)
   if (date.getUTCMonth() !== month - 1 || date.getUTCDate() !== day) return null
   return date.setUTCHours(hour, minute, second, 0)
+}
+
+export type TimeFormat = {
+  /** For returned timestamps, and for times without an offset in filters. */
+  readonly zone: string
+  /** If not empty, each timestamp is returned as an array of these parts. */
+  readonly parts: readonly TimePart[]
 }

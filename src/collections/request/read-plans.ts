@@ -1,18 +1,20 @@
 /** Validated queries and searches, as the Milvus decoders and the library pass them to the collection service. */
 
-import type { Column } from '../collections/column.ts'
-import { TIME_ZONE_TEMPLATE } from '../collections/filter/parse-syntax.ts'
-import type { Filter as CompiledFilter } from '../collections/filter/plan.ts'
-import { UTC } from '../collections/filter/time-zone.ts'
-import type { Field, ScalarValue } from '../collections/schema.ts'
-import type { OrderKey } from '../collections/view/row-order.ts'
-import type { ConsistencyLevel } from './consistency.ts'
+import type { Column } from '../column.ts'
+import { TIME_ZONE_TEMPLATE } from '../filter/parse-syntax.ts'
+import type { Filter as CompiledFilter } from '../filter/plan.ts'
+import { UTC } from '../filter/time-zone.ts'
+import type { Field, ScalarValue } from '../schema.ts'
+import type { OrderKey } from '../view/row-order.ts'
 import type { OutputFields } from './output-fields.ts'
-import { MilvusError } from './status.ts'
+import { RequestError } from './request-error.ts'
 
 export const RESULTS_MAX = 16_384
 export const QUERY_TEXTS_BYTES_MAX = 1024 * 1024
 export const RRF_K_DEFAULT = 60
+
+export const ConsistencyLevel = { strong: 0, session: 1, bounded: 2, eventually: 3, customized: 4 } as const
+export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof ConsistencyLevel]
 
 export const SCORE_MODES = ['max', 'sum', 'avg'] as const
 
@@ -159,5 +161,5 @@ export function withTimeZone(filter: Filter, timeZone: string): Filter {
 /** Names that start with `$` are reserved for the values that the gateway adds. */
 export function checkValueName(name: string): void {
   if (name.startsWith('$'))
-    throw new MilvusError('parameterInvalid', `the name of the filter's value '${name}' cannot start with $`)
+    throw new RequestError('parameterInvalid', `the name of the filter's value '${name}' cannot start with $`)
 }

@@ -1,7 +1,8 @@
 /** The context for decoding a column: its field and the row of each value, so that an error can name both. */
-import type { Field, Schema } from '../collections/schema.ts'
-import { typeName } from './data-types.ts'
-import { MilvusError } from './status.ts'
+
+import { RequestError } from '../request/request-error.ts'
+import type { Field, Schema } from '../schema.ts'
+import { typeName } from '../type-names.ts'
 
 export type ValueSource = {
   readonly schema: Schema
@@ -19,11 +20,11 @@ export function makeSource(schema: Schema, field: Field, valid: Uint8Array): Val
 }
 
 export function refuse({ field, place }: ValueSource, index: number, count: number, what: string): never {
-  throw new MilvusError('parameterInvalid', `field '${field.name}', ${place(index, count)}: ${what}`)
+  throw new RequestError('parameterInvalid', `field '${field.name}', ${place(index, count)}: ${what}`)
 }
 
 export function wrongType({ field }: ValueSource, key: string): never {
-  throw new MilvusError(
+  throw new RequestError(
     'parameterInvalid',
     `field '${field.name}' is ${typeName(field.type)}; its values have the wrong type (no ${key})`,
   )

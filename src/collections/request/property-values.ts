@@ -1,0 +1,37 @@
+/** Interprets the properties of collections and databases, which the catalog stores as strings. */
+import type { Collection, Properties } from '../catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../catalog/row-life.ts'
+import { isTimeZone, UTC } from '../filter/time-zone.ts'
+import { RequestError } from './request-error.ts'
+
+/** Values that leave a property disabled. */
+export const DISABLED_VALUES = new Set(['', '0', '-1', '__default_resource_group', 'false'])
+export const TRUE_TEXT = /^(true|t|1)$/i
+
+export function isEnabled(properties: Properties, name: string): boolean {
+  return TRUE_TEXT.test(properties[name] ?? '')
+}
+
+export function timeZoneOf({ timezone = '' }: Properties): string {
+  return DISABLED_VALUES.has(timezone.toLowerCase()) ? UTC : checkTimeZone(timezone)
+}
+
+/** Whether the properties name a `ttl_field`. Throws unless it is a Timestamptz field. */
+export function checkExpiryField(collection: Pick<Collection, 'schema' | 'properties'>): boolean {
+  const name = collection.properties[EXPIRY_FIELD_PROPERTY] ?? ''
+  if (DISABLED_VALUES.has(name.toLowerCase())) return false
+  if (expiryFieldOf(collection) !== null) return true
+  throw new RequestError(
+    'parameterInvalid',
+    `${EXPIRY_FIELD_PROPERTY} must name a Timestamptz field, not '${name}'`,
+  )
+}
+
+export function checkTimeZone(name: string): string {
+  if (name.toUpperCase() === UTC) return UTC
+  if (isTimeZone(name)) return name
+  throw new RequestError(
+    'parameterInvalid',
+    `unknown timezone '${name}'; use an IANA name such as Asia/Tokyo`,
+  )
+}

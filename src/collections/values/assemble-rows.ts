@@ -1,0 +1,88 @@
+/** The rules for the rows of a write, whatever their input format: required fields, defaults, nulls and size limits. */
+import type { Column, Rows } from '../column.ts'
+import { RequestError } from '../request/request-error.ts'
+import { rowsBytes } from '../rows-codec.ts'
+import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
+import { typeName } from '../type-names.ts'
+import { isOptional, makeFiller, spreadColumn } from './spread-column.ts'
+
+/**
+ * The maximum estimated memory for the rows of one request. A null vector takes as much memory as a real one, so a small
+ * request can decode to many bytes.
+ */
+const ROWS_BYTES_MAX = 256 * 1024 * 1024
+
+/** The maximum size of the decoded rows, which must fit into one log entry and into one message to each peer. */
+export const DECODED_BYTES_MAX = 128 * 1024 * 1024
+const SCALAR_BYTES = 8
+
+export type WriteRules = {
+  /** Whether a client may supply the key in an autoID collection. Replacing a row requires it. */
+  readonly autoId: 'refused' | 'allowed' | 'required'
+  /** If true, omitted fields keep their stored values instead of taking their defaults. */
+  readonly isPartial: boolean
+  /** The zone of timestamps without an offset; UTC if absent. */
+  readonly timeZone?: string
+  /**
+   * Allows a dynamic value to have the name of a schema field. Set for rows read from a collection, where such a field may
+   * have been added later.
+   */
+  readonly allowsHiddenValues?: boolean
+}
+
+/** Builds rows from the input of each `given` field, fills in the omitted fields, and enforces the rules and size limits. */
+export function assembleRows<Input>(
+  schema: Schema,
+  given: ReadonlyMap<number, Input>,
+  count: number,
+  rules: WriteRules,
+  toColumn: (field: Field, input: Input) => Column | null,
+): Rows {
+  checkSize(schema, given, count)
+  const columns = new Map<number, Column>()
+  for (const field of schema.fields) {
+    const input = given.get(field.id)
+    const column = input === undefined ? null : toColumn(field, input)
+    if (field.isAutoId && column !== null && rules.autoId === 'refused')
+      throw invalidField(field, 'is generated (autoID); omit it')
+    if (field.bm25 !== undefined && column !== null)
+      throw invalidField(field, `is the output of the function '${field.bm25.name}'; omit it`)
+    const complete = column ?? missingColumn(field, count, rules)
+    if (complete !== null) columns.set(field.id, complete)
+  }
+  // Check the size again: defaults and arrays of small numbers are larger after decoding than on the wire.
+  const bytes = rowsBytes({ count, columns })
+  if (bytes > DECODED_BYTES_MAX)
+    throw new RequestError(
+      'parameterTooLarge',
+      `the rows of the request take ${bytes} bytes; send fewer at a time`,
+    )
+  return { count, columns }
+}
+
+function checkSize({ fields }: Schema, given: ReadonlyMap<number, unknown>, count: number): void {
+  const isGiven = (field: Field): boolean => isDenseVector(field.type) && given.has(field.id)
+  const bytes = fields.reduce((sum, field) => sum + (isGiven(field) ? vectorBytes(field) : SCALAR_BYTES), 0)
+  const most = Math.floor(ROWS_BYTES_MAX / bytes)
+  if (count > most)
+    throw new RequestError('parameterTooLarge', `the request has ${count} rows; send up to ${most} at a time`)
+}
+
+/** Expands `values` to one for each byte of `valid`, if the field accepts nulls. */
+export function withNullRows(field: Field, values: Column, valid: Uint8Array): Column {
+  if (!field.isNullable && field.defaultValue === null)
+    throw invalidField(field, `cannot be null, as in row ${valid.indexOf(0)}; give it a value`)
+  return spreadColumn(field, values, valid)
+}
+
+function missingColumn(field: Field, count: number, { autoId, isPartial }: WriteRules): Column | null {
+  if (field.bm25 !== undefined || (field.isAutoId && autoId !== 'required')) return null
+  if (isPartial && !field.isPrimaryKey) return null
+  if (!isOptional(field))
+    throw invalidField(field, `(${typeName(field.type)}) has no values; give it one in every row`)
+  return isDenseVector(field.type) ? null : makeFiller(field, count)
+}
+
+export function invalidField({ name }: Field, what: string): RequestError {
+  return new RequestError('parameterInvalid', `field '${name}' ${what}`)
+}
