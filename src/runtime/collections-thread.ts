@@ -37,7 +37,7 @@ export type CollectionsThreadData = {
   readonly fencedFiles: readonly FileIdentity[]
   readonly cancellations: SharedArrayBuffer
   readonly readSlots: SharedArrayBuffer
-  /** One shared element: the disk space that index files may still use, in bytes. */
+  /** Two shared elements, in bytes: the disk space that index files may still use, and `SpacePlan.resumeMarginBytes`. */
   readonly diskAvailable: BigInt64Array
 }
 
@@ -111,13 +111,14 @@ export class ThreadViews implements CollectionViews {
       fencedFiles: fence?.files ?? [],
       cancellations: this.#flags.buffer,
       readSlots: this.#slots.buffer,
-      diskAvailable: new BigInt64Array(new SharedArrayBuffer(8)),
+      diskAvailable: new BigInt64Array(new SharedArrayBuffer(16)),
     }
     this.#logger = logger
-    this.setDiskAvailable(Number.MAX_SAFE_INTEGER)
+    this.setDiskAvailable(Number.MAX_SAFE_INTEGER, 0)
   }
 
-  setDiskAvailable(bytes: number): void {
+  setDiskAvailable(bytes: number, marginBytes: number): void {
+    Atomics.store(this.#data.diskAvailable, 1, BigInt(marginBytes))
     Atomics.store(this.#data.diskAvailable, 0, BigInt(Math.floor(bytes)))
   }
 

@@ -106,6 +106,8 @@ const vectorFiles = new VectorFiles(
   (name) => createVectorFile(join(directory, name), diskAvailable),
   logger,
   STAGING_BYTES,
+  undefined,
+  () => guard.placeLongValues(Number(Atomics.load(diskAvailable, 0)), Number(Atomics.load(diskAvailable, 1))),
 )
 setLanguageLoaders(LANGUAGE_PACKAGES)
 const guard = new ViewMemoryGuard(nodeMemory, logger)
@@ -120,6 +122,7 @@ const host = new ViewHost(
 const scheduler = new TaskScheduler(sendAnswers)
 host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))
 const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
+const shrinkTimer = setTimeout(() => scheduler.start(shrinkFiles()), POLL_MS).unref()
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
 setInterval(() => scanThreads.trim(), POLL_MS).unref()
 setInterval(() => indexes.poll(), POLL_MS).unref()
@@ -165,6 +168,11 @@ function apply(shard: ByteString, batches: readonly Uint8Array[]): void {
   owedMs = Math.min(OWED_MS_MAX, owedMs + COMPACTION_PACE * (endedMs - beganMs))
   while (performance.now() - endedMs < owedMs) if (!host.maintenance.stepTask()) owedMs = 0
   owedMs -= performance.now() - endedMs
+}
+
+function* shrinkFiles(): Task<void> {
+  yield* host.shrinkFiles()
+  shrinkTimer.refresh()
 }
 
 function* buildScalarIndexes(): Task<void> {

@@ -105,7 +105,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     keepalive,
     engines: timedEngines(engines, measurements.openCalls),
     engineSpace: engines,
-    onDiskAvailable: (bytes) => views.setDiskAvailable(bytes),
+    onDiskAvailable: (bytes, marginBytes) => views.setDiskAvailable(bytes, marginBytes),
     logger,
     passwordHasher: createNodePasswordHasher(),
     http: createHttpClient(),

@@ -2,7 +2,8 @@
 
 import type { MemoryCheck } from '../collections/scalar-index/scalar-index.ts'
 import type { Logger } from '../env/logger.ts'
-import { type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
+import { type Memory, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
+import type { LongValuePlacement } from '../server/collections/view/vector-files.ts'
 import type { ViewHost } from '../server/collections/view/view-host.ts'
 import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
 
@@ -13,7 +14,12 @@ const CHECKED_BYTES_MIN = MIB
 const EVICTED_BYTES_MIN = MIB / 2
 const GARBAGE_BYTES_MIN = 8 * MIB
 const SHORT_COLLECTION_INTERVAL_MS = 2_000
+/** A measurement reads several files, which is too slow for every write of a long value. */
+const SAMPLE_MS = 20
 const WARNING_INTERVAL_MS = 600_000
+/** The disk space, in resume margins, below which a placement applies, and the share of the memory that it must leave free. */
+const KEEP_IN_MEMORY = { margins: 4, freeShare: 1 / 8 }
+const READ_BACK = { margins: 2, freeShare: 1 / 4 }
 
 export class ViewMemoryGuard {
   readonly #memory: ProcessMemory
@@ -22,6 +28,7 @@ export class ViewMemoryGuard {
   #unusedBytes = Number.POSITIVE_INFINITY
   /** The peak size of the views since the last garbage collection. */
   #peakBytes = 0
+  #sample: { readonly memory: Memory; readonly atMs: number } | null = null
   #hasGarbage = false
   #collectedMs = Number.NEGATIVE_INFINITY
   #warnedMs = Number.NEGATIVE_INFINITY
@@ -44,6 +51,19 @@ export class ViewMemoryGuard {
       this.#logger.warning('a scalar index does not fit into memory; reads scan until it does', { bytes })
     }
     return false
+  }
+
+  /** `marginBytes` is `SpacePlan.resumeMarginBytes`. The two thresholds differ, so that values do not move back and forth. */
+  placeLongValues(diskBytes: number, marginBytes: number): LongValuePlacement {
+    if (diskBytes >= KEEP_IN_MEMORY.margins * marginBytes) return 'files'
+    if (this.#sample === null || performance.now() - this.#sample.atMs > SAMPLE_MS)
+      this.#sample = { memory: this.#memory.measure(), atMs: performance.now() }
+    const { memory } = this.#sample
+    const freeBytes = Math.min(this.#unusedBytes, memory.availableBytes - reserveBytesFor('index', memory))
+    if (freeBytes < KEEP_IN_MEMORY.freeShare * memory.limitBytes) return 'files'
+    return diskBytes < READ_BACK.margins * marginBytes && freeBytes >= READ_BACK.freeShare * memory.limitBytes
+      ? 'readBack'
+      : 'memory'
   }
 
   /** Call when a view is written to or closed. */

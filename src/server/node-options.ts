@@ -60,7 +60,7 @@ export type World = {
   /** Absent when the engines use no disk space. */
   readonly engineSpace?: EngineSpace
   /** Called after each measurement with the space budget that is left for index files. */
-  readonly onDiskAvailable?: (bytes: number) => void
+  readonly onDiskAvailable?: (bytes: number, resumeMarginBytes: number) => void
   readonly logger: Logger
   readonly passwordHasher: PasswordHasher
   /** For the alert webhook; absent: the node sends no requests. */

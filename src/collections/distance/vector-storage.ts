@@ -7,6 +7,8 @@ export interface VectorFile {
   write(bytes: Uint8Array, position: number): void
   /** Fills `into` or throws. */
   read(into: Uint8Array, position: number): void
+  /** Shortens the file, or throws. */
+  truncate(length: number): void
   remove(): void
 }
 
@@ -19,6 +21,8 @@ export interface VectorStorage {
   readonly residentBytesMax?: number
   /** False for a while after a failed write. */
   readonly isWritable: boolean
+  /** True while long values should stay in memory, because the disk is nearly full and memory is not. */
+  readonly prefersMemory?: boolean
   /** True once `onCorruption` has been called. */
   readonly isCorrupt: boolean
   /** Throws if the file cannot be created. */

@@ -10,6 +10,8 @@ import { reportCorruption, type VectorFile, type VectorStorage } from '../distan
 import type { TextColumn } from '../text/inverted-index.ts'
 import { withCapacity } from '../text/with-capacity.ts'
 
+const READ_BACK_BYTES = 1024 * 1024
+
 export class LongValues {
   readonly #storage: VectorStorage
   #file: VectorFile | null = null
@@ -18,7 +20,9 @@ export class LongValues {
   #checksums = new Uint32Array(0)
   #count = 0
   #writtenBytes = 0
-  /** The values that follow the file's, by ascending row. */
+  /** The values of the rows below this are in the file. */
+  #writtenCount = 0
+  /** The values that follow the file's, by row. */
   readonly #unwritten = new Map<number, Uint8Array>()
 
   constructor(storage: VectorStorage) {
@@ -57,7 +61,10 @@ export class LongValues {
     }
     this.spill()
     const bytes = values.subarray(0, offsets[rows.length])
-    if (this.#unwritten.size === 0 && this.#write(bytes)) return
+    if (this.#unwritten.size === 0 && this.#write(bytes)) {
+      this.#writtenCount = end
+      return
+    }
     const copy = new Uint8Array(bytes)
     for (const [at, row] of rows.entries())
       this.#unwritten.set(row, copy.subarray(offsets[at], offsets[at + 1]))
@@ -65,14 +72,36 @@ export class LongValues {
 
   /** Writes the values that are still in memory, if it can. */
   spill(): void {
-    for (const [row, value] of this.#unwritten) {
-      if (!this.#write(value)) return
-      this.#unwritten.delete(row)
+    for (; this.#unwritten.size > 0; this.#writtenCount++) {
+      const value = this.#unwritten.get(this.#writtenCount)
+      if (value !== undefined && !this.#write(value)) return
+      this.#unwritten.delete(this.#writtenCount)
+    }
+  }
+
+  /** Moves the last values of the file to memory, and shortens the file. False if that frees no disk space. */
+  readBack(): boolean {
+    if (this.#file === null || this.#writtenBytes === 0) return false
+    const keptBytesMax = Math.max(0, this.#writtenBytes - READ_BACK_BYTES)
+    for (; this.#writtenBytes > keptBytesMax; this.#writtenCount--) {
+      const row = this.#writtenCount - 1
+      if (this.bytesAt(row) === 0) continue
+      const values = new Uint8Array(this.bytesAt(row))
+      this.read(Uint32Array.of(row), { offsets: Int32Array.of(0, values.length), values })
+      this.#unwritten.set(row, values)
+      this.#writtenBytes -= values.length
+    }
+    try {
+      this.#file.truncate(this.#writtenBytes)
+      return true
+    } catch (error) {
+      this.#storage.onWriteFailure(error)
+      return false
     }
   }
 
   /** Copies the long value of each of `rows` that has one to its position in the given column. */
-  read(rows: Uint32Array, { offsets, values }: TextColumn): void {
+  read(rows: Uint32Array, { offsets, values }: Pick<TextColumn, 'offsets' | 'values'>): void {
     for (let at = 0; at < rows.length; ) {
       const first = at++
       const row = rows[first] as number
@@ -103,7 +132,8 @@ export class LongValues {
 
   #write(bytes: Uint8Array): boolean {
     const { isWritable, residentBytesMax = 0 } = this.#storage
-    if (!isWritable || this.sizeBytes <= residentBytesMax) return false
+    if (!isWritable || this.sizeBytes <= residentBytesMax || this.#storage.prefersMemory === true)
+      return false
     try {
       this.#file ??= this.#storage.create()
       this.#file.write(bytes, this.#writtenBytes)

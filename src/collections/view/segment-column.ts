@@ -116,6 +116,11 @@ export class SegmentColumn {
     this.#long?.spill()
   }
 
+  /** See `LongValues.readBack`. */
+  readBack(): boolean {
+    return this.#long?.readBack() ?? false
+  }
+
   free(): void {
     this.#long?.free()
     this.#long = null

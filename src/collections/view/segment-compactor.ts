@@ -130,7 +130,8 @@ export class SegmentCompactor {
     const schema = this.#view.schema()
     const savedBytes = original.compactionBytes(false) - original.compactionBytes(true)
     const canContinue = (): boolean => {
-      if (copy.unwrittenBytes > UNWRITTEN_BYTES_MAX) this.#awaitingDisk.add(number)
+      if (copy.unwrittenBytes > UNWRITTEN_BYTES_MAX && this.#view.storage?.prefersMemory !== true)
+        this.#awaitingDisk.add(number)
       return !this.#awaitingDisk.has(number) && this.#view.schema() === schema && this.#canCopy(number)
     }
     // Freeing each block of vectors once it is copied leaves nothing that could serve a read between two steps.

@@ -494,6 +494,11 @@ export class Segment {
     for (const column of this.#scalars.values()) column.spill()
   }
 
+  /** Moves some long values from their file to memory. False if none is left. */
+  readBack(): boolean {
+    return [...this.#scalars.values()].some((column) => column.readBack())
+  }
+
   /** Takes effect when the last snapshot closes. */
   free(): void {
     this.#isFreed = true

@@ -1,14 +1,15 @@
 /** A file of original vectors (collections/distance/spilled-rows.ts), read and written through the page cache. */
-import { closeSync, openSync, readSync, rmSync, writeSync } from 'node:fs'
+import { closeSync, fstatSync, ftruncateSync, openSync, readSync, rmSync, writeSync } from 'node:fs'
 import { storageError } from '../../base/errors/errors.ts'
 
-/** `diskAvailable` has one shared element: the bytes left in the disk budget. Each write is charged to it. */
+/** The first element of `diskAvailable` is the bytes left in the disk budget. Each write is charged to it. */
 export function createVectorFile(
   path: string,
   diskAvailable: BigInt64Array,
 ): {
   write(bytes: Uint8Array, position: number): void
   read(into: Uint8Array, position: number): void
+  truncate(length: number): void
   remove(): void
 } {
   const descriptor = openSync(path, 'w+')
@@ -30,6 +31,11 @@ export function createVectorFile(
           throw storageError('truncatedData', { message: `${path} ends at ${position + done}` })
         done += count
       }
+    },
+    truncate: (length) => {
+      const { size } = fstatSync(descriptor)
+      ftruncateSync(descriptor, length)
+      Atomics.add(diskAvailable, 0, BigInt(size - length))
     },
     remove: () => {
       closeSync(descriptor)

@@ -197,7 +197,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
     this.#pausedGroups = groups
     host?.setShortage(shortage)
     if (this.monitor.budget.shortage !== null) void this.#reclaimer?.run()
-    world.onDiskAvailable?.(this.availableBytes)
+    const { resumeMarginBytes } = planSpace(this.monitor.budget.latest?.space.totalBytes ?? 0)
+    world.onDiskAvailable?.(this.availableBytes, resumeMarginBytes)
     this.#trimWal().catch((error: unknown) =>
       world.logger.error('removing old WAL segments failed', { error }),
     )

@@ -34,6 +34,11 @@ export class MemoryVectorFile implements VectorFile {
     if (fault === 'flip') into[3] = (into[3] as number) ^ 0x40
   }
 
+  truncate(length: number): void {
+    if (this.#fault('write') === 'error') throw new Error('EIO: injected truncation failure')
+    this.bytes = this.bytes.slice(0, length)
+  }
+
   remove(): void {
     this.isRemoved = true
   }

@@ -19,8 +19,9 @@ import {
 } from '../../../../test/support/collections/memory-vector-file.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { DataType } from '../../../collections/schema.ts'
+import { finish } from '../../../collections/task.ts'
 import type { ViewRequest } from '../view-messages.ts'
-import { VectorFiles } from './vector-files.ts'
+import { type LongValuePlacement, VectorFiles } from './vector-files.ts'
 import { ViewHost } from './view-host.ts'
 
 const FIELDS = [
@@ -47,11 +48,16 @@ const FILTERS = [
 
 const logger = createSimLog(createScheduler()).logger('node')
 
-function onDisk(indexes: readonly string[], fault: VectorFileFault, longValueBytesMin?: number) {
+function onDisk(
+  indexes: readonly string[],
+  fault: VectorFileFault,
+  longValueBytesMin?: number,
+  placement?: () => LongValuePlacement,
+) {
   const files: MemoryVectorFile[] = []
   const create = (): MemoryVectorFile =>
     files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile
-  const host = new ViewHost(null, null, new VectorFiles(create, logger, 100, longValueBytesMin))
+  const host = new ViewHost(null, null, new VectorFiles(create, logger, 100, longValueBytesMin, placement))
   return { shard: new HostedShard(definitionOf({ fields: FIELDS }, indexes), host), files }
 }
 
@@ -69,7 +75,7 @@ function query(filter: string, fields: readonly number[] = [101, 102, 103]): Vie
   return { kind: 'query', choice: where(filter), fields, limit: 30 }
 }
 
-for (const seed of [1, 2, 3, 4])
+for (const seed of [1, 2, 3, 4, 5, 6])
   test(`a view with failing files answers as one in memory, or reports corruption (seed ${seed})`, () => {
     const random = createSimRandom(seed)
     const indexes = seed % 2 === 0 ? ['body', 'meta["n"]'] : []
@@ -82,7 +88,8 @@ for (const seed of [1, 2, 3, 4])
         : null
     }
     const memory = new HostedShard(definitionOf({ fields: FIELDS }, []))
-    let disk = onDisk(indexes, fault, 12)
+    const placement = () => (seed > 4 && random.chance(0.1) ? 'readBack' : 'files')
+    let disk = onDisk(indexes, fault, 12, placement)
     const batches: RecordBatch[] = []
     let reloads = 0
     for (let step = 0; step < 80; step++) {
@@ -94,6 +101,7 @@ for (const seed of [1, 2, 3, 4])
       if (step % 16 === 8) readFaults = 1
       for (const shard of [memory, disk.shard]) shard.apply(batch)
       if (random.chance(0.7)) disk.shard.host.retryWrites()
+      finish(disk.shard.host.shrinkFiles())
       const [field, path] = random.pick([
         [100, []],
         [101, []],
@@ -111,7 +119,7 @@ for (const seed of [1, 2, 3, 4])
           disk.files.every(({ isRemoved }) => isRemoved),
           'a closed view left a file',
         )
-        disk = onDisk(indexes, fault, 12)
+        disk = onDisk(indexes, fault, 12, placement)
         for (const earlier of batches) disk.shard.apply(earlier)
         found = disk.shard.ask(request)
         reloads += 1
@@ -120,7 +128,8 @@ for (const seed of [1, 2, 3, 4])
       assert(found.kind === 'rows' && expected.kind === 'rows')
       assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), request.choice.expression)
     }
-    assert(reloads > 0)
+    // A read-back can take the injected faults before any query does.
+    assert(reloads > 0 || (seed > 4 && disk.shard.host.status('corrupt').length > 0))
   })
 
 test('long values leave memory when the disk has space, and no read or index brings them back', () => {
@@ -141,6 +150,34 @@ test('long values leave memory when the disk has space, and no read or index bri
   for (const filter of ['text is not null', 'text_match(text, "w3")', 'text like "%3%" and id % 50 == 1'])
     shard.ask(query(filter, []))
   assert.equal(reads, 1)
+})
+
+test('the files of long values yield their space to a full disk, and return when it has space', () => {
+  let placement: LongValuePlacement = 'files'
+  const { shard, files } = onDisk(
+    [],
+    () => null,
+    undefined,
+    () => placement,
+  )
+  const fileBytes = (): number => files.reduce((sum, { bytes }) => sum + bytes.length, 0)
+  let count = 0
+  shard.apply(insertion([...Array(30).keys()], () => String(count++).padEnd(count % 4 === 0 ? 0 : 100_000)))
+  const [bytes, expected] = [fileBytes(), shard.ask(query('id >= 0'))]
+  placement = 'readBack'
+  const steps = shard.host.shrinkFiles()
+  steps.next()
+  assert(fileBytes() > bytes / 2 && fileBytes() < bytes)
+  assert.deepEqual(shard.ask(query('id >= 0')), expected)
+  finish(steps)
+  placement = 'memory'
+  shard.host.retryWrites()
+  assert.equal(fileBytes(), 0)
+  assert(shard.host.memory.heldBytes > bytes)
+  placement = 'files'
+  shard.host.retryWrites()
+  assert.equal(fileBytes(), bytes)
+  assert.deepEqual(shard.ask(query('id >= 0')), expected)
 })
 
 test('a filter yields between the long values of the rows that an index lists', () => {

@@ -9,12 +9,21 @@ import type { VectorFile, VectorStorage } from '../../../collections/distance/ve
 import type { Logger } from '../../../env/logger.ts'
 import { formatVectorFile } from './index-file-name.ts'
 
+/**
+ * The files of long values are a second copy, so they yield their disk space to stored data while memory can hold them.
+ * With 'memory' new values stay in memory, and with 'readBack' the files also shrink.
+ */
+export type LongValuePlacement = 'files' | 'memory' | 'readBack'
+
 export class VectorFiles {
   readonly #create: (name: string) => VectorFile
   readonly #logger: Logger
   readonly #residentBytesMax: number
   readonly #longValueBytesMin: number | undefined
+  readonly #placement: () => LongValuePlacement
   #serial = 0
+  /** The placement has kept values in memory since the last `resume`. */
+  #hasDeferred = false
   #isWritable = true
   /** Writes have been failing since the last warning. */
   #hasWarned = false
@@ -24,16 +33,25 @@ export class VectorFiles {
     logger: Logger,
     residentBytesMax = 0,
     longValueBytesMin?: number,
+    placement: () => LongValuePlacement = () => 'files',
   ) {
+    this.#placement = placement
     this.#longValueBytesMin = longValueBytesMin
     this.#residentBytesMax = residentBytesMax
     this.#create = create
     this.#logger = logger
   }
 
+  get placement(): LongValuePlacement {
+    const placement = this.#placement()
+    this.#hasDeferred ||= placement !== 'files'
+    return placement
+  }
+
   /** The storage of one view. */
   storageOf(shard: ByteString, fields: readonly number[]): VectorStorage {
     const isWritable = (): boolean => this.#isWritable
+    const prefersMemory = (): boolean => this.placement !== 'files'
     let isCorrupt = false
     return {
       fields,
@@ -41,6 +59,9 @@ export class VectorFiles {
       longValueBytesMin: this.#longValueBytesMin,
       get isWritable() {
         return isWritable()
+      },
+      get prefersMemory() {
+        return prefersMemory()
       },
       get isCorrupt() {
         return isCorrupt
@@ -62,11 +83,13 @@ export class VectorFiles {
     }
   }
 
-  /** Allows writes again. True if one has failed since the last call. */
+  /** Allows writes again. True if one has failed or been deferred since the last call. */
   resume(): boolean {
     const hasFailed = !this.#isWritable
     this.#hasWarned = hasFailed
     this.#isWritable = true
-    return hasFailed
+    const isDue = hasFailed || this.#hasDeferred
+    this.#hasDeferred = false
+    return isDue
   }
 }

@@ -371,6 +371,19 @@ export class ViewHost {
     }
   }
 
+  /** Run periodically. Moves long values from their files to memory while the disk needs the space. */
+  *shrinkFiles(): Task<void> {
+    for (const hosted of this.#shards.values()) {
+      const { view } = hosted
+      for (;;) {
+        if (this.#files?.placement !== 'readBack') return
+        if (view.unlessCorrupt(() => view.segments.some((segment) => segment.readBack())) !== true) break
+        hosted.footprint = null
+        yield
+      }
+    }
+  }
+
   status(selection: ShardSelection = 'all'): readonly ShardStatus[] {
     const selected =
       typeof selection === 'string'
