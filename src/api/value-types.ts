@@ -95,7 +95,7 @@ export type QueryOptions = Filter &
 export type SearchOptions = QueryOptions & {
   /** Required if the query fits several vector fields. */
   readonly vectorField?: string
-  /** The number of candidates that an index search examines. A higher value raises both recall and cost. Default: calibrated for each index. */
+  /** An index search examines at least twice this many candidates. A higher value raises both recall and cost. Default: calibrated for each index. */
   readonly ef?: number
 }
 

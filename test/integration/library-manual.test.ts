@@ -1,12 +1,21 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { readManualProgram } from './library-manual.ts'
 
+/** The deployed application runs until it receives a signal. */
+const STOP = "process.kill(process.pid, 'SIGTERM')"
+
 for (const page of [
+  'keys.md',
+  'search.md',
+  'errors.md',
+  'testing.md',
+  'deploying.md',
   'library.md',
   'queries.md',
   'indexes.md',
@@ -21,9 +30,13 @@ for (const page of [
     const source = JSON.stringify(new URL('../../src/index.ts', import.meta.url))
     writeFileSync(
       join(cwd, 'manual.mts'),
-      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`),
+      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`) +
+        (page === 'deploying.md' ? STOP : ''),
     )
-    const options = { cwd, encoding: 'utf8', timeout: 120_000 } as const
-    const { status, stderr } = spawnSync(process.execPath, ['manual.mts'], options)
-    assert.deepEqual({ status, stderr }, { status: 0, stderr: '' })
+    const backups = join(cwd, 'backups')
+    mkdirSync(backups)
+    const env = { TMPDIR: tmpdir(), BACKUP_URL: pathToFileURL(backups).href }
+    const options = { cwd, env, encoding: 'utf8', timeout: 120_000, killSignal: 'SIGKILL' } as const
+    const { status, stdout, stderr } = spawnSync(process.execPath, ['manual.mts'], options)
+    assert.deepEqual({ status, stderr }, { status: 0, stderr: '' }, stdout + stderr)
   })

@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 
-/** Each line of the form `expression // => value` becomes an assertion. */
+/** Each line of the form `expression // => value` becomes an assertion. A page of tests has its own assertions. */
 export function readManualProgram(name = 'library.md'): string {
   const page = readFileSync(new URL(`../../docs/guide/${name}`, import.meta.url), 'utf8')
   const code = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, block]) => block).join('\n')
+  if (code.includes("from 'node:test'")) return code
   const program = code.replace(/^(.*) \/\/ => (.*)$/gm, 'assert.deepEqual($1, $2)')
   assert.notEqual(program, code, 'the manual has no example with a result')
   return `import assert from 'node:assert/strict'\n${program}`

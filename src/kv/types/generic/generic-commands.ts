@@ -120,7 +120,11 @@ export const GENERIC_COMMANDS: readonly KvCommandSpec[] = [
     'keys',
     2,
     READ,
-    ['1.0.0', EACH, 'Returns all keys that match a pattern. Prefer SCAN for large data sets.'],
+    [
+      '1.0.0',
+      EACH,
+      'Returns all keys that match a pattern. A hash tag before the first wildcard limits it to one slot. Prefer SCAN for large data sets.',
+    ],
     (transaction, args) => allKeys(transaction, args[1]),
     { keys: null, categories: ['@keyspace', '@dangerous'] },
   ),
