@@ -12,6 +12,7 @@ const STOP = "process.kill(process.pid, 'SIGTERM')"
 
 for (const page of [
   'keys.md',
+  'tables.md',
   'search.md',
   'errors.md',
   'testing.md',
