@@ -73,12 +73,19 @@ test('a multi-vector search returns the hits of the individual searches', async 
       groupBy: null,
       fields: [],
     } as const
-    const all = await views.ask(shard, { ...search, queries, queryCount: ids.length }, 0)
-    const alone = await Promise.all(
-      ids.map((_, at) => views.ask(shard, { ...search, queries: vectorOf(at), queryCount: 1 }, 0)),
-    )
-    assert.deepEqual(all, { kind: 'hits', ...joinHits(alone as readonly Hits[]) })
-    assert(all.kind === 'hits' && all.counts.length === ids.length && all.rows.count === 3 * ids.length)
+    for (const groupBy of [null, { field: key.id, size: 1, isStrict: true }]) {
+      const all = await views.ask(shard, { ...search, groupBy, queries, queryCount: ids.length }, 0)
+      const alone = await Promise.all(
+        ids.map((_, at) => views.ask(shard, { ...search, groupBy, queries: vectorOf(at), queryCount: 1 }, 0)),
+      )
+      assert.deepEqual(all, { kind: 'hits', ...joinHits(alone as readonly Hits[]) })
+      assert(all.kind === 'hits' && all.counts.length === ids.length && all.rows.count === 3 * ids.length)
+    }
+    const many = { ...search, queries, queryCount: ids.length }
+    const refused = await views.ask(shard, { ...many, resultBytesMax: 100 }, 0)
+    assert(refused.kind === 'needsMemory')
+    const repeated = await views.ask(shard, { ...many, resultBytesMax: refused.bytes }, 0)
+    assert.equal(repeated.kind, 'hits', 'the first refusal asks for the memory of all queries')
   } finally {
     await views.end()
     await rm(directory, { recursive: true })

@@ -20,7 +20,6 @@ import type { FileIdentity } from '../env-node/file-identity.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/collections/collection-views.ts'
-import { isLongSearch, searchInSlices } from '../server/collections/search-in-slices.ts'
 import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
 import type { ShardSelection, ShardStatus } from '../server/collections/view/view-host.ts'
 import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
@@ -171,17 +170,14 @@ export class ThreadViews implements CollectionViews {
     const flag = this.#flags.acquire() ?? (await this.#flags.nextFree())
     const cancel = (): void => this.#flags.cancel(flag)
     signal?.addEventListener('abort', cancel)
-    const askOnce = (one: ViewRequest): Promise<ViewReply> =>
-      this.#ask(
-        flag,
-        this.#slots.writeRequest(flag, shard, one, sinceSeconds)
-          ? flag
-          : { call: 'ask', number: flag, shard, request: one, sinceSeconds },
-      )
     try {
       signal?.throwIfAborted()
       if (this.#isClosing) throw storageError('nodeDraining')
-      return await (isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request))
+      const isInSlot = this.#slots.writeRequest(flag, shard, request, sinceSeconds)
+      return await this.#ask(
+        flag,
+        isInSlot ? flag : { call: 'ask', number: flag, shard, request, sinceSeconds },
+      )
     } catch (error) {
       signal?.throwIfAborted()
       throw error

@@ -195,9 +195,11 @@ function askBatch(messages: readonly ToCollectionsThread[], first: number): numb
   }
   // The setting also applies to the later steps of suspended reads.
   scanThreads.isActive = THREADS > 1 && queryCount + scheduler.suspendedCount > 1 && !isHostOverloaded()
-  const prepared = scanThreads.isActive && queryCount > 1 ? prepare(reads) : []
+  const prepared = scanThreads.isActive && queryCount > 1 ? host.prepare(reads, THREADS, onLookupError) : []
   for (const [at, read] of reads.entries()) {
-    scheduler.start(ask(messages[first + at] as Question, read, prepared[at]))
+    // A search with many vectors can run for minutes, and the gateway bounds the number of its hits.
+    const isExempt = read.request.kind === 'search' && read.request.queryCount > BATCH_QUERIES
+    scheduler.start(ask(messages[first + at] as Question, read, prepared[at]), isExempt)
     sendAnswersIfDue()
   }
   return reads.length
@@ -219,13 +221,8 @@ function isHostOverloaded(): boolean {
   return load.average > LOAD_MAX
 }
 
-function prepare(reads: readonly Read[]): readonly (Prepared | undefined)[] {
-  try {
-    return host.prepare(reads, THREADS)
-  } catch (error) {
-    logger.warning('parallel index lookups failed; running them one by one', { error })
-    return []
-  }
+function onLookupError(error: unknown): void {
+  logger.warning('parallel index lookups failed; running them one by one', { error })
 }
 
 function* ask(question: Question, read: Read, prepared: Prepared | undefined): Task<void> {

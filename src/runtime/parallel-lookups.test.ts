@@ -12,6 +12,7 @@ import type { Column } from '../collections/column.ts'
 import { encodeRecordBatch, extractBatch } from '../collections/record-batch.ts'
 import { DataType } from '../collections/schema.ts'
 import { shardId, u64Bytes } from '../collections/shard/shard-records.ts'
+import { finish } from '../collections/task.ts'
 import type { IndexBuilder, VectorBatch } from '../env/nearest-index.ts'
 import { Index } from '../env-node/vector-index/usearch-binding.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
@@ -109,7 +110,7 @@ for (const isQuantized of [false, true])
     const calls = t.mock.method(Index.prototype, 'search')
     const threads = Math.min(2, availableParallelism())
     const cancelled = searchOf('', 1, () => assert.fail('cancelled'))
-    const [none, ...prepared] = host.prepare([cancelled, ...reads], threads)
+    const [none, ...prepared] = host.prepare([cancelled, ...reads], threads, assert.ifError)
     assert.equal(none, undefined)
     assert.deepEqual(
       reads.map(({ request }, at) => host.ask(SHARD, request, 0, undefined, prepared[at])),
@@ -123,4 +124,13 @@ for (const isQuantized of [false, true])
       [4, threads],
       [2, threads],
     ])
+
+    const long = searchOf('', 12 * threads)
+    const expected = host.ask(SHARD, long.request, 0)
+    calls.mock.resetCalls()
+    const task = host.read(long, host.prepare([long], threads, assert.ifError)[0])
+    while (calls.mock.callCount() === 0) task.next()
+    assert.equal(calls.mock.callCount(), 1, 'a search with many vectors yields between index calls')
+    assert.deepEqual(finish(task), expected)
+    assert.equal(calls.mock.callCount(), 3)
   })

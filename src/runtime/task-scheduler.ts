@@ -13,7 +13,7 @@ const SHORT_SLICES_MAX = 8
 /** Only this many of the oldest long tasks take turns, which bounds the memory of their intermediate results. */
 const RUNNING_MAX = 8
 
-type Suspended = { readonly task: Task<void>; slices: number }
+type Suspended = { readonly task: Task<void>; readonly isExempt: boolean; slices: number }
 
 export class TaskScheduler {
   /** Round-robin order. */
@@ -33,11 +33,11 @@ export class TaskScheduler {
     return this.#runnable.length + this.#waiting.length
   }
 
-  /** The task must handle its own errors. */
-  start(task: Task<void>): void {
+  /** The task must handle its own errors. An exempt task never counts as long, so it keeps no other task waiting. */
+  start(task: Task<void>, isExempt = false): void {
     if (runSlice(task)) return
     if (this.suspendedCount === 0) this.#resumedMs = performance.now()
-    this.#runnable.push({ task, slices: 1 })
+    this.#runnable.push({ task, isExempt, slices: 1 })
     this.#schedule()
   }
 
@@ -54,7 +54,7 @@ export class TaskScheduler {
     const next = this.#runnable.shift()
     if (next === undefined) return
     if (!runSlice(next.task)) {
-      next.slices += 1
+      if (!next.isExempt) next.slices += 1
       const mustWait = next.slices === SHORT_SLICES_MAX && ++this.#longCount > RUNNING_MAX
       if (mustWait) this.#waiting.push(next)
       else this.#runnable.push(next)

@@ -9,8 +9,7 @@ import { type Column, hasValue } from '../column.ts'
 import { consecutiveRows, gatherRows } from '../gather-rows.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
-import { type SearchResult, ShardSearch } from './search.ts'
+import { type Found, resultOf, type SearchResult, ShardSearch } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
 import type { ShardRead } from './shard-read.ts'
 import type { ShardView } from './shard-view.ts'
@@ -41,22 +40,25 @@ function* findGroups(
   const search = new ShardSearch(read, request, proposer)
   const rowCount = read.snapshots.reduce((sum, { aliveCount }) => sum + aliveCount, 0)
   let hitsMax: number | null = null
-  for (let factor = FIRST_FACTOR; ; factor *= FIRST_FACTOR) {
-    const limit = Math.min(rowCount, request.limit * grouping.size * factor)
-    // Most candidates are discarded, so the output fields are read only for the final hits.
-    const hits = yield* search.run({ ...request, limit: Math.max(1, limit), fields: [grouping.field] })
-    const isAll = hits.counts.every((count) => count < limit) || limit >= rowCount
-    const { result, picked, isEnough } = pickGroups(hits, request.limit, grouping)
-    if (!isAll && !isEnough) {
-      hitsMax ??= yield* maxHits(read, search, request.limit, grouping)
-      yield
-      if (result.counts.some((count) => count !== hitsMax)) continue
+  const found: Found[] = []
+  // A query can need every row as a candidate, so only one holds its candidates at a time.
+  for (let query = 0; query < request.queryCount; query++)
+    for (let factor = FIRST_FACTOR; ; factor *= FIRST_FACTOR) {
+      const limit = Math.min(rowCount, request.limit * grouping.size * factor)
+      // Most candidates are discarded, so the output fields are read only for the final hits.
+      const wider = { ...request, limit: Math.max(1, limit), fields: [grouping.field] }
+      const hits = yield* search.run(wider, query, query + 1)
+      const { result, picked, isEnough } = pickGroups(hits, request.limit, grouping)
+      if (hits.rows.count === limit && limit < rowCount && !isEnough) {
+        hitsMax ??= yield* maxHits(read, search, request.limit, grouping)
+        yield
+        if (picked.length !== hitsMax) continue
+      }
+      found.push({ places: picked.map((hit) => hits.places[hit] as number), scores: result.scores })
+      break
     }
-    const fields = [...new Set([read.keyField, grouping.field, ...request.fields])]
-    checkResultSize(picked.length, bytesPerRow(read.segments, fields))
-    const places = picked.map((hit) => hits.places[hit] as number)
-    return { ...result, rows: gatherResult(read.segments, fields, places, request.resultBytesMax) }
-  }
+  const { counts, scores, rows } = resultOf(read, found, [...new Set([grouping.field, ...request.fields])])
+  return { counts, scores, rows }
 }
 
 /**

@@ -14,7 +14,7 @@ const MIB = 1024 * 1024
 const EXCEEDS_LIMIT = 'exceeds the result size limit'
 
 /** The overhead of a decoded value, in the unit of stored bytes: `MEMORY_COSTS` multiplies both. */
-const VALUE_BYTES = 8
+export const VALUE_BYTES = 8
 const SAMPLED_BYTES = 1_024
 const [COMMA, BRACKET, BRACE] = [0x2c, 0x5b, 0x7b]
 

@@ -34,7 +34,10 @@ export function* sparseSearcher(
   yield* read.texts.catchUp(read.snapshots, [field.id])
   const corpora = sparse.bm25?.statistics === null ? corporaOf(read, field) : []
   const queryAt = termQueries(columnOf({ queries: request.queries, sparse }), sparse.bm25, corpora)
-  const queries = Array.from({ length: request.queryCount }, (_, query) => queryAt(query))
+  // The corpora are valid only until the read yields, so texts are weighted now. Sparse vectors are decoded on demand.
+  const weighted = Array.from({ length: sparse.bm25 === null ? 0 : request.queryCount }, (_, query) =>
+    queryAt(query),
+  )
   return ({ number, count, listed, allowed, compareRows, examine }, query, limit) => {
     const index = indexOf(read.snapshots[number] as SegmentSnapshot, field)
     const wanted = listed && index.documents.documentsOf(listed)
@@ -43,7 +46,7 @@ export function* sparseSearcher(
       examine(all.rows.length, false)
       return wanted === null ? postingsBelow(all, count) : postingsAmong(all, wanted)
     }
-    return rankPostings(index, queries[query] as TermQuery, {
+    return rankPostings(index, weighted[query] ?? queryAt(query), {
       limit,
       bounds,
       allowed,

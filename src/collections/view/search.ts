@@ -14,7 +14,7 @@ import type { Task } from '../task.ts'
 import { analyzerOf } from '../text/analyzer.ts'
 import { bitsOfRows, type IndexLookup, lookUpTerms, lookupIn } from './index-lookup.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
-import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
+import { bytesPerRow, checkResultSize, gatherResult, NeedsMemory, VALUE_BYTES } from './result-size.ts'
 import { placeOf } from './row-places.ts'
 import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
@@ -42,7 +42,7 @@ export type SearchResult = {
 const POSTING_COST_ENTRIES = 4
 
 /** Row positions and their scores, best first. */
-type Found = { readonly places: Uint32Array; readonly scores: Float32Array }
+export type Found = { readonly places: Uint32Array; readonly scores: Float32Array }
 
 export function* searchSegments(
   read: ShardRead,
@@ -73,8 +73,8 @@ export class ShardSearch {
     if (read.choice.filter === null || request.allowed !== undefined) this.#lookup = null
   }
 
-  /** `request` may differ from the constructor's in its limit and output fields. */
-  *run(request: SearchRequest): Task<SearchResult & Found> {
+  /** `request` may differ from the constructor's in its limit and output fields. Runs the queries `from` to `to`. */
+  *run(request: SearchRequest, from = 0, to: number = request.queryCount): Task<SearchResult & Found> {
     const { segments, keyField } = this.#read
     const { queries, queryCount, sparse } = request
     if (sparse !== undefined) this.#searchSparse ??= yield* sparseSearcher(this.#read, request, sparse)
@@ -84,7 +84,7 @@ export class ShardSearch {
     const found: Found[] = []
     const rowBytes = bytesPerRow(segments, [keyField, ...request.fields])
     let total = 0
-    for (let query = 0; query < queryCount; query++) {
+    for (let query = from; query < to; query++) {
       const vector = queries.subarray(query * width, (query + 1) * width)
       const hits: Hits[] = []
       for (let number = 0; number < segments.length; number++) {
@@ -99,6 +99,11 @@ export class ShardSearch {
       total += best.places.length
       checkResultSize(total, rowBytes)
       found.push(best)
+      if (query + 1 === to) break
+      // The search is repeated once it has the memory, so stop early and ask for that of all queries.
+      const bytes = total * (rowBytes + request.fields.length * VALUE_BYTES)
+      if (bytes > (request.resultBytesMax ?? bytes))
+        throw new NeedsMemory((bytes * (to - from)) / found.length)
     }
     return resultOf(this.#read, found, request.fields)
   }
@@ -211,7 +216,7 @@ function merge(hits: readonly Hits[], keys: readonly Column[], { metric, limit }
   }
 }
 
-function resultOf(
+export function resultOf(
   { segments, keyField, choice }: ShardRead,
   found: readonly Found[],
   fields: readonly Field[],

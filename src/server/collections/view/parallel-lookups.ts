@@ -1,6 +1,6 @@
 /**
- * Runs the first index lookups of several searches together, so that the index can spread them over threads. Each search
- * then runs as usual and uses the precomputed candidates. The views must not change between the lookups and the searches.
+ * Runs the first index lookups of several searches together, so that the index can spread them over threads. A group
+ * of lookups runs when a search first needs one of them. All the searches must read the same snapshots.
  */
 import type { Lookup, Proposal, Proposer } from '../../../collections/view/search-segment.ts'
 
@@ -11,43 +11,48 @@ export type PlannedSearch = {
   readonly lookups: readonly Lookup[]
 }
 
-type Group = { readonly proposer: Proposer; readonly lookups: [Lookup, ...Lookup[]] }
+/** An index call cannot yield, so this bounds how long it delays other reads. */
+const LOOKUPS_PER_THREAD = 4
 
-/**
- * Returns, for each search, a proposer that serves precomputed candidates. Its results equal those of the search's original
- * proposer.
- */
-export function lookUpTogether(searches: readonly PlannedSearch[], threads: number): Proposer[] {
-  const proposals = new Map<Lookup, Proposal>()
-  for (const { proposer, lookups } of groupsOf(searches)) {
-    if (lookups.length < 2) continue
-    const [{ segment, field, metric, count }] = lookups
-    const vectors = lookups.map(({ vector }) => vector)
-    const found = proposer.proposeEach?.(segment, field, metric, vectors, count, threads) ?? []
-    for (const [at, proposal] of found.entries()) proposals.set(lookups[at] as Lookup, proposal)
-  }
-  return searches.map(({ proposer, lookups }) => ({
-    costOf: proposer.costOf,
-    propose: (segment, field, metric, vector, count) => {
-      // All query vectors of a search share one buffer, so the byte offset identifies a vector.
-      const lookup = lookups.find(
-        (one) =>
-          one.segment === segment && one.count === count && one.vector.byteOffset === vector.byteOffset,
-      )
-      return (lookup && proposals.get(lookup)) ?? proposer.propose(segment, field, metric, vector, count)
-    },
-  }))
+/** Lookups that share one index call, which takes several vectors but only one candidate count. */
+type Group = { readonly vectors: Uint8Array[]; proposals?: readonly Proposal[] }
+
+/** Returns a proposer for each search, with the results of its original one. After an error, a group's lookups run one by one. */
+export function lookUpTogether(
+  searches: readonly PlannedSearch[],
+  threads: number,
+  onError: (error: unknown) => void,
+): Proposer[] {
+  const filling = new Map<string, Group>()
+  return searches.map(({ proposerKey, proposer, lookups }) => {
+    const pending = new Map<string, { readonly group: Group; readonly at: number }>()
+    for (const { segment, field, metric, vector, count } of lookups) {
+      const key = `${segment}/${field.id}/${metric}/${count}/${proposerKey}`
+      const group = filling.get(key) ?? { vectors: [] }
+      pending.set(keyOf(segment, vector, count), { group, at: group.vectors.length })
+      if (group.vectors.push(vector) < LOOKUPS_PER_THREAD * threads) filling.set(key, group)
+      else filling.delete(key)
+    }
+    const propose: Proposer['propose'] = (segment, field, metric, vector, count) => {
+      const key = keyOf(segment, vector, count)
+      const { group, at = 0 } = pending.get(key) ?? {}
+      // A long search must not retain the candidates of its finished queries.
+      pending.delete(key)
+      if (group !== undefined && group.vectors.length > 1)
+        try {
+          group.proposals ??=
+            proposer.proposeEach?.(segment, field, metric, group.vectors, count, threads) ?? []
+        } catch (error) {
+          group.proposals = []
+          onError(error)
+        }
+      return group?.proposals?.[at] ?? proposer.propose(segment, field, metric, vector, count)
+    }
+    return { costOf: proposer.costOf, propose }
+  })
 }
 
-/** Groups the lookups that can share one index call, which takes several vectors but only one candidate count. */
-function groupsOf(searches: readonly PlannedSearch[]): Iterable<Group> {
-  const groups = new Map<string, Group>()
-  for (const { proposerKey, proposer, lookups } of searches)
-    for (const lookup of lookups) {
-      const key = `${lookup.segment}/${lookup.field.id}/${lookup.metric}/${lookup.count}/${proposerKey}`
-      const group = groups.get(key)
-      if (group === undefined) groups.set(key, { proposer, lookups: [lookup] })
-      else group.lookups.push(lookup)
-    }
-  return groups.values()
+/** All query vectors of a search share one buffer, so the byte offset identifies a vector. */
+function keyOf(segment: number, { byteOffset }: Uint8Array, count: number): string {
+  return `${segment}/${count}/${byteOffset}`
 }

@@ -257,14 +257,19 @@ export class ViewHost {
   }
 
   /**
-   * Evaluates the filters of several searches, and runs their first index lookups on up to `threads` threads. Pass each result
+   * Evaluates the filters of several searches, and groups their first index lookups for up to `threads` threads. Pass each result
    * to `read`, and start that before any view changes.
    */
-  prepare(reads: readonly Read[], threads: number): (Prepared | undefined)[] {
+  prepare(
+    reads: readonly Read[],
+    threads: number,
+    onError: (error: unknown) => void,
+  ): (Prepared | undefined)[] {
     const plans = reads.map((read) => this.#plan(read))
     const proposers = lookUpTogether(
       plans.filter((plan) => plan !== null),
       threads,
+      onError,
     )
     return plans.map((plan) =>
       plan === null ? undefined : { allowed: plan.allowed, proposer: proposers.shift() as Proposer },
