@@ -1,6 +1,7 @@
 /** One interface to each queue, with the settings that its documentation recommends for throughput. */
+import assert from 'node:assert/strict'
 import type { EventEmitter } from 'node:events'
-import { connect } from '../../src/index.ts'
+import { connect, type Job } from '../../src/index.ts'
 import { requirePeer } from '../application/servers.ts'
 
 export type Payload = { readonly addedAtMs: number; readonly text: string }
@@ -21,14 +22,20 @@ function fail(error: unknown): never {
   throw error
 }
 
-export const holdfast: Driver = async (url, name, handle) => {
-  const [producer, consumer] = [await connect(url), await connect(url)]
-  const queue = producer.queues.get<Payload>(name)
-  consumer.queues
-    .get<Payload>(name)
-    .work((job) => handle(job.data), { concurrency: CONCURRENCY, onError: fail })
-  return { add: (data) => queue.add(data), close: () => consumer.close().then(() => producer.close()) }
-}
+/** With `isExactlyOnce`, each job commits a new key together with its completion. */
+export const holdfast =
+  (isExactlyOnce: boolean): Driver =>
+  async (url, name, handle) => {
+    const [producer, consumer] = [await connect(url), await connect(url)]
+    const queue = producer.queues.get<Payload>(name)
+    const run = async (job: Job<Payload>): Promise<void> => {
+      handle(job.data)
+      if (isExactlyOnce)
+        assert((await consumer.atomic().set(`{${name}}:${job.id}`, 'done').complete(job).commit()).ok)
+    }
+    consumer.queues.get<Payload>(name).work(run, { concurrency: CONCURRENCY, onError: fail })
+    return { add: (data) => queue.add(data), close: () => consumer.close().then(() => producer.close()) }
+  }
 
 type BullClient = EventEmitter & {
   add(name: string, data: Payload, options: object): Promise<unknown>

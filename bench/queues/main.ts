@@ -1,8 +1,6 @@
 /**
  * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Run
- * `bash bench/application/setup.sh` first.
- *
- *   node bench/queues/main.ts [--rounds 3] [--seconds 3] [--backlogs 1000,100000,1000000] [--profile DIRECTORY] [--results DIRECTORY]
+ * `bash bench/application/setup.sh` first; bench/README.md has the flags.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,6 +8,7 @@ import { parseArgs } from 'node:util'
 import { connect, type Queue } from '../../src/index.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
+import { choose } from '../choose.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
 import { summarize } from '../rounds.ts'
 import { targetTable } from '../targets.ts'
@@ -29,6 +28,7 @@ import {
   queueTargets,
   renderQueues,
   type Sample,
+  TITLES,
 } from './report.ts'
 
 /** The delay is measured at a rate that every queue sustains. */
@@ -41,6 +41,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
+    only: { type: 'string' },
     backlogs: { type: 'string' },
     profile: { type: 'string' },
     results: { type: 'string' },
@@ -51,9 +52,16 @@ const measureMs = numberOption('--seconds', values.seconds) * 1_000
 const backlogSizes = (values.backlogs ?? '1000,100000,1000000')
   .split(',')
   .map((text) => numberOption('--backlogs', text))
+const names = Object.keys(TITLES) as QueueName[]
+const only = choose('--only', values.only ?? names.join(), names)
 const payload = (): Payload => ({ addedAtMs: performance.now(), text: TEXT })
 
-async function measure(driver: Driver, server: MeasuredServer, name: string): Promise<Sample> {
+async function measure(
+  driver: Driver,
+  server: MeasuredServer,
+  name: string,
+  warmUpMs: number,
+): Promise<Sample> {
   const delays: number[] = []
   const queue = await driver(
     server.url,
@@ -71,7 +79,7 @@ async function measure(driver: Driver, server: MeasuredServer, name: string): Pr
     return added - first
   }
   // The warm-up opens the pool's connections.
-  await saturate(measureMs / 5)
+  await saturate(warmUpMs)
   const [startMs, startUs] = [performance.now(), server.cpuUs()]
   const jobs = await saturate(measureMs)
   const [elapsedMs, serverUs] = [performance.now() - startMs, server.cpuUs() - startUs]
@@ -126,35 +134,48 @@ async function measureBacklogs(): Promise<Backlog[]> {
 }
 
 const record = startRun(['queues'])
-const servers = await Promise.all([
-  holdfastServer(values.profile),
-  holdfastServer(),
-  redisServer(),
-  postgresServer(512),
-])
+const ours = (): Promise<MeasuredServer> => holdfastServer(values.profile)
+const postgres = (): Promise<MeasuredServer> => postgresServer(512)
+/** Subjects with the same function share its server. */
+const subjects: Record<QueueName, readonly [Driver, () => Promise<MeasuredServer>]> = {
+  exactlyOnce: [holdfast(true), ours],
+  holdfast: [holdfast(false), ours],
+  bullRedis: [bullMq, redisServer],
+  graphile: [graphileWorker, postgres],
+  boss: [pgBoss(false), postgres],
+  bossNotify: [pgBoss(true), postgres],
+  bullHoldfast: [bullMq, holdfastServer],
+}
+const servers = new Map<() => Promise<MeasuredServer>, MeasuredServer>()
 try {
-  const [ours, oursForBull, redis, postgres] = servers
-  const subjects: readonly (readonly [QueueName, Driver, MeasuredServer])[] = [
-    ['holdfast', holdfast, ours],
-    ['bullRedis', bullMq, redis],
-    ['graphile', graphileWorker, postgres],
-    ['boss', pgBoss(false), postgres],
-    ['bossNotify', pgBoss(true), postgres],
-    ['bullHoldfast', bullMq, oursForBull],
-  ]
   const rounds: Record<QueueName, Sample>[] = []
   for (let round = 1; round <= roundCount; round++) {
     const samples = {} as Record<QueueName, Sample>
-    for (const [name, driver, server] of round % 2 === 0 ? subjects.toReversed() : subjects) {
-      samples[name] = await measure(driver, server, `${name}${round}`)
+    for (const name of round % 2 === 0 ? only.toReversed() : only) {
+      const [driver, start] = subjects[name]
+      const server = servers.get(start) ?? (await start())
+      servers.set(start, server)
+      // The first warm-up also covers JIT compilation.
+      samples[name] = await measure(
+        driver,
+        server,
+        `${name}${round}`,
+        round === 1 ? measureMs : measureMs / 5,
+      )
       console.error(`round ${round}, ${name}: ${Math.round(samples[name].perSecond)} jobs/s`)
     }
     rounds.push(samples)
   }
-  const run: QueueRun = { ...record, measureMs, rounds, backlogs: await measureBacklogs() }
-  const isSmoke = (values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 9_000
+  const run: QueueRun = {
+    ...record,
+    measureMs,
+    rounds,
+    backlogs: values.only === undefined ? await measureBacklogs() : [],
+  }
+  const isSmoke =
+    (values.only ?? values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 9_000
   console.log(`${renderQueues(run)}\n${targetTable(queueTargets(run))}`)
   console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'queues', run)}`)
 } finally {
-  await Promise.all(servers.map((server) => server.stop()))
+  await Promise.all([...servers.values()].map((server) => server.stop()))
 }
