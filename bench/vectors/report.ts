@@ -49,20 +49,24 @@ export function columnsOf(results: VectorResults): readonly Column[] {
 
 /** `connect()` searches the node that gRPC has loaded, so only the gRPC table has its build time and memory. */
 export function renderConnectSearches(results: VectorResults): string {
-  return render(results, 'Holdfast `connect()`', comparisonRows('connect', ['pgvector'], SEARCH_MEASURES))
+  return render(
+    results,
+    'Holdfast `connect()`',
+    comparisonRows(results, 'connect', ['pgvector'], SEARCH_MEASURES),
+  )
 }
 
 export function renderServers(results: VectorResults): string {
   const restart = ({ runs, scope }: Column): number | null =>
     scope === 'all' ? (figuresOf(runWith(runs, 'holdfast'), 'holdfast')?.build.restartSeconds ?? null) : null
   return render(results, 'Holdfast gRPC', [
-    ...comparisonRows('holdfast', ['pgvector', 'milvus-lite']),
+    ...comparisonRows(results, 'holdfast', ['pgvector', 'milvus-lite']),
     ['Restart to a complete index, s', (column) => short(restart(column))],
   ])
 }
 
 export function renderLibraries(results: VectorResults): string {
-  return render(results, 'Holdfast `open()`', comparisonRows('library', ['zvec', 'lancedb']))
+  return render(results, 'Holdfast `open()`', comparisonRows(results, 'library', ['zvec', 'lancedb']))
 }
 
 function render(results: VectorResults, heading: string, rows: readonly Row[]): string {
@@ -74,10 +78,12 @@ function render(results: VectorResults, heading: string, rows: readonly Row[]): 
 }
 
 function comparisonRows(
+  results: VectorResults,
   store: StoreName,
   peers: readonly StoreName[],
   measures = Object.keys(MEASURES) as readonly Measure[],
 ): readonly Row[] {
+  const measured = peers.filter((peer) => runWith(Object.values(results).flat(), peer) !== undefined)
   return [
     ['Default `ef`: recall', ({ runs, scope }) => defaultsOf(runs, store, scope)?.recall.toFixed(3) ?? DASH],
     [
@@ -87,7 +93,7 @@ function comparisonRows(
     ['Recall target', ({ runs, scope }) => short(targetOf(runWith(runs, store), store, scope))],
     ...measures.flatMap((measure) => [
       ownRow(MEASURES[measure].title, store, measure),
-      ...peers.map(
+      ...measured.map(
         (peer): Row => [`&emsp;÷ ${STORES[peer].title}`, (column) => ratioCell(column, store, peer, measure)],
       ),
     ]),

@@ -6,6 +6,7 @@ import { chownSync, existsSync, realpathSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { settingsFor } from '../../src/env/nearest-index.ts'
 import { canConnect, freePort } from '../../test/compatibility/differential/redis-server.ts'
 import { entryPointOf, RELEASE_0_3 } from '../../tools/previous-release.ts'
 import { BenchNode } from './bench-node.ts'
@@ -26,8 +27,8 @@ const START_MS = 60_000
 const STOP_MS = 60_000
 /** PostgreSQL refuses to run as root. */
 const NOBODY = 65_534
-/** An upper bound for a node of pgvector's graph, without its vector. */
-const GRAPH_BYTES_PER_ROW = 1_200
+/** An upper bound for a node of pgvector's graph, without its vector, divided by `m`. */
+const GRAPH_BYTES_PER_LINK = 75
 
 const POSTGRES_SETTINGS = {
   work_mem: '64MB',
@@ -59,7 +60,8 @@ export async function startServer(
  * against PostgreSQL: a parallel build allocates all of its memory first, and unused buffers have descriptors.
  */
 function postgresMemory(data: DataSet): Readonly<Record<string, string>> {
-  const graphMib = rawMib(data) + (data.rows * GRAPH_BYTES_PER_ROW) / 2 ** 20
+  const graphMib =
+    rawMib(data) + (data.rows * settingsFor(data.dimension).connectivity * GRAPH_BYTES_PER_LINK) / 2 ** 20
   return {
     shared_buffers: `${Math.max(128, Math.ceil(4 * rawMib(data)))}MB`,
     maintenance_work_mem: `${Math.max(64, Math.ceil(graphMib))}MB`,

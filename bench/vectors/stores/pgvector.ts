@@ -1,11 +1,12 @@
 /**
  * PostgreSQL with pgvector through node-postgres, following pgvector's advice: binary COPY, then a parallel HNSW build
- * with the defaults (m 16, ef_construction 64); inline vectors; prepared statements with binary parameters; and for the
+ * with the graph parameters that Holdfast uses; inline vectors; prepared statements with binary parameters; and for the
  * filter, a B-tree and iterative scans, between which the planner chooses.
  */
 import assert from 'node:assert/strict'
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { settingsFor } from '../../../src/env/nearest-index.ts'
 import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { encodeVector } from '../postgres-vector.ts'
 import { CLIENTS_MAX, requirePeer, type StoreDriver } from '../store.ts'
@@ -36,11 +37,14 @@ export const pgvector: StoreDriver = {
     await client.query(
       `CREATE TABLE items (id int, share int, vector vector(${data.dimension}) STORAGE PLAIN)`,
     )
+    const { connectivity, expansionAdd } = settingsFor(data.dimension)
     await timed(async () => {
       await pipeline(copyData(data), client.query(copy.from('COPY items FROM STDIN (FORMAT BINARY)')))
       await client.query('ALTER TABLE items ADD PRIMARY KEY (id)')
       if (data.hasFilter) await client.query('CREATE INDEX ON items (share)')
-      await client.query('CREATE INDEX items_hnsw ON items USING hnsw (vector vector_l2_ops)')
+      await client.query(
+        `CREATE INDEX items_hnsw ON items USING hnsw (vector vector_l2_ops) WITH (m = ${connectivity}, ef_construction = ${expansionAdd})`,
+      )
       await client.query('ANALYZE items')
     })
     // Otherwise autovacuum would run during the measurements.
