@@ -41,6 +41,7 @@ type Settings = {
   readonly keys: number
   readonly only: readonly SubjectName[]
   readonly tests: readonly LoadTest[]
+  readonly crossChecks: boolean
   readonly results: string
 }
 
@@ -55,7 +56,7 @@ async function main(settings: Settings): Promise<void> {
     const idle = new IdleClusters(subjects)
     const disk = await measureRounds({ client, idle, subjects, settings, rounds })
     const crossChecks: CrossCheck[] = []
-    for (const subject of subjects) {
+    for (const subject of settings.crossChecks ? subjects : []) {
       logProgress(`cross-check with another client: ${subject.name}`)
       await idle.runOnly(subject)
       const common = { clients: CLIENTS, valueBytes: VALUE_BYTES, keys: settings.keys }
@@ -102,8 +103,11 @@ async function measureRounds(run: Run): Promise<readonly DiskRate[]> {
     if (round > 0) disk.push(measureDisk(DISK_MS))
     const first = round % subjects.length
     const order = [...subjects.slice(first), ...subjects.slice(0, first)]
-    for (const { test, pipeline } of loadsOf(settings)) {
-      for (const subject of order) {
+    for (const subject of order) {
+      await run.idle.runOnly(subject)
+      // A resumed cluster may have a new leader, whose code and caches are cold.
+      if (subject.settle !== undefined) await measure(run, subject, 'set', PIPELINES[1])
+      for (const { test, pipeline } of loadsOf(settings)) {
         if (!subject.tests.includes(test)) continue
         const figures = await measure(run, subject, test, pipeline)
         if (round > 0) rounds.add({ subject: subject.name, test, pipeline }, figures)
@@ -119,12 +123,11 @@ async function measureRounds(run: Run): Promise<readonly DiskRate[]> {
 }
 
 async function measure(
-  { client, idle, settings }: Run,
+  { client, settings }: Run,
   subject: Subject,
   test: LoadTest,
   pipeline: number,
 ): Promise<LoadFigures> {
-  await idle.runOnly(subject)
   return client.run({
     protocol: subject.protocol,
     ...(await subject.address()),
@@ -194,6 +197,7 @@ function readSettings(): Settings {
       quick: { type: 'boolean', default: false },
       only: { type: 'string', default: SUBJECT_NAMES.join(',') },
       tests: { type: 'string', default: TESTS.join(',') },
+      'cross-check': { type: 'boolean', default: false },
       results: { type: 'string' },
     },
   })
@@ -204,6 +208,7 @@ function readSettings(): Settings {
     keys: positive('keys', values.keys ?? (quick ? '10000' : '100000')),
     only: choose('--only', values.only, SUBJECT_NAMES),
     tests: choose('--tests', values.tests, TESTS),
+    crossChecks: values['cross-check'],
     results: values.results ?? (quick ? SMOKE_RESULTS : RESULTS),
   }
 }
