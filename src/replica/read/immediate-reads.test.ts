@@ -59,3 +59,12 @@ test('stops when the time slice of an event loop turn is used up, and resumes in
   assert(reads.begin())
   assert.equal(reads.read(GET), 'v')
 })
+
+test('cheap reads do not use up the time slice, but expensive reads after them do', async () => {
+  const { reads, clock } = await makeWorld()
+  clock.stepMs = 0.5
+  assert(reads.begin())
+  for (let read = 0; read < 2_000; read++) assert.equal(reads.read(GET), 'v')
+  clock.stepMs = 3
+  for (let answered = 0; reads.read(GET) !== undefined; answered++) assert(answered < 200)
+})

@@ -6,7 +6,7 @@
  * reading serve all reads until the caller returns to the event loop, since nothing can change meanwhile.
  *
  * A long read, or one that needs data from disk, takes the normal path (reader.ts). Once immediate reads have used
- * `SLICE_MS` of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
+ * their time slice of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -18,6 +18,11 @@ import { nextSeed } from './read-seed.ts'
 /** The time that immediate reads may use in one event loop turn. */
 const SLICE_MS = 4
 const READS_PER_CLOCK_READ = 64
+/**
+ * Each read extends the slice by this much, so that only expensive reads use it up. Deferring a lookup would free little of
+ * the turn, because it must still be parsed and queued, and would raise its total cost.
+ */
+const READ_ALLOWANCE_MS = 0.008
 
 export class ImmediateReads<Command, Reply> {
   readonly #raft: Raft
@@ -76,6 +81,9 @@ export class ImmediateReads<Command, Reply> {
     if (this.#sliceEndMs === null) {
       this.#sliceEndMs = nowMs + SLICE_MS
       this.#clock.endOfTurn(this.#endSlice)
-    } else this.#isSliceOver = nowMs >= this.#sliceEndMs
+    } else {
+      this.#sliceEndMs += READS_PER_CLOCK_READ * READ_ALLOWANCE_MS
+      this.#isSliceOver = nowMs >= this.#sliceEndMs
+    }
   }
 }
