@@ -1,39 +1,52 @@
 /**
- * Orders commits among the key calls of one `Database` during an upgrade from release 0.4, whose nodes do not. Each kind of call
- * then waits until the earlier calls of the other kind have ended. Consecutive commits run concurrently, as in that release.
+ * Orders the commits of one `Database` among its key calls, and sends consecutive commits as a group (commit-groups.ts).
+ *
+ * A group runs alone, because its members must keep their place in the call order if they are resent separately. Commits wait to
+ * form a group only while no other call is behind them, so a mix of calls stays pipelined.
+ *
+ * Nodes of release 0.4 do not order commits. During an upgrade from it, each kind of call waits until the earlier calls of the
+ * other kind have ended.
  */
 import { HoldfastError } from '../api/holdfast-error.ts'
+import { Queue } from '../base/queue.ts'
+import { type CommitArguments, canJoinGroup, commitGroup, GROUP_COMMITS_MAX } from './commit-groups.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
-type Kind = 'keys' | 'commit'
-type Held = { readonly kind: Kind; readonly start: () => void }
+/** Only calls of one kind are in flight at a time. */
+type Kind = 'ordered' | 'unorderedCommit' | 'group'
+type Held = {
+  readonly kind: Kind
+  readonly call: () => Promise<unknown>
+  /** Set while the call is a commit that may join a group. */
+  member: CommitArguments | null
+  readonly resolve: (result: unknown) => void
+  readonly reject: (error: unknown) => void
+}
 
-const KINDS: ReadonlyMap<string, Kind> = new Map([
-  ['command', 'keys'],
-  ['transaction', 'keys'],
-  ['wait', 'keys'],
-  ['revision', 'keys'],
-  ['commit', 'commit'],
-])
+const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', 'wait', 'revision'])
+/** A smaller group saves too little to delay other calls. Up to this many concurrent commits never wait for each other. */
+const GROUP_COMMITS_MIN = 3
+/** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
+const BACKOFF_COMMITS_MIN = 8
+const BACKOFF_COMMITS_MAX = 4_096
 
 export function orderCommits(transport: Transport): Transport {
-  const order = new CommitOrder()
+  const order = new CommitOrder(transport)
   const send = transport.call.bind(transport) as (operation: string, ...args: unknown[]) => Promise<unknown>
   let isClosing = false
+  // The arguments cannot change while a call waits: key calls have only strings, and the builder copies a commit.
   const call = (operation: string, ...args: unknown[]): Promise<unknown> => {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
-    const kind = KINDS.get(operation)
-    if (kind === undefined) return send(operation, ...args)
-    if (kind === 'commit' && transport.isOrderEnforced !== false)
-      return order.run('keys', () => send(operation, ...args, true))
-    // The arguments cannot change while the call waits: key calls have only strings, and the builder copies a commit.
-    return order.run(kind, () => send(operation, ...args))
+    if (KEY_OPERATIONS.has(operation)) return order.run('ordered', () => send(operation, ...args))
+    if (operation !== 'commit') return send(operation, ...args)
+    if (transport.isOrderEnforced === false) return order.run('unorderedCommit', () => send(operation, ...args))
+    return order.commit(args as CommitArguments, () => send(operation, ...args, true))
   }
   const attempt: Transport['attempt'] = (args, keepsWaiting) =>
     new Promise((resolve, reject) => {
       if (isClosing) throw new HoldfastError(CLOSED)
       // An attempt that outlives its deadline stops holding later calls, which could otherwise never reach their own.
-      void order.run('keys', () => {
+      void order.run('ordered', () => {
         const ended = Promise.withResolvers<void>()
         const onOverdue = (): boolean => {
           ended.resolve()
@@ -58,39 +71,116 @@ export function orderCommits(transport: Transport): Transport {
 }
 
 class CommitOrder {
-  #kind: Kind = 'keys'
+  readonly #transport: Transport
+  readonly #held = new Queue<Held>()
+  #kind: Kind = 'ordered'
   #running = 0
-  #held: Held[] = []
-  #head = 0
+  /** The running commits that could have joined a group. */
+  #runningMembers = 0
+  /** The number of held calls that may not join a group. */
+  #heldOthers = 0
+  #isScheduled = false
+  #backoffCommits = BACKOFF_COMMITS_MIN
+  #ungroupedLeft = 0
+
+  constructor(transport: Transport) {
+    this.#transport = transport
+  }
 
   /** `call` must not throw. */
-  run<Result>(kind: Kind, call: () => Promise<Result>): Promise<Result> {
-    const isOpen = this.#head === this.#held.length && (this.#running === 0 || kind === this.#kind)
-    if (isOpen) return this.#start(kind, call)
-    return new Promise((resolve) => this.#held.push({ kind, start: () => resolve(this.#start(kind, call)) }))
+  run(kind: Kind, call: () => Promise<unknown>): Promise<unknown> {
+    if (this.#held.length === 0 && this.#mayStart(kind)) return this.#start(kind, call)
+    return new Promise((resolve, reject) => {
+      this.#held.push({ kind, call, member: null, resolve, reject })
+      this.#heldOthers += 1
+      this.#advance()
+    })
   }
 
-  /** Resolves when every call made so far has started. Null if they all have. */
-  started(): Promise<void> | null {
-    const last = this.#held.at(-1)
-    return last === undefined ? null : this.run(last.kind, async () => {})
+  /** `call` sends the commit on its own. */
+  commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
+    if (this.#ungroupedLeft-- > 0 || !canJoinGroup(member)) return this.run('ordered', call)
+    // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
+    if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
+    this.#isScheduled = true
+    return new Promise((resolve, reject) => this.#held.push({ kind: 'ordered', call, member, resolve, reject }))
   }
 
-  #start<Result>(kind: Kind, call: () => Promise<Result>): Promise<Result> {
+  /** Resolves when every call made so far has been sent for the last time. Null if they all have. */
+  started(): Promise<unknown> | null {
+    const last = this.#held.at(this.#held.length - 1)
+    if (last === undefined && (this.#kind !== 'group' || this.#running === 0)) return null
+    return this.run(last?.kind ?? 'ordered', async () => {})
+  }
+
+  #mayStart(kind: Kind): boolean {
+    return this.#running === 0 || kind === this.#kind
+  }
+
+  readonly #advance = (): void => {
+    this.#isScheduled = false
+    const held = this.#held
+    for (let next = held.first; next !== undefined && this.#mayStart(next.kind); next = held.first) {
+      if (this.#running === 0 && this.#startGroup()) return
+      const canFormGroup = this.#heldOthers === 0 && this.#runningMembers + held.length > GROUP_COMMITS_MIN
+      if (canFormGroup && this.#running > 0) return
+      held.shift()
+      if (next.member === null) this.#heldOthers -= 1
+      else this.#runningMembers += 1
+      const result = this.#start(next.kind, next.call, next.member === null ? this.#onEnd : this.#onMemberEnd)
+      void result.then(next.resolve, next.reject)
+    }
+  }
+
+  #start(kind: Kind, call: () => Promise<unknown>, onEnd = this.#onEnd): Promise<unknown> {
     this.#kind = kind
     this.#running += 1
     const result = call()
-    void result.then(this.#onEnd, this.#onEnd)
+    void result.then(onEnd, () => {
+      this.#ungroupHeld()
+      onEnd()
+    })
     return result
   }
 
   readonly #onEnd = (): void => {
-    this.#running -= 1
-    if (this.#running > 0 || this.#held.length === 0) return
-    const { kind } = this.#held[this.#head] as Held
-    while (this.#held[this.#head]?.kind === kind) this.#held[this.#head++]?.start()
-    if (2 * this.#head < this.#held.length) return
-    this.#held = this.#held.slice(this.#head)
-    this.#head = 0
+    if (--this.#running === 0) this.#advance()
+  }
+
+  readonly #onMemberEnd = (): void => {
+    this.#runningMembers -= 1
+    this.#onEnd()
+  }
+
+  #startGroup(): boolean {
+    let length = 0
+    while (length < GROUP_COMMITS_MAX && this.#held.at(length)?.member) length += 1
+    if (length < GROUP_COMMITS_MIN) return false
+    const group = Array.from({ length }, () => this.#held.shift() as Held)
+    this.#start('group', () => this.#commitGroup(group)).catch((error: unknown) => {
+      for (const { reject } of group) reject(error)
+    })
+    return true
+  }
+
+  async #commitGroup(group: readonly Held[]): Promise<void> {
+    const results = await commitGroup(this.#transport, group.map(({ member }) => member as CommitArguments))
+    if (results === null) {
+      this.#held.prepend(group)
+      this.#ungroupHeld()
+      this.#ungroupedLeft = this.#backoffCommits
+      this.#backoffCommits = Math.min(BACKOFF_COMMITS_MAX, 2 * this.#backoffCommits)
+    } else {
+      this.#backoffCommits = Math.max(BACKOFF_COMMITS_MIN, this.#backoffCommits / 2)
+      for (const [at, { resolve }] of group.entries()) resolve(results[at])
+    }
+  }
+
+  /** In an outage, one group after another would otherwise wait for its own deadline. */
+  #ungroupHeld(): void {
+    if (this.#heldOthers === this.#held.length) return
+    for (const held of this.#held.toArray()) held.member = null
+    this.#heldOthers = this.#held.length
+    this.#advance()
   }
 }

@@ -13,6 +13,7 @@ import type { CommitRequest, CommitResult } from '../../server/collections/servi
 import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
+import { joinChanges } from './join-changes.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
 import { readRevision } from './read-revision.ts'
 import { sizeOf } from './value-size.ts'
@@ -26,12 +27,16 @@ const ROW_CHANGES_MAX = 1_024
 export type AtomicOperations = {
   /** `isUnordered`: the transport sends it as it does `unorderedCommand`. */
   revision(key: ByteString, isUnordered?: boolean): Promise<Reply>
-  /** `isOrdered`: the commit takes its position among the caller's key commands. */
+  /**
+   * `isOrdered`: the commit takes its position among the caller's key commands. `isGroup`: it consists of several commits, and is
+   * refused unless it has the same effect as they would have in turn.
+   */
   commit(
     checks: readonly Check[],
     commands: readonly (readonly ByteString[])[],
     changes: readonly RowChange[],
     isOrdered?: boolean,
+    isGroup?: boolean,
   ): Promise<CommitResult>
 }
 
@@ -42,7 +47,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
       return readRevision(keys, key, requestId)
     },
-    async commit(checks, given, changes, isOrdered) {
+    async commit(checks, given, changes, isOrdered, isGroup) {
       if (!Array.isArray(changes)) throw invalidArgument('a commit takes an array of row changes')
       if (changes.length > ROW_CHANGES_MAX)
         throw invalidArgument(
@@ -51,18 +56,20 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       const parsed = parseKeyChanges(context, checks, given)
       if ('kind' in parsed) return parsed
       const { collections } = context
-      const rows = changes.map((change): RowRequest => {
+      const joined = isGroup === true ? joinChanges(changes) : null
+      const rows = (joined?.changes ?? changes).map((change): RowRequest => {
         const request = requestOf(collections, change, { kind: 'commit' })
         if (change[0] === 'Upsert' || change[0] === 'Delete') return request
-        return { ...request, output: (collection, changed) => resultOf(change, collection, changed) }
+        return { output: (collection, changed) => resultOf(change, collection, changed), ...request }
       })
       const hasFilter = changes.some(
         ([method, , selection]) => method === 'Insert' || !Array.isArray(selection),
       )
       const bytes = sizeOf([given, changes])
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
-        const commit = { rows, hasFilter, tag: requestId, position, ...parsed }
-        return collections.commit(commit, bytes)
+        const commit = { rows, hasFilter, isGroup: joined !== null, tag: requestId, position, ...parsed }
+        const result = collections.commit(commit, bytes)
+        return joined === null ? result : result.then(joined.divide)
       }
       // Nothing before this line may await, or a later command would take the position.
       return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send, bytes) : send()

@@ -30,6 +30,8 @@ export type Commit = {
   readonly position?: ReservedPosition | undefined
   /** The checks and commands that this attempt omits. They still choose the group and the slot of the session. */
   readonly omits?: 'commands' | 'keys' | undefined
+  /** It consists of several commits of one handle (docs/internals/design/atomic-commits.md#group-commit). */
+  readonly isGroup?: boolean | undefined
 }
 
 export type CommitOutcome =
@@ -40,8 +42,8 @@ export type CommitOutcome =
   | { readonly kind: 'split' }
 
 export async function sendCommit(
-  router: Pick<ShardRouter, 'send' | 'throttle'>,
-  { checks, shards, commands: all, tag, position, omits }: Commit,
+  router: Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>,
+  { checks, shards, commands: all, tag, position, omits, isGroup }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
@@ -58,9 +60,13 @@ export async function sendCommit(
     session: tag,
     atomic: { slot, shards, reusesTag: tag !== null },
   }
-  const sent = await (position === undefined
-    ? router.send([...slots.add(slot)], command, false)
-    : sendAt(position, command, commands))
+  // A session in the first member's slot would not order the other members among the writes to their own slots.
+  const losesOrder = isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots !== true
+  const sent = losesOrder
+    ? ({ kind: 'split', command } as const)
+    : await (position === undefined
+        ? router.send([...slots.add(slot)], command, false)
+        : sendAt(position, command, commands))
   if (sent.kind === 'reply') {
     const outcome = interpret(sent.reply)
     if (outcome.kind === 'committed') await router.throttle(command)
@@ -91,7 +97,7 @@ async function sendAt(
   const reply = await position.execute({
     kind: 'transaction',
     watches,
-    commands: commands.map((each) => ({ ...each, kind: 'command', mayBeStale: false })),
+    commands: commands.map((each) => ({ kind: 'command', mayBeStale: false, ...each })),
     atomic,
     ...(session === null ? {} : { tag: session }),
   })

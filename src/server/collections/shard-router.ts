@@ -54,6 +54,12 @@ export class ShardRouter {
     return catalog === null ? null : groupOfSlot(catalog, slotOf(shard))
   }
 
+  /** Whether one group has always owned all slots, so that an ordered session orders its writes across slots. */
+  get ordersAllSlots(): boolean {
+    const catalog = this.#world.catalog()
+    return catalog?.configuration === 1 && catalog.groups.length === 1
+  }
+
   /** Returns the reply of `executeShardStep`. A write is applied at most once. */
   async ask(shard: ByteString, args: readonly ByteString[], isWrite: boolean): Promise<ByteString> {
     const immediate = isWrite ? null : this.#readImmediately(shard, args)
@@ -67,7 +73,10 @@ export class ShardRouter {
 
   /** Call before replying to a write. Waits while the compaction of a shard that got rows is too far behind. */
   async throttle(command: KvCommand): Promise<void> {
-    for (const shard of new Set(shardsGainingRows(command))) await this.#world.delayOf?.(shard)
+    for (const shard of shardsGainingRows(command)) {
+      const delay = this.#world.delayOf?.(shard)
+      if (delay) await delay
+    }
   }
 
   /** Sends a write to the group that owns all the slots. `isTagged`: it may have been sent before, under its session tag. */

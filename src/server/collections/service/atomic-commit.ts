@@ -49,19 +49,21 @@ export type CommitRequest = Omit<Commit, 'shards' | 'omits'> & {
 }
 
 type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
-/** `results` are the outputs of the statements. A transaction that `isStale` has written nothing. */
+/** `results` are the outputs of the statements. A transaction or group that `isStale` has written nothing. */
 export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
 
 /** As long as the longest lease on a reservation. */
 const CONTENDED_MS = 5_000
 const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
-const NOTHING: Sent = { kind: 'committed', shardReplies: [], replies: [] }
+const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
   const { outcome, note } = await new Committer(call, request).run()
-  if (outcome.kind === 'split') throw storageError('crossGroup')
-  return { ...outcome, ...parseNote<Verdict>(note) }
+  if (outcome.kind !== 'split') return note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  // After a lost reply, the client would report an error as `outcomeUnknown`.
+  if (request.isGroup === true) return { isStale: true, ...NOTHING }
+  throw storageError('crossGroup')
 }
 
 /** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
@@ -113,18 +115,18 @@ class Committer {
   async #resolve(): Promise<Resolved | null> {
     const resolved = await resolveStatements(this.#call, this.#request.rows, this.#receipt)
     for (const { call, collection, mutation } of resolved?.statements ?? [])
-      if (mutation !== undefined) await declareGivenKeys(call, collection, mutation)
+      if (mutation?.givenKeys?.length) await declareGivenKeys(call, collection, mutation)
     return resolved
   }
 
   async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
     const { position, transaction } = this.#request
-    if (footprintsOf(resolved).length > 0) await position?.earlierEnded
-    if (!(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
+    if (resolved.statements.some(({ mutation }) => mutation?.footprint)) await position?.earlierEnded
+    if (retry.reserve !== undefined && !(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
     const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
     const plan = new CommitPlan(mayWatch || mustWatch(this.#request))
-    const found = await plan.runAll(resolved.statements)
+    const found = await plan.runAll(resolved.statements, this.#request.isGroup)
     const verdict = transaction?.isAborted && !found.isStale ? {} : found
     const omits = verdict.isStale
       ? 'keys'
@@ -166,7 +168,7 @@ class Committer {
     const priority = this.#request.transaction?.priority
     const own = priority && { reserve: { owner: priority.owner, leaseMs: leaseFor(priority.attemptMs) } }
     if (omits !== 'keys')
-      return { shard, batches: omits ? [] : batches, guards: { ...guards, ...shared, ...own } }
+      return { shard, batches: omits ? [] : batches, guards: Object.assign(guards, shared, own) }
     const holds = own !== undefined && mayDelayWrites(draft) ? keysToHold(guards) : undefined
     return {
       shard,
@@ -177,7 +179,7 @@ class Committer {
 
   /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
   async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (retry.reserve === undefined || this.#call.clusterVersion() < FEATURE_VERSIONS.transactions)
+    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions)
       return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
       guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
@@ -188,14 +190,14 @@ class Committer {
 
   async #send(omits: Commit['omits'], note: ByteString | undefined): Promise<Attempted<Ended>> {
     const [call, request, writes] = [this.#call, this.#request, this.#writes]
-    const { checks, commands, tag, position } = request
+    const { checks, commands, tag, position, isGroup } = request
     const isPipelined = mayPipeline(call, request, writes)
     const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
     // Do not send an empty commit: the group would interpret it as a fence.
     if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : commands.length) === 0)
       return { result: { outcome: NOTHING, note } }
     requireWithinLimit(request, shards)
-    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits })
+    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits, isGroup })
     if (isPipelined) position?.release()
     const outcome = await sent
     if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
@@ -204,7 +206,8 @@ class Committer {
         call,
         writes.filter((_, at) => bypassedReservation(outcome.shardReplies[at] ?? '')),
       )
-      const [first] = outcome.shardReplies.map(parseGuardedOutcome)
+      const [reply] = outcome.shardReplies
+      const first = reply === undefined ? reply : parseGuardedOutcome(reply)
       return {
         result: { outcome, note: first === undefined ? note : 'note' in first ? first.note : undefined },
       }

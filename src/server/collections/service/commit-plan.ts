@@ -1,7 +1,7 @@
 /** Resolves the row statements of a commit or transaction, and runs them on drafts (docs/internals/design/transactions.md). */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Collection, Collections } from '../../../collections/catalog/collections.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
 import { authorized } from './authorize.ts'
@@ -17,7 +17,8 @@ import {
   shardNumbers,
 } from './mutation.ts'
 import { ShardDraft } from './shard-draft.ts'
-import { requireUnique } from './unique-rows.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
 export type RowRequest = OfCollection & {
@@ -42,7 +43,7 @@ export type Statement = {
 
 export type Resolved = { readonly statements: readonly Statement[]; readonly catalogVersion: number } & Fenced
 
-/** `isStale`: a statement of a transaction has another result now. */
+/** `isStale`: a statement of a transaction has another result now, or a group would differ from its members run in turn. */
 export type Verdict = {
   readonly results?: readonly unknown[]
   readonly rejection?: Rejection
@@ -58,20 +59,24 @@ export async function resolveStatements(
   requests: readonly RowRequest[],
   receipt: string | null,
 ): Promise<Resolved | null> {
+  if (requests.length === 0) return { statements: [], catalogVersion: 0, applied: undefined }
   const targets = new Map<string, number>()
   const versions = new Set<number>()
   const fences = new Map<string, Promise<Fenced | null>>()
   const nameOf = ({ db_name, collection_name }: RowRequest): string => `${db_name}.${collection_name}`
   type Found = Pick<Statement, 'call' | 'collection'> | null
+  let sharedRead: Promise<Collections> | undefined
   const find: Action<RowRequest, Found> = async (call, request) => {
-    const [catalog, name] = [await call.catalog.read(), nameOf(request)]
+    // Unless the user is an administrator, each lookup has a catalog that checks its own privilege.
+    const catalog = await (call === outer ? (sharedRead ??= call.catalog.read()) : call.catalog.read())
+    const name = nameOf(request)
     versions.add(catalog.version)
     if (receipt !== null && !fences.has(name))
       fences.set(
         name,
         fenceFormerTargets(call, catalog, request, async () => receipt),
       )
-    if ((await fences.get(name))?.applied !== undefined) return null
+    if (receipt !== null && (await fences.get(name))?.applied !== undefined) return null
     const collection = findCollection(catalog, call, request)
     if ((targets.get(name) ?? collection.id) !== collection.id) return null
     targets.set(name, collection.id)
@@ -88,7 +93,7 @@ export async function resolveStatements(
       return lookup
     }),
   )
-  const moved = (await Promise.all(fences.values())).filter((fenced) => fenced !== null)
+  const moved = receipt === null ? [] : (await Promise.all(fences.values())).filter((fenced) => fenced !== null)
   const applied = moved.find((fenced) => fenced.applied !== undefined)?.applied
   const catalogVersion = Math.min(...versions)
   if (applied !== undefined) return { statements: [], catalogVersion, applied }
@@ -102,6 +107,13 @@ export async function resolveStatements(
 
 export function statementOf(call: Call, collection: Collection, request: RowRequest): Statement {
   return { request, call, collection, mutation: request.planner?.(call, collection) }
+}
+
+/** Whether two names refer to one collection. */
+function hasSynonyms(all: readonly Statement[]): boolean {
+  const statements = all.filter(({ mutation }) => mutation?.shards.length)
+  const names = new Set(statements.map(({ request }) => request.collection_name))
+  return new Set(statements.map(({ collection }) => collection.id)).size < names.size
 }
 
 export class CommitPlan {
@@ -118,14 +130,16 @@ export class CommitPlan {
   }
 
   /** Runs all statements, and then checks the unique constraints. */
-  async runAll(statements: readonly Statement[]): Promise<Verdict> {
+  async runAll(statements: readonly Statement[], isGroup: boolean = false): Promise<Verdict> {
     for (const one of statements)
       for (const number of one.request.read ? shardNumbers(one.collection) : (one.mutation?.shards ?? []))
         this.#draftOf(one, number)
     // In an atomic commit, the filter of a delete matches the rows as they were before the commit.
     const isEarly = ({ request, mutation }: Statement): boolean =>
       request.method === 'Delete' && request.isExpected === undefined && mutation?.footprint !== null
-    await Promise.all(statements.filter(isEarly).map((statement) => this.run(statement)))
+    const early = statements.filter(isEarly)
+    if (isGroup && (early.length > 0 || hasSynonyms(statements))) return { isStale: true }
+    if (early.length > 0) await Promise.all(early.map((statement) => this.run(statement)))
     const results: unknown[] = []
     let isStale = false
     for (const [at, statement] of statements.entries()) {
@@ -139,9 +153,11 @@ export class CommitPlan {
       else if (output !== undefined) results.push(outcome)
     }
     if (isStale) return { isStale }
-    const checked = await Promise.all(this.drafts.map((draft) => requireUnique(draft).catch(asRejection)))
+    const constrained = this.drafts.filter(({ collection }) => constraintsOf(collection).unique.length > 0)
+    const check = isGroup ? requireUniqueThroughout : requireUnique
+    const checked = await Promise.all(constrained.map((draft) => check(draft).catch(asRejection)))
     const rejection = checked.find((one) => one instanceof Rejection)
-    return rejection === undefined ? { ...(results.length > 0 && { results }) } : { rejection }
+    return rejection === undefined ? (results.length > 0 ? { results } : {}) : { rejection }
   }
 
   /** A statement that throws has staged nothing. */

@@ -8,6 +8,7 @@ import { VectorArena } from '../../../collections/distance/vector-arena.ts'
 import { evaluateFilter } from '../../../collections/filter/evaluate-filter.ts'
 import type { Filter } from '../../../collections/filter/plan.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
 import {
   DataType,
@@ -29,6 +30,9 @@ import { PARTITION_FIELD } from '../view-messages.ts'
 /** An Int64 is a bigint only beyond the safe integers, so that equal keys are equal in a Map. */
 export type Key = ScalarValue
 type Place = { readonly change: RowChange; readonly row: number }
+
+/** A larger change is not copied to join it with others. */
+const JOINED_BYTES_MAX = 4 * 1024
 
 export class StagedRows {
   readonly #schema: Schema
@@ -62,9 +66,20 @@ export class StagedRows {
     return this.keys(this.#values.find([{ fields, hashes: hashesOf(rows, fields) }]))
   }
 
+  /** The primary key and `fields` of every written row, including those that a later change replaces. */
+  versions(fields: readonly number[]): Rows {
+    const wanted = this.#schema.fields.filter(({ id, isPrimaryKey }) => isPrimaryKey || fields.includes(id))
+    const parts = this.#changes.filter(({ kind }) => kind === 'upsert').map(({ rows }) => withFields(rows, wanted))
+    return parts.length > 0 ? joinRows(parts) : withFields({ count: 0, columns: new Map() }, wanted)
+  }
+
   /** The changes in order. If they were read, rows that a later change replaces are omitted. */
   changes(): readonly RowChange[] {
-    if (this.#indexed === 0) return this.#changes
+    const changes = this.#indexed === 0 ? this.#changes : this.#lastVersions()
+    return changes.length > 1 ? joinSmallChanges(changes) : changes
+  }
+
+  #lastVersions(): readonly RowChange[] {
     return this.#group(this.keys()).map(([change, rows]) => {
       if (rows.length === change.rows.count) return change
       const kept = gatherRows(change.rows, rows)
@@ -110,10 +125,10 @@ export class StagedRows {
 
   #group(keys: readonly Key[]): (readonly [RowChange, Uint32Array])[] {
     const places = keys.map((key) => this.#index().get(key) ?? assert.fail('the key is not staged'))
-    return Array.from(
-      Map.groupBy(places, ({ change }) => change),
-      ([change, own]) => [change, Uint32Array.from(own, ({ row }) => row)],
-    )
+    return [...Map.groupBy(places, ({ change }) => change)].map(([change, own]) => [
+      change,
+      new Uint32Array(own.map(({ row }) => row)),
+    ])
   }
 
   #index(): ReadonlyMap<Key, Place> {
@@ -128,6 +143,21 @@ export class StagedRows {
     }
     return this.#places
   }
+}
+
+/** Each change becomes a record, which every replica stores, applies and compacts separately. */
+function joinSmallChanges(changes: readonly RowChange[]): readonly RowChange[] {
+  const runs: [RowChange, ...RowChange[]][] = []
+  let lastShape: string | null = null
+  for (const change of changes) {
+    const partition = change.kind === 'delete' ? change.kind : change.partition
+    const isJoinable = typeof partition !== 'object' && rowsBytes(change.rows) <= JOINED_BYTES_MAX
+    const shape = isJoinable ? `${partition} ${[...change.rows.columns.keys()].join()}` : null
+    if (shape !== null && shape === lastShape) runs.at(-1)?.push(change)
+    else runs.push([change])
+    lastShape = shape
+  }
+  return runs.map((run) => ({ ...run[0], rows: joinRows(run.map(({ rows }) => rows)) }))
 }
 
 function partitionsOf({ partition }: RowChange & { readonly kind: 'upsert' }, rows: Uint32Array): number[] {
@@ -157,11 +187,11 @@ export function keysOf(schema: Schema, rows: Rows): Key[] {
 /** Rows that consist of these primary keys. */
 export function rowsOfKeys(schema: Schema, keys: readonly ScalarValue[]): Rows {
   const { id, type } = primaryKeyOf(schema)
-  const base = { length: keys.length, validity: null }
+  const { length } = keys
   const column: Column =
     type === DataType.int64
-      ? { ...base, kind: 'longs', values: BigInt64Array.from(keys, BigInt) }
-      : { ...base, kind: 'texts', ...joinBytes(keys.map((key) => Buffer.from(String(key)))) }
+      ? { kind: 'longs', length, validity: null, values: new BigInt64Array(keys.map(BigInt)) }
+      : { kind: 'texts', length, validity: null, ...joinBytes(keys.map((key) => Buffer.from(String(key)))) }
   return { count: keys.length, columns: new Map([[id, column]]) }
 }
 
@@ -169,11 +199,13 @@ export function rowsOfKeys(schema: Schema, keys: readonly ScalarValue[]): Rows {
 export function scalarsOf(column: Column): (ScalarValue | null)[] {
   assert(column.kind !== 'lists' && column.kind !== 'vectors', 'the column is not scalar')
   const text = column.kind === 'texts' ? Buffer.from(column.values) : null
-  return Array.from({ length: column.length }, (_, row) => {
-    if (!hasValue(column.validity, row)) return null
-    if (column.kind === 'texts')
-      return (text as Buffer).toString('utf8', column.offsets[row], column.offsets[row + 1])
-    if (column.kind === 'longs') return narrow(column.values[row] as bigint)
-    return column.kind === 'booleans' ? column.values[row] === 1 : (column.values[row] as number)
-  })
+  const scalars: (ScalarValue | null)[] = []
+  for (let row = 0; row < column.length; row++) {
+    if (!hasValue(column.validity, row)) scalars.push(null)
+    else if (column.kind === 'texts')
+      scalars.push((text as Buffer).toString('utf8', column.offsets[row], column.offsets[row + 1]))
+    else if (column.kind === 'longs') scalars.push(narrow(column.values[row] as bigint))
+    else scalars.push(column.kind === 'booleans' ? column.values[row] === 1 : (column.values[row] as number))
+  }
+  return scalars
 }

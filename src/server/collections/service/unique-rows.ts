@@ -26,6 +26,30 @@ export async function requireUnique(draft: ShardDraft): Promise<void> {
   }
 }
 
+/**
+ * As `requireUnique`, but also for the state after each staged change. It checks that no value passes from one row to another,
+ * and so rejects some valid sequences.
+ */
+export async function requireUniqueThroughout(draft: ShardDraft): Promise<void> {
+  const { collection, staged, assigned } = draft
+  for (const { fields } of constraintsOf(collection).unique) {
+    if (!fields.some((id) => assigned.has(id))) continue
+    const owners = new Map<string | null, unknown>()
+    const claim = (some: Rows): void => {
+      const keys = keysOf(collection.schema, some)
+      for (const [row, tuple] of tuplesOf(some, fields).entries()) {
+        if (tuple !== null && (owners.get(tuple) ?? keys[row]) !== keys[row])
+          throw violation(collection, some, fields, row)
+        owners.set(tuple, keys[row])
+      }
+    }
+    const versions = staged.versions(fields)
+    claim(versions)
+    draft.watch(versions, fields)
+    for await (const found of rowsWithValues(draft, versions, fields)) claim(found)
+  }
+}
+
 export function requireDistinct(
   collection: Collection,
   rows: Rows,

@@ -1,0 +1,107 @@
+/** Concurrent commits of a handle travel as groups, and must have the results that they would have one by one. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Database } from '../../../src/api/api.ts'
+import type { AtomicOperation } from '../../../src/api/atomic-types.ts'
+import { increment } from '../../../src/api/increment.ts'
+import type { CommitRequest } from '../../../src/server/collections/service/atomic-commit.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import type { SimCluster } from '../../cluster/sim-cluster.ts'
+import { runConnected } from './connect-scenario.ts'
+
+type Build = (commit: AtomicOperation, name: string) => AtomicOperation
+
+const USERS = { schema: { email: 'string', visits: 'integer?' }, unique: ['email'] } as const
+const user = (id: number, email = `user ${id}`) => ({ id, email })
+const upsert = (id: number, email?: string): Build => (commit, name) => commit.upsertRows(name, [user(id, email)])
+const append = (text: string): Build => (commit, name) => commit.command('APPEND', name, text)
+const visit = (id: number): Build => (commit, name) => commit.updateRows(name, [id], { visits: increment(1) })
+const insert = (onConflict: 'error' | 'ignore', ...ids: number[]): Build => (commit, name) =>
+  commit.insertRows(name, ids.map((id) => user(id)), { onConflict })
+const remove: Build = (commit, name) => commit.deleteRows(name, [1])
+
+/** Each starts with user 1. */
+const ACCEPTED: Record<string, Build[]> = {
+  versions: [upsert(2, 'a'), upsert(2, 'b'), remove, upsert(1), visit(2), visit(1), visit(2), visit(9)],
+  results: [insert('error', 2, 3), append('a'), insert('error', 4), visit(4), insert('ignore', 1, 5), insert('ignore', 6), append('b')],
+}
+const REFUSED: Record<string, Build[]> = {
+  transientDuplicate: [upsert(2, 'user 1'), upsert(2), append('a')],
+  duplicateFreedLater: [upsert(2, 'user 1'), remove, upsert(3, 'user 1')],
+  repeatedKey: [insert('error', 2), insert('error', 2), append('a')],
+  failedCommand: [append('a'), (commit, name) => upsert(2)(commit, name).command('LPUSH', name, 1), append('b')],
+  alias: [upsert(2, 'a'), (commit, name) => upsert(2, 'b')(commit, `${name}_alias`), upsert(2, 'c')],
+}
+const INVALID: Build[] = [append('a'), upsert(2), (commit, name) => commit.upsertRows(name, [{ id: 3 }])]
+
+function recordRequests(cluster: SimCluster): CommitRequest[] {
+  const requests: CommitRequest[] = []
+  const { collections } = cluster.nodes[0]?.running as RunningNode
+  const commit = collections.commit.bind(collections)
+  collections.commit = (request, context) => {
+    requests.push(request)
+    return commit(request, context)
+  }
+  return requests
+}
+
+/** Runs the commits one by one, or else at once after `beforeBurst`. Returns all that the application can observe. */
+async function observe(db: Database, name: string, builds: Build[], beforeBurst?: () => void) {
+  const users = await db.collections.create(name, USERS)
+  await db.collections.setAlias(`${name}_alias`, name)
+  await users.insert([user(1)])
+  await db.keys.set(name, '')
+  beforeBurst?.()
+  const calls: Promise<unknown>[] = []
+  for (const build of builds) {
+    calls.push(build(db.atomic(), name).commit().catch(({ message }: Error) => message.replace(name, '')))
+    if (beforeBurst === undefined) await calls.at(-1)
+  }
+  calls.push(db.keys.command('APPEND', name, '.'), db.keys.get(name))
+  return [await Promise.all(calls), await users.query({ limit: 99 })]
+}
+
+test('a group of commits has the results of its members in call order, also after a lost reply', () =>
+  runConnected({ seed: 'groups', nodes: 1 }, async ({ cluster, connect, loseNextReply }) => {
+    const requests = recordRequests(cluster)
+    for (const [name, builds] of Object.entries({ ...ACCEPTED, ...REFUSED, invalid: INVALID })) {
+      const expected = await observe(await connect(), name, builds)
+      assert.deepEqual(await observe(await connect(), `${name}_burst`, builds, () => requests.splice(0)), expected, name)
+      assert.deepEqual(
+        requests.map(({ isGroup }) => isGroup),
+        [true, ...(name in ACCEPTED ? [] : builds.map(() => false))],
+        name,
+      )
+      if (builds !== INVALID)
+        assert.deepEqual(await observe(await connect(), `${name}_lost`, builds, loseNextReply), expected, name)
+    }
+  }))
+
+test('the members of a group that may have been applied are not sent again', () =>
+  runConnected({ seed: 'unknown', nodes: 1 }, async ({ connect, delayNext }) => {
+    const db = await connect(undefined, { deadlineMs: 1_000 })
+    await db.keys.set('log', '')
+    delayNext('reply', 'committed', 5_000)
+    const commits = ['a', 'b', 'c'].map((text) => append(text)(db.atomic(), 'log').commit())
+    await Promise.all(commits.map((commit) => assert.rejects(commit, { code: 'outcomeUnknown' })))
+    assert.equal(await db.keys.get('log'), 'abc')
+  }))
+
+test('close() waits for the members of a refused group', () =>
+  runConnected({ seed: 'close', nodes: 1 }, async ({ connect }) => {
+    const db = await connect()
+    const commits = Promise.allSettled(
+      ['APPEND', 'LPUSH', 'APPEND'].map((name) => db.atomic().command(name, 'log', 'a').commit()),
+    )
+    await Promise.resolve()
+    await db.close()
+    assert.deepEqual((await commits).map(({ status }) => status), ['fulfilled', 'rejected', 'fulfilled'])
+    assert.equal(await (await connect()).keys.get('log'), 'aa')
+  }))
+
+test('commits with checks stay out of groups', () =>
+  runConnected({ seed: 'checks', nodes: 1 }, async ({ connect }) => {
+    const db = await connect()
+    const results = await Promise.all([1, 2, 3].map((owner) => db.atomic().check('lock', null).set('lock', owner).commit()))
+    assert.deepEqual(results.map(({ ok }) => ok), [true, false, false])
+  }))
