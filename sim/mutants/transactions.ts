@@ -119,7 +119,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     extra: 'library',
     edits: [
       edit(DRAFT, 'this.collection = newestVersion(call, collection)', 'this.collection = collection'),
-      edit(DRAFT, 'if (await start?.isOutdated) return null', ''),
+      edit(DRAFT, 'if (start !== null && (await start.isOutdated)) return null', ''),
     ],
   },
   bug(

@@ -100,6 +100,7 @@ export function deletionsOf(keys: Rows): readonly RecordBatch[] {
 function split(rows: Rows): readonly Rows[] {
   if (rows.count === 0) return []
   const parts = Math.ceil(rowsBytes(rows) / BATCH_BYTES)
+  if (parts === 1) return [rows]
   const rowsPerBatch = Math.ceil(rows.count / parts)
   const splits: Rows[] = []
   for (let from = 0; from < rows.count; from += rowsPerBatch)
@@ -114,6 +115,12 @@ export function extractBatch(sequence: number, record: ByteString): Uint8Array<A
   bytes.writeBigUInt64BE(BigInt(sequence))
   bytes.latin1Write(record, 8, record.length)
   return new Uint8Array(bytes.buffer)
+}
+
+/** Decodes a stored record. A small one is copied into the buffer pool, because a new buffer would cost more than the decoding. */
+export function decodeRecord(record: ByteString): Omit<StoredBatch, 'sequence'> {
+  const bytes = Buffer.from(record, 'latin1')
+  return { time: bytes.readBigUInt64BE(0), batch: decodeRecordBatch(bytes.subarray(8)) }
 }
 
 /** Decodes the output of `extractBatch`. The rows are views of `taken`. */

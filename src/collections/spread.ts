@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { type Column, hasValue } from './column.ts'
+import { consecutiveRows } from './gather-rows.ts'
 
 const MULTIPLIER = 0x0100_0193
 
@@ -29,7 +30,7 @@ export function hashOfValue(column: Column, row: number): number {
 
 /** Distributes the row numbers over `count` buckets. */
 export function spreadRows(column: Column, count: number): readonly Uint32Array[] {
-  if (count === 1) return [Uint32Array.from({ length: column.length }, (_, row) => row)]
+  if (count === 1) return [consecutiveRows(0, column.length)]
   const buckets: number[][] = Array.from({ length: count }, () => [])
   for (let row = 0; row < column.length; row++) buckets[hashOfValue(column, row) % count]?.push(row)
   return buckets.map((rows) => Uint32Array.from(rows))

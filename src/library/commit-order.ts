@@ -39,7 +39,8 @@ export function orderCommits(transport: Transport): Transport {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     if (KEY_OPERATIONS.has(operation)) return order.run('ordered', () => send(operation, ...args))
     if (operation !== 'commit') return send(operation, ...args)
-    if (transport.isOrderEnforced === false) return order.run('unorderedCommit', () => send(operation, ...args))
+    if (transport.isOrderEnforced === false)
+      return order.run('unorderedCommit', () => send(operation, ...args))
     return order.commit(args as CommitArguments, () => send(operation, ...args, true))
   }
   const attempt: Transport['attempt'] = (args, keepsWaiting) =>
@@ -103,7 +104,9 @@ class CommitOrder {
     // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
     this.#isScheduled = true
-    return new Promise((resolve, reject) => this.#held.push({ kind: 'ordered', call, member, resolve, reject }))
+    return new Promise((resolve, reject) =>
+      this.#held.push({ kind: 'ordered', call, member, resolve, reject }),
+    )
   }
 
   /** Resolves when every call made so far has been sent for the last time. Null if they all have. */
@@ -164,7 +167,10 @@ class CommitOrder {
   }
 
   async #commitGroup(group: readonly Held[]): Promise<void> {
-    const results = await commitGroup(this.#transport, group.map(({ member }) => member as CommitArguments))
+    const results = await commitGroup(
+      this.#transport,
+      group.map(({ member }) => member as CommitArguments),
+    )
     if (results === null) {
       this.#held.prepend(group)
       this.#ungroupHeld()

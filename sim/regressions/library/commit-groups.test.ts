@@ -13,23 +13,50 @@ type Build = (commit: AtomicOperation, name: string) => AtomicOperation
 
 const USERS = { schema: { email: 'string', visits: 'integer?' }, unique: ['email'] } as const
 const user = (id: number, email = `user ${id}`) => ({ id, email })
-const upsert = (id: number, email?: string): Build => (commit, name) => commit.upsertRows(name, [user(id, email)])
-const append = (text: string): Build => (commit, name) => commit.command('APPEND', name, text)
-const visit = (id: number): Build => (commit, name) => commit.updateRows(name, [id], { visits: increment(1) })
-const insert = (onConflict: 'error' | 'ignore', ...ids: number[]): Build => (commit, name) =>
-  commit.insertRows(name, ids.map((id) => user(id)), { onConflict })
+const upsert =
+  (id: number, email?: string): Build =>
+  (commit, name) =>
+    commit.upsertRows(name, [user(id, email)])
+const append =
+  (text: string): Build =>
+  (commit, name) =>
+    commit.command('APPEND', name, text)
+const visit =
+  (id: number): Build =>
+  (commit, name) =>
+    commit.updateRows(name, [id], { visits: increment(1) })
+const insert =
+  (onConflict: 'error' | 'ignore', ...ids: number[]): Build =>
+  (commit, name) =>
+    commit.insertRows(
+      name,
+      ids.map((id) => user(id)),
+      { onConflict },
+    )
 const remove: Build = (commit, name) => commit.deleteRows(name, [1])
 
 /** Each starts with user 1. */
 const ACCEPTED: Record<string, Build[]> = {
   versions: [upsert(2, 'a'), upsert(2, 'b'), remove, upsert(1), visit(2), visit(1), visit(2), visit(9)],
-  results: [insert('error', 2, 3), append('a'), insert('error', 4), visit(4), insert('ignore', 1, 5), insert('ignore', 6), append('b')],
+  results: [
+    insert('error', 2, 3),
+    append('a'),
+    insert('error', 4),
+    visit(4),
+    insert('ignore', 1, 5),
+    insert('ignore', 6),
+    append('b'),
+  ],
 }
 const REFUSED: Record<string, Build[]> = {
   transientDuplicate: [upsert(2, 'user 1'), upsert(2), append('a')],
   duplicateFreedLater: [upsert(2, 'user 1'), remove, upsert(3, 'user 1')],
   repeatedKey: [insert('error', 2), insert('error', 2), append('a')],
-  failedCommand: [append('a'), (commit, name) => upsert(2)(commit, name).command('LPUSH', name, 1), append('b')],
+  failedCommand: [
+    append('a'),
+    (commit, name) => upsert(2)(commit, name).command('LPUSH', name, 1),
+    append('b'),
+  ],
   alias: [upsert(2, 'a'), (commit, name) => upsert(2, 'b')(commit, `${name}_alias`), upsert(2, 'c')],
 }
 const INVALID: Build[] = [append('a'), upsert(2), (commit, name) => commit.upsertRows(name, [{ id: 3 }])]
@@ -54,7 +81,11 @@ async function observe(db: Database, name: string, builds: Build[], beforeBurst?
   beforeBurst?.()
   const calls: Promise<unknown>[] = []
   for (const build of builds) {
-    calls.push(build(db.atomic(), name).commit().catch(({ message }: Error) => message.replace(name, '')))
+    calls.push(
+      build(db.atomic(), name)
+        .commit()
+        .catch(({ message }: Error) => message.replace(name, '')),
+    )
     if (beforeBurst === undefined) await calls.at(-1)
   }
   calls.push(db.keys.command('APPEND', name, '.'), db.keys.get(name))
@@ -66,14 +97,22 @@ test('a group of commits has the results of its members in call order, also afte
     const requests = recordRequests(cluster)
     for (const [name, builds] of Object.entries({ ...ACCEPTED, ...REFUSED, invalid: INVALID })) {
       const expected = await observe(await connect(), name, builds)
-      assert.deepEqual(await observe(await connect(), `${name}_burst`, builds, () => requests.splice(0)), expected, name)
+      assert.deepEqual(
+        await observe(await connect(), `${name}_burst`, builds, () => requests.splice(0)),
+        expected,
+        name,
+      )
       assert.deepEqual(
         requests.map(({ isGroup }) => isGroup),
         [true, ...(name in ACCEPTED ? [] : builds.map(() => false))],
         name,
       )
       if (builds !== INVALID)
-        assert.deepEqual(await observe(await connect(), `${name}_lost`, builds, loseNextReply), expected, name)
+        assert.deepEqual(
+          await observe(await connect(), `${name}_lost`, builds, loseNextReply),
+          expected,
+          name,
+        )
     }
   }))
 
@@ -95,13 +134,52 @@ test('close() waits for the members of a refused group', () =>
     )
     await Promise.resolve()
     await db.close()
-    assert.deepEqual((await commits).map(({ status }) => status), ['fulfilled', 'rejected', 'fulfilled'])
+    assert.deepEqual(
+      (await commits).map(({ status }) => status),
+      ['fulfilled', 'rejected', 'fulfilled'],
+    )
     assert.equal(await (await connect()).keys.get('log'), 'aa')
   }))
 
 test('commits with checks stay out of groups', () =>
   runConnected({ seed: 'checks', nodes: 1 }, async ({ connect }) => {
     const db = await connect()
-    const results = await Promise.all([1, 2, 3].map((owner) => db.atomic().check('lock', null).set('lock', owner).commit()))
-    assert.deepEqual(results.map(({ ok }) => ok), [true, false, false])
+    const results = await Promise.all(
+      [1, 2, 3].map((owner) => db.atomic().check('lock', null).set('lock', owner).commit()),
+    )
+    assert.deepEqual(
+      results.map(({ ok }) => ok),
+      [true, false, false],
+    )
+  }))
+
+test('a group completes its jobs together, and a lost lease fails only its own commit', () =>
+  runConnected({ seed: 'jobs', nodes: 1 }, async ({ cluster, connect, loseNextReply }) => {
+    const db = await connect()
+    const queue = db.queues.get('jobs')
+    const ids = await Promise.all([0, 1, 2, 3, 4, 5].map((data) => queue.add(data)))
+    const [, , token] = (await db.keys.command('HOLDFAST.QLEASE', 'jobs', 6, 60_000)) as [
+      number,
+      number,
+      number,
+    ]
+    const complete = (at: number) =>
+      db
+        .atomic()
+        .command('HOLDFAST.QCOMPLETE', 'jobs', ids[at] as string, token)
+        .command('APPEND', 'done', at)
+        .commit()
+        .then(
+          (result) => result.ok && result.replies.join(),
+          ({ code }: { code: string }) => code,
+        )
+    const requests = recordRequests(cluster)
+    loseNextReply()
+    assert.deepEqual(await Promise.all([0, 1, 2].map(complete)), ['1,1', '1,2', '1,3'])
+    assert.deepEqual(
+      requests.map(({ isGroup }) => isGroup),
+      [true, true],
+    )
+    assert.deepEqual(await Promise.all([3, 3, 4, 5].map(complete)), ['1,4', 'leaseLost', '1,5', '1,6'])
+    assert.equal(await db.keys.get('done'), '012345')
   }))

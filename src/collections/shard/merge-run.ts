@@ -15,9 +15,8 @@ import { type HybridTime, secondsOf } from '../hybrid-time.ts'
 import { joinRows } from '../join-rows.ts'
 import {
   BATCH_BYTES,
-  decodeStoredBatch,
+  decodeRecord,
   encodeRecordBatch,
-  extractBatch,
   type PlainBatch,
   plainBatches,
   SECONDS_FIELD,
@@ -75,7 +74,7 @@ type Content = {
 }
 
 function contentOf(source: SequencedRecord, order: MergeOrder, first: number): Content {
-  const { batch, time } = decodeStoredBatch(extractBatch(source.sequence, source.record))
+  const { batch, time } = decodeRecord(source.record)
   const rows: { readonly partition: number; readonly rows: Rows }[] = []
   const deleted: Rows[] = []
   const dropped: number[] = []
@@ -122,9 +121,10 @@ function divide(
   const dead: number[] = []
   for (let row = 0; row < rows.count; row++) (hasBit(bits, first + row) ? living : dead).push(row)
   if (dead.length === 0) return { living: rows, dead: null }
+  if (living.length === 0) return { living: { count: 0, columns: new Map() }, dead: rows }
   return {
-    living: gatherRows(rows, Uint32Array.from(living)),
-    dead: gatherRows(rows, Uint32Array.from(dead)),
+    living: gatherRows(rows, new Uint32Array(living)),
+    dead: gatherRows(rows, new Uint32Array(dead)),
   }
 }
 

@@ -38,56 +38,52 @@ const TWO_TO_32 = 0x1_0000_0000
 
 export function shardId({ collection, number }: ShardName): ByteString {
   assert(number >= 0 && number <= 0xffff)
-  return u64Bytes(BigInt(collection)) + String.fromCharCode(number >>> 8, number & 0xff)
+  return u64Bytes(collection) + String.fromCharCode(number >>> 8, number & 0xff)
 }
 
 export function parseShardId(id: ByteString): ShardName {
   assert(id.length === SHARD_ID_BYTES, 'a shard id has 10 bytes')
-  return { collection: Number(readU64(id, 0)), number: (id.charCodeAt(8) << 8) | id.charCodeAt(9) }
+  return { collection: readNumber(id, 0), number: (id.charCodeAt(8) << 8) | id.charCodeAt(9) }
 }
 
 export function batchKey(sequence: number): ByteString {
-  return BATCH_PREFIX + u64Bytes(BigInt(sequence))
+  return BATCH_PREFIX + u64Bytes(sequence)
 }
 
 /** Null if the key does not belong to a record batch. */
 export function sequenceOfBatch(key: ByteString): number | null {
-  return key.startsWith(BATCH_PREFIX) ? Number(readU64(key, BATCH_PREFIX.length)) : null
+  return key.startsWith(BATCH_PREFIX) ? readNumber(key, BATCH_PREFIX.length) : null
 }
 
 export function formatHead({ isDropped, next, time, rows }: ShardHead): ByteString {
   const state = isDropped ? '\x01' : '\x00'
-  return FORMAT + state + u64Bytes(BigInt(next)) + u64Bytes(time) + u64Bytes(BigInt(rows))
+  return FORMAT + state + u64Bytes(next) + u64Bytes(time) + u64Bytes(rows)
 }
 
 export function parseHead(record: ByteString): ShardHead {
   assert(record.startsWith(FORMAT) && record.length === HEAD_BYTES, 'the shard head has an unknown format')
   return {
     isDropped: record.charCodeAt(1) === 1,
-    next: Number(readU64(record, 2)),
+    next: readNumber(record, 2),
     time: readU64(record, 10),
-    rows: Number(readU64(record, 18)),
+    rows: readNumber(record, 18),
   }
 }
 
 export function formatMerges({ count, wanted, swept }: ShardMerges): ByteString {
-  return u64Bytes(BigInt(count)) + u64Bytes(BigInt(wanted)) + u64Bytes(BigInt(swept))
+  return u64Bytes(count) + u64Bytes(wanted) + u64Bytes(swept)
 }
 
 /** `record` is null if the shard has no merge record. */
 export function parseMerges(record: ByteString | null): ShardMerges {
   if (record === null) return NO_MERGES
-  const [count, wanted, swept] = [0, 8, 16].map((at) => Number(readU64(record, at))) as [
-    number,
-    number,
-    number,
-  ]
+  const [count, wanted, swept] = [0, 8, 16].map((at) => readNumber(record, at)) as [number, number, number]
   return { count, wanted, swept }
 }
 
-export function u64Bytes(value: bigint): ByteString {
-  const high = Number(value >> 32n)
-  const low = Number(value & 0xffff_ffffn)
+export function u64Bytes(value: bigint | number): ByteString {
+  const high = typeof value === 'number' ? Math.floor(value / TWO_TO_32) : Number(value >> 32n)
+  const low = typeof value === 'number' ? value >>> 0 : Number(value & 0xffff_ffffn)
   assert(high >= 0 && high < TWO_TO_32, 'the value must be an unsigned 64-bit integer')
   return String.fromCharCode(
     high >>> 24,
@@ -102,8 +98,13 @@ export function u64Bytes(value: bigint): ByteString {
 }
 
 export function readU64(bytes: ByteString, at: number): bigint {
-  assert(at + 8 <= bytes.length, 'the record ends inside a u64')
-  let value = 0n
-  for (let index = at; index < at + 8; index++) value = (value << 8n) | BigInt(bytes.charCodeAt(index))
+  return (BigInt(readNumber(bytes, at, 4)) << 32n) | BigInt(readNumber(bytes, at + 4, 4))
+}
+
+/** Exact for safe integers. */
+function readNumber(bytes: ByteString, at: number, length: number = 8): number {
+  assert(at + length <= bytes.length, 'the record ends inside a u64')
+  let value = 0
+  for (let index = at; index < at + length; index++) value = value * 256 + bytes.charCodeAt(index)
   return value
 }

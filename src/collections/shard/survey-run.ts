@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Column, Rows } from '../column.ts'
 import { joinRows } from '../join-rows.ts'
-import { decodeStoredBatch, extractBatch, plainBatches } from '../record-batch.ts'
+import { decodeRecord, plainBatches } from '../record-batch.ts'
 import type { SequencedRecord } from './merge-run.ts'
 
 export type RunSurvey = {
@@ -15,8 +15,8 @@ export type RunSurvey = {
 export function surveyRun(run: readonly SequencedRecord[], keyField: number): RunSurvey {
   const keys: Rows[] = []
   let deletions = 0
-  for (const { sequence, record } of run) {
-    for (const batch of plainBatches(decodeStoredBatch(extractBatch(sequence, record)).batch)) {
+  for (const { record } of run) {
+    for (const batch of plainBatches(decodeRecord(record).batch)) {
       if (batch.kind === 'droppedPartition' || batch.kind === 'expiry') deletions += 1
       else if (batch.kind === 'deletion') deletions += batch.rows.count
       else {

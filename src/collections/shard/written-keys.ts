@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { Column, Rows } from '../column.ts'
-import { decodeStoredBatch, extractBatch, SECONDS_FIELD } from '../record-batch.ts'
+import { decodeRecord, SECONDS_FIELD } from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
 import { batchKey, u64Bytes } from './shard-records.ts'
 
@@ -36,8 +36,8 @@ export function rowsWrittenBetween(records: ShardRecords, from: number, to: numb
   const found: ByteString[] = []
   let bytes = 0
   for (let first = from; first < to; first += FETCH_RECORDS) {
-    const length = Math.min(FETCH_RECORDS, to - first)
-    const batch = Array.from({ length }, (_, at) => records.get(batchKey(first + at)))
+    const batch: ReturnType<ShardRecords['get']>[] = []
+    for (let at = first; at < Math.min(first + FETCH_RECORDS, to); at++) batch.push(records.get(batchKey(at)))
     if (batch.includes(undefined)) return undefined
     for (const record of batch) {
       // Compaction removed the record, perhaps with a tombstone in it.
@@ -61,7 +61,7 @@ export function keysIn(written: WrittenRows, keyField: number): WrittenKeys {
 }
 
 function flatten(parts: readonly WrittenRows[]): WrittenRows {
-  return parts.every((part) => part !== 'any') ? parts.flat() : 'any'
+  return parts.every((part) => part !== 'any') ? ([] as Rows[]).concat(...parts) : 'any'
 }
 
 function cachedRowsOf(record: ByteString): WrittenRows {
@@ -78,7 +78,7 @@ function cachedRowsOf(record: ByteString): WrittenRows {
 }
 
 function rowsOf(record: ByteString): WrittenRows {
-  const { batch } = decodeStoredBatch(extractBatch(0, record))
+  const { batch } = decodeRecord(record)
   // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
   if (batch.kind === 'expiry') return []
   if (batch.kind === 'droppedPartition') return 'any'

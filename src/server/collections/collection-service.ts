@@ -92,6 +92,7 @@ export class CollectionService {
       router: this.router,
       supportsGuards,
       supportsCommits,
+      supportsBatches: () => this.clusterVersion() >= FEATURE_VERSIONS.transactions,
     })
     this.feeds = new ShardFeeds({
       clock,

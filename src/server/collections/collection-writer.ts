@@ -29,7 +29,8 @@ import { spreadRows } from '../../collections/spread.ts'
 import { Latches } from '../../env/latches.ts'
 import type { ConflictLoop } from './conflict-loop.ts'
 import { checkRowSizes } from './row-size.ts'
-import { type ShardResult, type ShardWrite, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
+import { type ShardResult, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
+import type { ShardWrite } from './write-batcher.ts'
 
 /** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
 export type RowChange =
@@ -178,6 +179,7 @@ function latestTime(results: readonly ShardResult[]): HybridTime | null {
 
 /** Waits for all shards even if one fails: a part still in flight could overwrite the client's next write. */
 async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promise<readonly Written[]> {
+  if (writes.length === 1) return Promise.all(writes)
   const ends = await Promise.allSettled(writes)
   const written = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
   const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
@@ -213,8 +215,10 @@ function isRefusal(error: unknown): boolean {
  * Drops all-null columns. Readers treat a missing column as null, and null vectors would take as much space
  * as real ones.
  */
-function withoutEmpty({ count, columns }: Rows): Rows {
+function withoutEmpty(rows: Rows): Rows {
+  const { count, columns } = rows
   const hasValues = ({ validity }: Column): boolean => validity === null || countBits(validity, count) > 0
+  if ([...columns.values()].every(hasValues)) return rows
   return { count, columns: new Map([...columns].filter(([, column]) => hasValues(column))) }
 }
 

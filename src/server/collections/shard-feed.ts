@@ -445,10 +445,11 @@ export class ShardFeed {
     }
     let isNew = false
     for (const { key, value } of writes) {
-      if (!key.startsWith(this.#prefix) || value === null) continue
-      if (key === this.#prefix + MERGES_KEY) this.#merges = parseMerges(value)
-      if (key === this.#prefix + PINS_KEY) this.#pinnedBelow = pinnedBelow(value)
-      const sequence = this.#sequenceOf(key)
+      if (value === null || !key.startsWith(this.#prefix)) continue
+      const name = key.slice(this.#prefix.length)
+      if (name === MERGES_KEY) this.#merges = parseMerges(value)
+      if (name === PINS_KEY) this.#pinnedBelow = pinnedBelow(value)
+      const sequence = sequenceOfBatch(name)
       if (sequence === null) continue
       if (sequence < this.#next) this.loose.add(sequence, value.length)
       else if (!this.#late.has(sequence)) {

@@ -19,6 +19,7 @@ import type { Random } from '../../env/random.ts'
 import { sendCommit } from './commit-router.ts'
 import { ConflictLoop } from './conflict-loop.ts'
 import type { ShardRouter } from './shard-router.ts'
+import { type ShardWrite, WriteBatcher } from './write-batcher.ts'
 
 /**
  * The maximum size of a multi-shard write in one log entry. A larger write is sent shard by shard, to stay well below the
@@ -34,22 +35,20 @@ export type ShardWriterSources = {
   readonly supportsGuards: () => boolean
   /** Whether the cluster version allows atomic commits. */
   readonly supportsCommits: () => boolean
-}
-
-export type ShardWrite = {
-  readonly shard: ByteString
-  readonly batches: readonly RecordBatch[]
-  readonly guards: WriteGuards
+  /** Whether the cluster version allows several receipts in one write. */
+  readonly supportsBatches?: () => boolean
 }
 
 export type ShardResult = Exclude<GuardedOutcome, { readonly kind: Refusal }>
 
 export class ShardWriter {
   readonly #sources: ShardWriterSources
+  readonly #batcher: WriteBatcher
   readonly conflicts: ConflictLoop
 
   constructor(sources: ShardWriterSources) {
     this.#sources = sources
+    this.#batcher = new WriteBatcher(sources.clock, (write) => this.#send(write))
     this.conflicts = new ConflictLoop(sources)
   }
 
@@ -73,6 +72,7 @@ export class ShardWriter {
     const { router, supportsCommits } = this.#sources
     if (writes.length < 2 || !supportsCommits() || encodedBytes(writes) > TOGETHER_BYTES_MAX) return null
     if (new Set(writes.map(({ shard }) => router.groupOf(shard))).size > 1) return null
+    for (const { shard } of writes) this.#batcher.flush(shard)
     return this.conflicts.run<readonly ShardResult[] | null>(async (guards) => {
       const shards = writes.map((write) => guardedStep(write, guards))
       const outcome = await sendCommit(router, { checks: [], shards, commands: [], tag: null })
@@ -84,11 +84,16 @@ export class ShardWriter {
     })
   }
 
-  async propose(write: ShardWrite, more: Partial<WriteGuards> = {}): Promise<GuardedOutcome> {
+  propose({ shard, batches, guards }: ShardWrite, more?: Partial<WriteGuards>): Promise<GuardedOutcome> {
+    const write = { shard, batches, guards: Object.assign({}, guards, more) }
+    return this.#sources.supportsBatches?.() === true ? this.#batcher.propose(write) : this.#send(write)
+  }
+
+  async #send(write: ShardWrite): Promise<GuardedOutcome> {
     const { router, supportsGuards } = this.#sources
     const { shard, batches } = write
     if (supportsGuards())
-      return parseGuardedOutcome(await router.ask(shard, guardedStep(write, more).args, true))
+      return parseGuardedOutcome(await router.ask(shard, guardedStep(write, {}).args, true))
     const written = parseWritten(
       await router.ask(
         shard,
@@ -104,7 +109,11 @@ export function guardedStep(
   { shard, batches, guards }: ShardWrite,
   more: Partial<WriteGuards>,
 ): { readonly shard: ByteString; readonly args: readonly ByteString[] } {
-  const head = [ShardStep.guardedWrite, insertedRows(batches), JSON.stringify({ ...guards, ...more })]
+  const head = [
+    ShardStep.guardedWrite,
+    insertedRows(batches),
+    JSON.stringify(Object.assign({}, guards, more)),
+  ]
   return { shard, args: [...head, ...batches.map(encodeRecordBatch)] }
 }
 

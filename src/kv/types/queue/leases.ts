@@ -3,6 +3,7 @@
  * until a claim expires the lease.
  */
 import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
@@ -59,14 +60,19 @@ export function qrenew(transaction: KvTransaction, args: Args): Reply {
 
 /**
  * QCOMPLETE key id token: a stale token is an error, which discards an atomic commit.
+ * QCOMPLETE key ALL id token [id token …]: the same for several jobs. It completes all of them or none.
  * QCOMPLETE key EACH id token [id token …]: replies with 1 or 0 for each job.
  */
 export function qcomplete(transaction: KvTransaction, args: Args): Reply {
-  const isBatch = args[2].toLowerCase() === 'each'
-  if (!isBatch && args.length !== 4) fail(SYNTAX_ERROR)
+  const mode = args[2].toLowerCase()
+  const isBatch = mode === 'each'
+  const isAll =
+    mode === 'all' && args.length > 4 && transaction.machineVersion >= FEATURE_VERSIONS.queueControls
+  if (!isBatch && !isAll && args.length !== 4) fail(SYNTAX_ERROR)
   const queue = openQueue(transaction, args[1])
-  const { jobs, results } = findLeased(queue, args.slice(isBatch ? 3 : 2))
-  if (jobs.length === 0) return isBatch ? results : LEASE_LOST
+  const { jobs, results } = findLeased(queue, args.slice(isBatch || isAll ? 3 : 2))
+  if (!isBatch && jobs.length < results.length) return LEASE_LOST
+  if (jobs.length === 0) return results
   queue.payloads.request(jobs.map(({ id }) => u64Bytes(id)))
   queue.prefetchSuccessors(jobs)
   for (const job of jobs) queue.remove(job, 'completed')

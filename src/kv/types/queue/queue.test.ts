@@ -28,6 +28,16 @@ test('a token is valid until a claim expires the lease, which uses an attempt', 
   assert.match(String(list('failed')[0]?.[5]), /lease expired/)
 })
 
+test('QCOMPLETE ALL completes no job if a token is stale or a job is repeated', () => {
+  const { q, claim, stats } = start()
+  const [first, second] = [q('add', 'a'), q('add', 'b')]
+  const { token } = claim()
+  assert.match(showReply(q('complete', 'all', first, token, second, 0)), /leaseLost/)
+  assert.match(showReply(q('complete', 'all', first, token, first, token)), /leaseLost/)
+  assert.equal(q('complete', 'all', first, token, second, token), 1)
+  assert.equal(stats()['completed'], 2)
+})
+
 test('a due job counts as waiting without a claim, and runs before the jobs added after its time', () => {
   const { client, q, claim, stats } = start()
   q('add', 'due', 'delay', 100)

@@ -21,7 +21,7 @@ import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
-import type { ShardWrite } from '../shard-writer.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 2_000

@@ -25,11 +25,13 @@ import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
 import { type Attempted, type Footprint, leaseFor, type RetryGuards } from '../conflict-loop.ts'
 import { bytesOfCommand } from '../shard-router.ts'
-import { guardedStep, type ShardWrite } from '../shard-writer.ts'
+import { guardedStep } from '../shard-writer.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import { declareGivenKeys } from './auto-ids.ts'
 import { type Call, callerRights } from './call.ts'
 import { CommitPlan, type Resolved, type RowRequest, resolveStatements, type Verdict } from './commit-plan.ts'
 import { requireTransactions } from './define-constraints.ts'
+import { joinCompletions } from './join-completions.ts'
 import { formatNote, parseNote } from './mutation.ts'
 import { changeReceipt } from './request-tags.ts'
 import type { ShardDraft } from './shard-draft.ts'
@@ -59,11 +61,20 @@ const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
+  if (request.isGroup === true) return commitGroup(call, request)
   const { outcome, note } = await new Committer(call, request).run()
-  if (outcome.kind !== 'split') return note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  if (outcome.kind === 'split') throw storageError('crossGroup')
+  return note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+}
+
+async function commitGroup(call: Call, request: CommitRequest): Promise<CommitResult> {
+  const { commands, divide } = joinCompletions(request.commands)
+  const canJoin = call.clusterVersion() >= FEATURE_VERSIONS.queueControls
+  const { outcome, note } = await new Committer(call, canJoin ? { ...request, commands } : request).run()
   // After a lost reply, the client would report an error as `outcomeUnknown`.
-  if (request.isGroup === true) return { isStale: true, ...NOTHING }
-  throw storageError('crossGroup')
+  if (outcome.kind === 'split') return { isStale: true, ...NOTHING }
+  if (outcome.kind !== 'committed') return outcome
+  return { ...parseNote<Verdict>(note), ...outcome, replies: divide(outcome.replies) }
 }
 
 /** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
@@ -123,7 +134,8 @@ class Committer {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
     const { position, transaction } = this.#request
     if (resolved.statements.some(({ mutation }) => mutation?.footprint)) await position?.earlierEnded
-    if (retry.reserve !== undefined && !(await this.#reserve(retry))) return { refusal: 'reserved', shard: '' }
+    if (retry.reserve !== undefined && !(await this.#reserve(retry)))
+      return { refusal: 'reserved', shard: '' }
     const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
     const plan = new CommitPlan(mayWatch || mustWatch(this.#request))
     const found = await plan.runAll(resolved.statements, this.#request.isGroup)
@@ -179,8 +191,7 @@ class Committer {
 
   /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
   async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions)
-      return true
+    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions) return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
       guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
     )

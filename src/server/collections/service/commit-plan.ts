@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Collection, Collections } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
 import { authorized } from './authorize.ts'
@@ -17,7 +18,6 @@ import {
   shardNumbers,
 } from './mutation.ts'
 import { ShardDraft } from './shard-draft.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
@@ -49,6 +49,9 @@ export type Verdict = {
   readonly rejection?: Rejection
   readonly isStale?: true
 }
+
+/** Stages the changes of a statement that has done its reads, and returns its result. */
+type Finish = () => unknown
 
 /** The statements that run in one turn of the event loop. */
 const TURN_STATEMENTS = 256
@@ -93,7 +96,8 @@ export async function resolveStatements(
       return lookup
     }),
   )
-  const moved = receipt === null ? [] : (await Promise.all(fences.values())).filter((fenced) => fenced !== null)
+  const moved =
+    receipt === null ? [] : (await Promise.all(fences.values())).filter((fenced) => fenced !== null)
   const applied = moved.find((fenced) => fenced.applied !== undefined)?.applied
   const catalogVersion = Math.min(...versions)
   if (applied !== undefined) return { statements: [], catalogVersion, applied }
@@ -140,13 +144,14 @@ export class CommitPlan {
     const early = statements.filter(isEarly)
     if (isGroup && (early.length > 0 || hasSynonyms(statements))) return { isStale: true }
     if (early.length > 0) await Promise.all(early.map((statement) => this.run(statement)))
+    const prepared = await this.#prepareIndependent(statements)
     const results: unknown[] = []
     let isStale = false
     for (const [at, statement] of statements.entries()) {
       if (isEarly(statement)) continue
       if ((at + 1) % TURN_STATEMENTS === 0) await sleep(statement.call.clock, 0)
       const { isExpected, output } = statement.request
-      const outcome = await this.run(statement).catch(asRejection)
+      const outcome = await this.run(statement, prepared.get(statement)).catch(asRejection)
       // Continue after a stale read, so that a reservation can cover all rows of the transaction.
       if (isExpected !== undefined) isStale ||= !isExpected(statement.collection, outcome)
       else if (outcome instanceof Rejection) return { rejection: outcome }
@@ -161,20 +166,52 @@ export class CommitPlan {
   }
 
   /** A statement that throws has staged nothing. */
-  async run(statement: Statement): Promise<unknown> {
+  async run(statement: Statement, prepared: Promise<Finish> = this.#prepare(statement)): Promise<unknown> {
+    return await (await prepared)()
+  }
+
+  async #prepare(statement: Statement): Promise<Finish> {
     const { request, call, collection, mutation } = statement
-    if (request.read !== undefined)
-      return request.read({ ...call, reader: this.#readerOf(statement) }, collection)
-    if (mutation === undefined) return request.output?.(collection, { count: 0, rows: null }, [])
+    if (request.read !== undefined) {
+      const result = await request.read({ ...call, reader: this.#readerOf(statement) }, collection)
+      return () => result
+    }
+    if (mutation === undefined) return () => request.output?.(collection, { count: 0, rows: null }, [])
     const drafts = mutation.shards.map((number) => this.#draftOf(statement, number))
     const outcomes = await Promise.all(drafts.map((draft) => mutation.plan(draft).catch(asRejection)))
     const plans = outcomes.map((outcome) => {
       if (outcome instanceof Rejection) throw outcome
       return outcome
     })
-    for (const [at, { change, assigned }] of plans.entries()) drafts[at]?.stage(change, assigned)
-    const effects = plans.map(({ effect }) => effect)
-    return request.output?.(collection, await mutation.summarize(effects), effects)
+    return async () => {
+      for (const [at, { change, assigned }] of plans.entries()) drafts[at]?.stage(change, assigned)
+      const effects = plans.map(({ effect }) => effect)
+      return request.output?.(collection, await mutation.summarize(effects), effects)
+    }
+  }
+
+  /**
+   * Prepares concurrently the updates of single rows that no earlier statement can write, so that they share a round trip to the
+   * view. `run` reports their errors.
+   */
+  async #prepareIndependent(
+    statements: readonly Statement[],
+  ): Promise<ReadonlyMap<Statement, Promise<Finish>>> {
+    const prepared = new Map<Statement, Promise<Finish>>()
+    // Holds the name of a row, or the ID of a collection in which any row may be written.
+    const written = new Set<string | number>()
+    for (const statement of statements.slice(0, TURN_STATEMENTS)) {
+      const {
+        collection: { id },
+        mutation,
+      } = statement
+      if (mutation === undefined || written.has(id)) continue
+      const name = mutation.updatesOneRow ? `${id} ${mutation.footprint?.rows[0]}` : id
+      if (name !== id && !written.has(name)) prepared.set(statement, this.#prepare(statement))
+      written.add(name)
+    }
+    if (prepared.size > 0) await Promise.allSettled(prepared.values())
+    return prepared
   }
 
   /** Serves queries and counts from the drafts. */

@@ -6,7 +6,7 @@
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import type { Footprint } from '../conflict-loop.ts'
-import type { ShardWrite } from '../shard-writer.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import type { Call } from './call.ts'
 import { type Applied, type Effect, formatNote, noteOf, type Write } from './mutation.ts'
 import { ShardDraft } from './shard-draft.ts'

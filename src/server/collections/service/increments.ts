@@ -48,13 +48,18 @@ export function incremented(column: Column, { field, name, by }: FieldIncrement)
       throw new Rejection('parameterInvalid', `cannot increment '${name}': ${value} + ${by} is out of range`)
     return sum
   }
-  const base = { length: column.length, validity: null }
+  const { length } = column
   if (column.kind === 'longs')
-    return { ...base, kind: 'longs', values: BigInt64Array.from(scalarsOf(column).map(add), BigInt) }
+    return {
+      kind: 'longs',
+      length,
+      validity: null,
+      values: new BigInt64Array(scalarsOf(column).map(add).map(BigInt)),
+    }
   if (column.kind === 'numbers') {
     const values = makeNumbers(field.type, column.length)
     values.set(scalarsOf(column).map(add).map(Number))
-    return { ...base, kind: 'numbers', values }
+    return { kind: 'numbers', length, validity: null, values }
   }
   assert(column.kind === 'texts')
   const objects = splitBytes(column).map((object) => {
@@ -62,7 +67,7 @@ export function incremented(column: Column, { field, name, by }: FieldIncrement)
     const sum = add(parseStoredJson(Buffer.from(members.get(name) ?? []).toString()))
     return joinObject(members.set(name, Buffer.from(String(sum))))
   })
-  return { ...base, kind: 'texts', ...joinBytes(objects) }
+  return { kind: 'texts', length, validity: null, ...joinBytes(objects) }
 }
 
 /** Null on overflow. A number does not take a safe integer out of that range, because an 'integer' field could not read it. */

@@ -114,5 +114,7 @@ export function asRejection(error: unknown): Rejection {
 }
 
 export function shardNumbers({ shardCount }: Collection): readonly number[] {
-  return Array.from({ length: shardCount }, (_, number) => number)
+  const numbers: number[] = []
+  while (numbers.length < shardCount) numbers.push(numbers.length)
+  return numbers
 }

@@ -12,17 +12,19 @@ import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import { compileFilter } from '../../../collections/filter/parse-filter.ts'
 import type { Condition, Filter } from '../../../collections/filter/plan.ts'
+import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
+import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf, type Watches } from '../../../collections/shard/watches.ts'
 import { listedKeys } from '../../../collections/view/access-paths.ts'
 import { batchesOfChange, type RowChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
-import type { ShardWrite } from '../shard-writer.ts'
 import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import type { Call } from './call.ts'
 import { holdWrite } from './leased-writes.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
@@ -93,24 +95,29 @@ export class ShardDraft {
   }
 
   async read(request: RowsRequest): Promise<Rows> {
-    const { schema } = this.collection
-    if (request.kind === 'keys') {
-      const keys = scalarsOf(request.keys) as Key[]
-      if (this.#isSerializable) this.watch(rowsOfKeys(schema, keys))
-      const own = new Set(this.staged.keys(keys))
-      const others = keyColumnOf(
-        schema,
-        rowsOfKeys(
-          schema,
-          keys.filter((key) => !own.has(key)),
-        ),
-      )
-      return this.#merge(await this.readStored({ ...request, keys: others }), [...own], request)
-    }
+    if (request.kind === 'keys') return this.#readKeys(request)
     const { rest, own } = this.#split(request.choice)
     const stored = rest === null ? null : await this.#readUnstaged(request, rest)
     if (this.#isSerializable && stored !== null) this.watch(stored)
     return this.#merge(stored, own, request)
+  }
+
+  async #readKeys(request: RowsRequest & { readonly kind: 'keys' }): Promise<Rows> {
+    const { staged, collection } = this
+    if (this.#isSerializable)
+      this.watch({ count: request.keys.length, columns: new Map([[this.#keyField, request.keys]]) })
+    if (staged.isEmpty) return this.readStored(request)
+    const keys = scalarsOf(request.keys) as Key[]
+    const own = new Set(staged.keys(keys))
+    const others = rowsOfKeys(
+      collection.schema,
+      keys.filter((key) => !own.has(key)),
+    )
+    const stored =
+      others.count === 0
+        ? null
+        : await this.readStored({ ...request, keys: keyColumnOf(collection.schema, others) })
+    return this.#merge(stored, [...own], request)
   }
 
   async count(choice: RowChoice): Promise<number> {
@@ -141,7 +148,7 @@ export class ShardDraft {
 
   get watches(): Watches {
     if (this.#watches === 'all') return 'all'
-    return Array.from(this.#watches, ([fields, hashes]) => ({
+    return [...this.#watches].map(([fields, hashes]) => ({
       fields: fields.split(',').map(Number),
       hashes: [...hashes],
     }))
@@ -161,24 +168,21 @@ export class ShardDraft {
   /** Null if a field was added that the draft does not know, so that it would erase values. */
   async toWrite(): Promise<ShardWrite | null> {
     const { collection, shard, givenKeys, generatedKeys } = this
-    await this.admit(0)
-    const start = await this.#start
-    if (await start?.isOutdated) return null
+    const admission = this.admit(0)
+    if (admission !== null) await admission
+    const start = this.#start && (await this.#start)
+    if (start !== null && (await start.isOutdated)) return null
     const { revision } = constraintsOf(collection)
     const { watches } = this
-    const guards = {
-      keyField: this.#keyField,
-      ...(start !== null && { unchangedSince: start.sequence }),
-      ...(watches.length > 0 && { watches }),
-      ...(revision > 0 && { constraintRevision: revision }),
-      ...(givenKeys.length > 0 && { givenKeys: coverRanges(givenKeys) }),
-      ...(generatedKeys.length > 0 && { generatedKeys }),
-    }
-    return {
-      shard,
-      guards,
-      batches: this.staged.changes().flatMap((change) => batchesOfChange(collection, change)),
-    }
+    const guards: { -readonly [Name in keyof WriteGuards]: WriteGuards[Name] } = { keyField: this.#keyField }
+    if (start !== null) guards.unchangedSince = start.sequence
+    if (watches.length > 0) guards.watches = watches
+    if (revision > 0) guards.constraintRevision = revision
+    if (givenKeys.length > 0) guards.givenKeys = coverRanges(givenKeys)
+    if (generatedKeys.length > 0) guards.generatedKeys = generatedKeys
+    const batches: RecordBatch[] = []
+    for (const change of this.staged.changes()) batches.push(...batchesOfChange(collection, change))
+    return { shard, guards, batches }
   }
 
   /** `own`: the staged rows that match. `rest` selects the other stored matches, and is null if all of them are staged. */
@@ -222,6 +226,7 @@ export class ShardDraft {
     if (stored !== null && own.length === 0) return stored
     const rows = this.staged.rows(own, request.fields)
     if (rows.count === 0) return stored ?? rows
+    if (stored === null && rows.count === 1 && request.kind === 'keys') return rows
     const [limit, orderBy] =
       request.kind === 'query' ? [request.limit, request.orderBy] : [Number.MAX_SAFE_INTEGER]
     // A single part would not be sorted.

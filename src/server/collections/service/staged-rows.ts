@@ -8,8 +8,8 @@ import { VectorArena } from '../../../collections/distance/vector-arena.ts'
 import { evaluateFilter } from '../../../collections/filter/evaluate-filter.ts'
 import type { Filter } from '../../../collections/filter/plan.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
-import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
 import {
   DataType,
   type Field,
@@ -26,13 +26,11 @@ import { makeFiller } from '../../../collections/values/spread-column.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
 import type { RowChange } from '../collection-writer.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
+import { JOINED_BYTES_MAX } from '../write-batcher.ts'
 
 /** An Int64 is a bigint only beyond the safe integers, so that equal keys are equal in a Map. */
 export type Key = ScalarValue
 type Place = { readonly change: RowChange; readonly row: number }
-
-/** A larger change is not copied to join it with others. */
-const JOINED_BYTES_MAX = 4 * 1024
 
 export class StagedRows {
   readonly #schema: Schema
@@ -69,7 +67,9 @@ export class StagedRows {
   /** The primary key and `fields` of every written row, including those that a later change replaces. */
   versions(fields: readonly number[]): Rows {
     const wanted = this.#schema.fields.filter(({ id, isPrimaryKey }) => isPrimaryKey || fields.includes(id))
-    const parts = this.#changes.filter(({ kind }) => kind === 'upsert').map(({ rows }) => withFields(rows, wanted))
+    const parts = this.#changes
+      .filter(({ kind }) => kind === 'upsert')
+      .map(({ rows }) => withFields(rows, wanted))
     return parts.length > 0 ? joinRows(parts) : withFields({ count: 0, columns: new Map() }, wanted)
   }
 

@@ -7,7 +7,7 @@
 
 import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
-import { gatherRows } from '../../../collections/gather-rows.ts'
+import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
 import { timeZoneOf } from '../../../collections/request/property-values.ts'
 import type { Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -47,12 +47,14 @@ export function updateRows(
     const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
     const assigned = [...changes.columns.keys(), ...increments.map(({ field }) => field.id)]
     const { filter, named, common } = selectRows('an update', collection, given)
+    const key = named?.count === 1 ? keyColumnOf(schema, named) : null
     const plan: Mutation['plan'] = async (draft) => {
-      const stored = await readKept(draft, filter, changes)
-      checkSize(stored.count, rowsBytes(stored) + rowsBytes(changes) * stored.count)
-      // Without the headers of the columns, which the rows share.
-      const addedBytes = rowsBytes(changes) - rowsBytes(gatherRows(changes, new Uint32Array()))
-      await draft.admit(rowsBytes(stored) + addedBytes * stored.count)
+      const stored = await readKept(draft, filter, key, changes)
+      const [storedBytes, changedBytes] = [rowsBytes(stored), rowsBytes(changes)]
+      checkSize(stored.count, storedBytes + changedBytes * stored.count)
+      // The rows share the headers of the columns.
+      const headerBytes = stored.count > 1 ? rowsBytes(gatherRows(changes, new Uint32Array())) : 0
+      await draft.admit(storedBytes + (changedBytes - headerBytes) * stored.count)
       const change = changeRows(draft.collection, stored, changes, increments)
       return {
         change,
@@ -68,14 +70,14 @@ export function updateRows(
       content: { parameters, rows: changes },
       plan,
       preventsPhantoms: true,
-      updatesOneRow: named?.count === 1,
+      updatesOneRow: key !== null,
       ...common,
     }
   }
 }
 
-/** Reads the fields that `changes` does not replace, by the schema of this attempt. */
-async function readKept(draft: ShardDraft, filter: Filter, changes: Rows): Promise<Rows> {
+/** Reads the fields that `changes` does not replace, by the schema of this attempt. `key` is set if the filter names one row. */
+async function readKept(draft: ShardDraft, filter: Filter, key: Column | null, changes: Rows): Promise<Rows> {
   const { call, collection } = draft
   requireLoaded(collection)
   const fields = storedFields(collection, changes).map(({ id }) => id)
@@ -84,11 +86,14 @@ async function readKept(draft: ShardDraft, filter: Filter, changes: Rows): Promi
     choice: choiceOf(call, collection, filter, []),
     limit: Number.MAX_SAFE_INTEGER,
   } as const
-  if (collection.hasPartitionKey || collection.partitions.length === 1)
-    return draft.read({ fields, ...matching })
-  // Only a read by key returns the partition of each row.
+  // Only a read by key returns the partition of each row, and only a query omits released partitions.
+  const needsPartitions = !collection.hasPartitionKey && collection.partitions.length > 1
+  if (needsPartitions) fields.push(PARTITION_FIELD)
+  if (key !== null && matching.choice.partitions === null)
+    return draft.read({ kind: 'keys', keys: key, fields })
+  if (!needsPartitions) return draft.read({ fields, ...matching })
   const keys = keyColumnOf(collection.schema, await draft.read({ fields: [], ...matching }))
-  return draft.read({ kind: 'keys', keys, fields: [...fields, PARTITION_FIELD] })
+  return draft.read({ kind: 'keys', keys, fields })
 }
 
 function changeRows(
@@ -98,8 +103,8 @@ function changeRows(
   increments: readonly FieldIncrement[],
 ): RowChange {
   const { count } = stored
-  const positions = Uint32Array.from({ length: count }, (_, row) => row)
-  const columns = new Map(gatherRows(changes, new Uint32Array(count)).columns)
+  const positions = consecutiveRows(0, count)
+  const columns = new Map((count === 1 ? changes : gatherRows(changes, new Uint32Array(count))).columns)
   for (const field of storedFields(collection, changes)) {
     const [before, given] = [stored.columns.get(field.id) as Column, columns.get(field.id)]
     columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))

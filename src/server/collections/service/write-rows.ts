@@ -121,7 +121,7 @@ function withGivenKeys(collection: Collection, insertion: Insertion): Omit<Mutat
   const byShard = spreadRows(keyColumnOf(collection.schema, rows), collection.shardCount)
   return {
     givenKeys,
-    shards: byShard.flatMap(({ length }, number) => (length === 0 ? [] : [number])),
+    shards: shardNumbers(collection).filter((number) => byShard[number]?.length !== 0),
     footprint: checksRows(collection, insertion) ? footprintOf(collection, rows) : null,
     plan(draft) {
       guardGiven(draft, givenKeys)
@@ -148,7 +148,7 @@ function withGeneratedKeys(
   // All shards must use the same keys, so none of them can choose again after a conflict.
   const firstKey = (): Promise<number> => (shared ??= reserveIds(call, collection, count, insertion.firstKey))
   const planFrom = (first: number): Mutation['plan'] => {
-    const keyed = { ...insertion, rows: withKeys(first), isReserved: shardCount > 1 }
+    const keyed = { isReserved: shardCount > 1, ...insertion, rows: withKeys(first) }
     const byShard = spreadRows(keyColumnOf(schema, keyed.rows), shardCount)
     return async (draft) => {
       const { change, effect } = await planInsertion(draft, keyed, byShard[draft.number] as Uint32Array)
