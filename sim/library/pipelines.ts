@@ -19,7 +19,7 @@ type Method = 'rpush' | 'transaction' | 'commit' | 'llen' | 'lrange'
 const MIXES: readonly (readonly Method[])[] = [
   ['rpush'],
   ['rpush', 'transaction'],
-  ['rpush', 'commit', 'llen'],
+  ['rpush', 'commit', 'commit', 'commit', 'commit', 'llen'],
   ['lrange', 'llen', 'llen', 'llen'],
   ['rpush', 'rpush', 'transaction', 'commit', 'llen', 'llen', 'lrange'],
 ]
