@@ -91,11 +91,9 @@ class CommitOrder {
   /** `call` must not throw. */
   run(kind: Kind, call: () => Promise<unknown>): Promise<unknown> {
     if (this.#held.length === 0 && this.#mayStart(kind)) return this.#start(kind, call)
-    return new Promise((resolve, reject) => {
-      this.#held.push({ kind, call, member: null, resolve, reject })
-      this.#heldOthers += 1
-      this.#advance()
-    })
+    const result = this.#hold(kind, call, null)
+    this.#advance()
+    return result
   }
 
   /** `call` sends the commit on its own. */
@@ -104,9 +102,13 @@ class CommitOrder {
     // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
     this.#isScheduled = true
-    return new Promise((resolve, reject) =>
-      this.#held.push({ kind: 'ordered', call, member, resolve, reject }),
-    )
+    return this.#hold('ordered', call, member)
+  }
+
+  #hold(kind: Kind, given: Held['call'], member: Held['member']): Promise<unknown> {
+    const call = this.#transport.startDeadline?.(given) ?? given
+    if (member === null) this.#heldOthers += 1
+    return new Promise((resolve, reject) => this.#held.push({ kind, call, member, resolve, reject }))
   }
 
   /** Resolves when every call made so far has been sent for the last time. Null if they all have. */

@@ -19,6 +19,8 @@ export interface Transport {
    * long as `keepsWaiting` returns true.
    */
   attempt?(args: ByteString[], keepsWaiting: () => boolean): ReturnType<Operations['command']>
+  /** Starts the deadline of a key call or commit now. The returned function makes the call. */
+  startDeadline?<Result>(call: () => Result): () => Result
   /** False while the cluster may have nodes that do not order commits among key calls. Absent: true. */
   readonly isOrderEnforced?: boolean
   /** Resolves when a blocking command should be retried, when `signal` aborts, or on `close`. The wait delays no other call. */

@@ -183,3 +183,13 @@ test('a group completes its jobs together, and a lost lease fails only its own c
     assert.deepEqual(await Promise.all([3, 3, 4, 5].map(complete)), ['1,4', 'leaseLost', '1,5', '1,6'])
     assert.equal(await db.keys.get('done'), '012345')
   }))
+
+test('in an outage, the wait behind a group counts towards the deadline of a call', () =>
+  runConnected({ seed: 'outage', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const db = await connect(undefined, { deadlineMs: 10_000 })
+    await db.keys.set('log', '')
+    cluster.nodes[0]?.crash('reset', true)
+    const commits = Array.from({ length: 300 }, () => append('a')(db.atomic(), 'log').commit())
+    const rejected = Promise.all([...commits, db.keys.get('log')].map((call) => assert.rejects(call)))
+    assert(await Promise.race([rejected, wait(13_000)]), 'a call has outlived its deadline')
+  }))

@@ -97,6 +97,7 @@ export class KeyPipeline {
   #ticks = 0
   #progressTick = 0
   #connectedTick = 0
+  #earlierStartTick: number | null = null
   #timer: Timer | null = null
   #onIdle = (): void => {}
 
@@ -113,8 +114,8 @@ export class KeyPipeline {
   /** For a Redis command, resolves with its reply, even an error reply. For an operation, resolves with its result. */
   add(request: KeyRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      if (this.#isIdle) this.#progressTick = this.#ticks
-      const startedTick = this.#ticks
+      const startedTick = this.#earlierStartTick ?? this.#ticks
+      if (this.#isIdle) this.#progressTick = Math.max(this.#progressTick, startedTick)
       this.#unsent.push({
         request,
         resolve,
@@ -127,6 +128,19 @@ export class KeyPipeline {
       this.#timer ??= startPeriodicTask(this.#options.env.clock, this.#tickMs, () => this.#tick())
       this.#proceed()
     })
+  }
+
+  /** The requests that `call` adds synchronously count as started now, however much later it runs. */
+  startDeadline<Result>(call: () => Result): () => Result {
+    const startedTick = this.#ticks
+    return () => {
+      this.#earlierStartTick = startedTick
+      try {
+        return call()
+      } finally {
+        this.#earlierStartTick = null
+      }
+    }
   }
 
   /** Waits for the calls in progress. */

@@ -150,6 +150,10 @@ export class RemoteTransport implements Transport {
     return this.#command(args, keepsWaiting) as Promise<Reply>
   }
 
+  startDeadline<Result>(call: () => Result): () => Result {
+    return this.#keys.startDeadline(call)
+  }
+
   async wait(args: ByteString[], signal: AbortSignal): Promise<void> {
     const { database, policy } = this.#settings
     const { host } = this.#keys
