@@ -1,5 +1,5 @@
 /** The error with which every call of the library rejects. */
-import { TOO_LARGE } from '../env/memory.ts'
+import { TOO_LARGE } from '../base/memory-lease.ts'
 
 /** The fields of an error as plain data, which can cross threads. */
 export type ErrorFields = {

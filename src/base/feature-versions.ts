@@ -90,4 +90,6 @@ export const FEATURE_VERSIONS = {
   transactions: 6,
   /** The catalog marks added fields, so that they do not change the tag of a retried write. */
   addedFields: 6,
+  /** Log entries that carry a memory limit for their commands. */
+  memoryLimit: 6,
 } as const

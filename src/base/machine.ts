@@ -46,6 +46,8 @@ export type KeyRange = {
   readonly partition?: number
   /** A limit on key and value bytes. Absent: unlimited. */
   readonly bytesMax?: number
+  /** `bytesMax` is the command's read limit: the command fails instead of using a truncated result. */
+  readonly isReadLimit?: boolean
 }
 export type KeyValue = { readonly key: ByteString; readonly value: ByteString }
 /** `isTruncated` means that the last record took the total above `bytesMax`, and more records may follow. */
@@ -69,6 +71,12 @@ export function partOf(records: readonly KeyValue[], { limit, bytesMax }: KeyRan
       return { records: records.slice(0, at + 1), bytes, isTruncated: true }
   }
   return { records: end === records.length ? records : records.slice(0, end), bytes, isTruncated: false }
+}
+
+/** A command may name a key twice, as in `SUNION a a`. */
+export function distinctRanges(ranges: readonly KeyRange[]): readonly KeyRange[] {
+  if (ranges.length < 2) return ranges
+  return [...new Map(ranges.map((range) => [JSON.stringify(range), range])).values()]
 }
 
 export interface MachineView {
@@ -189,6 +197,8 @@ export type Context = {
    * this group owns. Opaque to the host, and initially empty.
    */
   readonly scope: ByteString
+  /** The memory that the command may use. A leader that is short of memory stamps it into the log. */
+  readonly memoryBytesMax?: number | undefined
   /** Whether the outcome must list all its `events`. The flag may differ between replicas, so it must affect nothing else. */
   readonly wantsEvents?: boolean
 }
@@ -220,6 +230,8 @@ export interface Machine<Command, Reply> {
    * `Done.scope` or `Done.timeMs`.
    */
   hasDivisibleWrites?(command: Command): boolean
+  /** Whether the reply to a query contains none of the values that it reads, so that the host need not admit copies of them. */
+  omitsValues?(command: Command): boolean
   query(
     view: MachineView,
     command: Command,

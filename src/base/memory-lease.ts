@@ -1,22 +1,30 @@
 /** The working memory of one call: the copies of its request and of its result (docs/internals/design/memory-admission.md). */
+import type { StorageError } from './errors/errors.ts'
 
 /** The peak memory per byte of a request or result, including garbage. test/faults/memory-limit/calls.ts checks these. */
-export type MemoryCosts = { readonly request: number; readonly result: number }
+export type MemoryCosts = {
+  readonly request: number
+  readonly result: number
+  /** The work may be part of a call that has a lease of its own. */
+  readonly isNested?: true
+}
 
 export const MEMORY_COSTS: Readonly<
-  Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys' | 'load', MemoryCosts>
+  Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys' | 'keyNames' | 'load', MemoryCosts>
 > = {
   redis: { request: 12, result: 8 },
   embedded: { request: 10, result: 8 },
   grpc: { request: 12, result: 5 },
   rest: { request: 20, result: 36 },
-  keys: { request: 0, result: 5 },
-  load: { request: 2, result: 0 },
-  peer: { request: 0, result: 7 },
+  keys: { request: 0, result: 5, isNested: true },
+  keyNames: { request: 0, result: 4, isNested: true },
+  load: { request: 2, result: 0, isNested: true },
+  peer: { request: 0, result: 7, isNested: true },
 }
 
 /** A request or result up to this size needs no lease, so that ordinary calls never wait. The reserve covers them. */
 export const UNLEASED_BYTES_MAX: number = 64 * 1024
+export const REQUEST_PART = 'request'
 const UNLEASED_VALUES_MAX = 8_192
 const VALUE_BYTES = 160
 
@@ -41,7 +49,26 @@ export interface MemoryLeases {
   open(costs: MemoryCosts): MemoryLease
 }
 
-export const UNLIMITED_LEASES: MemoryLeases = {
+/** The memory for replicating and applying log entries. They cannot wait for a lease, because the calls with leases wait for them. */
+export interface ReplicationMemory {
+  /** The memory that a log entry may use now. Infinite if the largest command fits. Cheap enough to call for every entry. */
+  entryBytesMax(): number
+  /** Returns why a write that needs this much cannot be logged even after the running calls, or null. */
+  admitEntry(bytes: number): StorageError | null
+  /** Reports memory that was allocated without a lease and will soon be garbage. */
+  charge(bytes: number): void
+  /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a short timeout. */
+  untilAvailable(bytes: number): Promise<void> | null
+}
+
+/** The peak memory of a replica per byte of a log entry or of its writes: the WAL frame, the overlay, the engine's batch and memtable. */
+export const ENTRY_COST = 6
+
+export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
+  entryBytesMax: () => Number.POSITIVE_INFINITY,
+  admitEntry: () => null,
+  charge: () => {},
+  untilAvailable: () => null,
   open: (costs) => ({
     costs,
     hold: () => null,
@@ -54,10 +81,16 @@ export const UNLIMITED_LEASES: MemoryLeases = {
 
 /** Holds the memory for decoding and executing a request of this size. */
 export function holdRequest(lease: MemoryLease, bytes: number): Promise<void> | null {
-  return bytes <= UNLEASED_BYTES_MAX ? null : lease.hold('request', bytes * lease.costs.request)
+  return bytes <= UNLEASED_BYTES_MAX ? null : lease.hold(REQUEST_PART, bytes * lease.costs.request)
 }
 
 /** Holds the memory for the objects of a request with many small values, which their size does not predict. */
 export function holdValues(lease: MemoryLease, count: number): Promise<void> | null {
   return count <= UNLEASED_VALUES_MAX ? null : lease.hold('values', count * VALUE_BYTES)
 }
+
+/**
+ * Encodes `HoldfastError.isTooLarge` in the text of a `memoryExhausted` error, which is all that Redis replies, Milvus statuses
+ * and peer messages carry. It is part of those formats and must not change.
+ */
+export const TOO_LARGE = 'too large for the remaining memory'

@@ -41,9 +41,3 @@ export function memoryAdvice({ limitBytes, isCgroup }: Memory): string {
     ? `raise the memory limit of the container or cgroup (${size})`
     : `free or add memory on the host (${size})`
 }
-
-/**
- * Encodes `HoldfastError.isTooLarge` in the text of a `memoryExhausted` error, which is all that Redis replies, Milvus statuses
- * and peer messages carry. It is part of those formats and must not change.
- */
-export const TOO_LARGE = 'too large for the remaining memory'

@@ -6,12 +6,13 @@ import type { Context, Done, MachineView, Steps } from '../base/machine.ts'
 import type { ShardExecutor } from '../base/shard.ts'
 import { ABSENT_REVISION, type AtomicOutcome, replyOfOutcome } from './atomic-outcome.ts'
 import type { AtomicCommand, WatchedKey } from './command.ts'
+import type { KvLimits } from './command-limits.ts'
 import { commandListOf, finish, isUntouched, joinNeeds, runCommands } from './execute-transaction.ts'
 import { type ErrorReply, isError, type Reply } from './reply.ts'
 import { beginDedupSession, finishDedupSession } from './session.ts'
 import { executeShardSteps } from './shards.ts'
 import { type MissPolicy, StagedRun } from './staged-run.ts'
-import { type KvLimits, KvTransaction } from './transaction.ts'
+import { KvTransaction } from './transaction.ts'
 
 export function* executeAtomic(
   view: MachineView,

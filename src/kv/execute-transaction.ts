@@ -5,23 +5,17 @@
  * A single command that runs in parts (parts.ts) takes the same path.
  */
 import assert from 'node:assert/strict'
-import {
-  COMMAND_WRITE_BYTES_MAX,
-  type Context,
-  type Done,
-  type MachineView,
-  type Need,
-  type Steps,
-} from '../base/machine.ts'
+import { type Context, type Done, type MachineView, type Need, type Steps } from '../base/machine.ts'
 import type { ClientCommand, TransactionCommand, WatchedKey } from './command.ts'
 import { transactionSlot } from './command-keys.ts'
+import { type KvLimits, MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
 import { kvCommands } from './command-table.ts'
-import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
+import { TOO_MUCH_READ } from './errors.ts'
 import { error, isError, NIL_ARRAY, type Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
 import { beginDedupSession, type DedupVerdict, finishDedupSession } from './session.ts'
 import { type CommandList, type MissPolicy, READ_LIMIT_EXCEEDED, StagedRun } from './staged-run.ts'
-import { type KeyEntry, type KvLimits, KvTransaction } from './transaction.ts'
+import { type KeyEntry, KvTransaction } from './transaction.ts'
 
 /** Limits the total reply size, because the replies are stored for deduplication and sent in one message. */
 export const TRANSACTION_REPLY_BYTES_MAX = 128 * 1024 * 1024
@@ -90,8 +84,10 @@ export function* runCommands(run: StagedRun, command: StagedCommand): Steps<Repl
   for (let ordinal = 0; ordinal < command.commands.length; ordinal++) {
     const reply = yield* run.execute(ordinal)
     if (reply === READ_LIMIT_EXCEEDED) return TOO_MUCH_READ
-    if (run.staged.bytes > COMMAND_WRITE_BYTES_MAX) return TOO_MUCH_WRITTEN
+    if (reply === MEMORY_LIMIT_EXCEEDED) return reply
     bytes += replyBytes(reply)
+    const excess = run.writeExcess(run.staged, bytes)
+    if (excess !== null) return excess
     if (bytes > TRANSACTION_REPLY_BYTES_MAX) return REPLY_TOO_LARGE
     replies.push(reply)
     if (command.atomic !== undefined && isError(reply)) break

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
+import { MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
 import { TOO_MUCH_READ } from './errors.ts'
 import type { Reply } from './reply.ts'
 
@@ -63,6 +64,39 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
         ]),
         [{ kind: 'status', text: 'OK' }, 1],
       )
+    })
+
+    test('a write over the memory limit of its entry changes nothing, and one key can always be deleted', () => {
+      const client = createKvClient(options)
+      const keys = fill(client, 4, 60_000)
+      for (let at = 0; at < 8; at++) client.call('rpush', 'list', 'x'.repeat(10_000))
+      const before = client.host.records()
+      // 140,000 bytes may be read, and 42,000 written.
+      client.memoryBytesMax = 210_000
+      for (const args of [
+        ['del', ...keys.slice(1)],
+        ['del', ...keys, ...Array.from({ length: 1_000 }, (_, at) => String(at))],
+        ['copy', 'key:0', 'copy'],
+        ['getdel', 'key:0'],
+        ['lpop', 'list', '5'],
+        ['setrange', 'new', '42000', 'x'],
+        ['setbit', 'new', '336000', '1'],
+        ['bitfield', 'new', 'set', 'u8', '336000', '1'],
+        ['restore', 'new', '0', client.call('dump', 'key:0') as string],
+      ]) {
+        assert.equal(client.call(...args), MEMORY_LIMIT_EXCEEDED, String(args[0]))
+        assert.equal(client.transact([['set', 'a', 'b'], args]), MEMORY_LIMIT_EXCEEDED, String(args[0]))
+      }
+      assert.equal(client.transact(keys.map((key) => ['del', key])), MEMORY_LIMIT_EXCEEDED)
+      assert.equal(
+        client.transact(keys.map((key) => ['setrange', `new:${key}`, '11000', 'x'])),
+        MEMORY_LIMIT_EXCEEDED,
+      )
+      assert.deepEqual(client.host.records(), before)
+      assert.equal(client.call('setrange', 'new', '41000', 'x'), 41_001)
+      assert.equal(client.call('del', 'key:0', 'key:1'), 2)
+      client.memoryBytesMax = 5_000
+      assert.equal(client.call('del', 'key:2'), 1)
     })
 
     test('a hash of large fields can be deleted, and read in a transaction up to the read limit', () => {

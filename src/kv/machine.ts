@@ -26,6 +26,7 @@ import type { ShardExecutor } from '../base/shard.ts'
 import type { AtomicCommand, ClientCommand, KvCommand, TransactionCommand } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { commandSlot } from './command-keys.ts'
+import { type KvLimits, memoryLimits } from './command-limits.ts'
 import { kvCommands } from './command-table.ts'
 import { executeAtomic } from './execute-atomic.ts'
 import { executeStaged } from './execute-transaction.ts'
@@ -40,7 +41,7 @@ import { outOfScope, withoutSlots } from './slots/out-of-scope.ts'
 import { scopeOf } from './slots/scope.ts'
 import { splitCommand } from './split-command.ts'
 import type { MissPolicy } from './staged-run.ts'
-import { type KvLimits, KvTransaction, type Walks } from './transaction.ts'
+import { KvTransaction, type Walks } from './transaction.ts'
 import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
 export const KV_MACHINE_VERSION = CLUSTER_VERSION_MAX
@@ -72,6 +73,12 @@ const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
  */
 const STEPPED_COMMANDS_MIN = 128
 
+const OMITTING_VALUES: ReadonlySet<ByteString> = new Set(
+  'keys scan holdfast.scan randomkey exists touch type strlen ttl pttl expiretime pexpiretime holdfast.revisions hkeys hexists hstrlen'.split(
+    ' ',
+  ),
+)
+
 const NO_WRITES: readonly Write[] = []
 
 export function createKvMachine(options: KvMachineOptions = {}): Machine<KvCommand, Reply> {
@@ -85,11 +92,22 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }
   // Expiry is exempt from the read limit: it bounds its own batches, and must never be refused.
   const expiryLimits = { ...defaultLimits, readBytesMax: Number.POSITIVE_INFINITY }
-  const applyLimits = (command: KvCommand, { machineVersion }: Context): KvLimits => {
+  const applyLimits = (command: KvCommand, { machineVersion, memoryBytesMax }: Context): KvLimits => {
     if (command.kind === 'expireDue') return expiryLimits
     const maxValueBytes =
       machineVersion < FEATURE_VERSIONS.valueLimit ? v1MaxValueBytes() : valueLimitOf(command)
-    return maxValueBytes === undefined ? defaultLimits : { ...limits, maxValueBytes }
+    const fixed = maxValueBytes === undefined ? defaultLimits : { ...limits, maxValueBytes }
+    // The leader has checked the effects of a script, and may reuse their outcome.
+    const isLimited =
+      command.kind === 'client' || (command.kind === 'transaction' && command.script === undefined)
+    if (memoryBytesMax === undefined || !isLimited) return fixed
+    const { readBytesMax, batchBytesMax } = fixed
+    return {
+      maxValueBytes: fixed.maxValueBytes,
+      readBytesMax,
+      batchBytesMax,
+      memory: memoryLimits(memoryBytesMax),
+    }
   }
   return {
     version: KV_MACHINE_VERSION,
@@ -106,6 +124,8 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
         ? stepsOf(view, command, context, applyLimits(command, context), 'resumed', shards)
         : null,
     hasDivisibleWrites: isFromClient,
+    omitsValues: (command) =>
+      command.kind === 'client' && OMITTING_VALUES.has(withoutSlots(command.args)[0] as ByteString),
     query: (view, command, context) => query(view, command, context, limits, shards),
   }
 }

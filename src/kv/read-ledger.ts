@@ -21,6 +21,7 @@ export class ReadLedger implements MachineView {
   readonly #missingRanges = new Map<string, KeyRange>()
   #readAhead: ReadAhead | null = null
   #attempt = 0
+  #bytesAtMiss: number | null = null
 
   constructor(below: MachineView) {
     this.#below = below
@@ -28,6 +29,11 @@ export class ReadLedger implements MachineView {
 
   get bytes(): number {
     return this.#bytes
+  }
+
+  /** As `bytes`, without the reads that followed a cache miss of the current attempt. */
+  get bytesBeforeMiss(): number {
+    return this.#bytesAtMiss ?? this.#bytes
   }
 
   get(key: ByteString): ByteString | null | undefined {
@@ -39,13 +45,16 @@ export class ReadLedger implements MachineView {
 
   range(range: KeyRange): RangePart | undefined {
     const part = this.#below.range(range)
-    if (part === undefined) this.#missingRanges.set(JSON.stringify(range), range)
-    else this.#count(range.from, part.bytes)
+    if (part === undefined) {
+      this.#bytesAtMiss ??= this.#bytes
+      this.#missingRanges.set(JSON.stringify(range), range)
+    } else this.#count(range.from, part.bytes)
     return part
   }
 
   beginAttempt(): void {
     this.#attempt += 1
+    this.#bytesAtMiss = null
   }
 
   commit(): void {
@@ -69,6 +78,7 @@ export class ReadLedger implements MachineView {
   }
 
   #miss(key: ByteString): void {
+    this.#bytesAtMiss ??= this.#bytes
     if ((this.#missingKeys.get(key) ?? this.#attempt) !== this.#attempt) {
       this.#readAhead ??= new ReadAhead()
       this.#readAhead.noteRepeatedMiss(key)

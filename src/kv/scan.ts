@@ -38,6 +38,8 @@ const SAME_HASH_MAX = 16_000_000
 const RANDOM_PAGE_RECORDS = 32
 const RANDOM_PAGES_MAX = 16
 const RANDOM_PAGE_BYTES = 1024 * 1024
+/** A KEYS query over more data than this runs as an incremental scan. */
+const KEYS_PAGE_BYTES = 2 * 1024 * 1024
 /** A Redis cursor has 64 bits, so a longer text is invalid. */
 const CURSOR_DIGITS_MAX = 20
 const CURSOR_MAX = 0xffff_ffff_ffff_ffffn
@@ -91,16 +93,22 @@ export function allKeys(transaction: KvTransaction, pattern: ByteString): Reply 
   }
   const [from, to] = positionsOf(transaction, pattern)
   const range = keyRecordRange(from, to, LONG_READ_RECORDS, transaction.database)
-  if (to - from < SCAN_POSITION_END) {
+  const isQuery = transaction.walks !== 'none'
+  if (to - from < SCAN_POSITION_END || (isQuery && count < LONG_READ_RECORDS)) {
     // Keys are not counted per slot. Most slots fit in one page, and need neither an incremental scan nor the transaction limit.
-    const part = transaction.part({ ...range, bytesMax: transaction.limits.batchBytesMax })
+    const { batchBytesMax } = transaction.limits
+    const part = transaction.part({
+      ...range,
+      bytesMax: isQuery ? Math.min(batchBytesMax, KEYS_PAGE_BYTES) : batchBytesMax,
+    })
     if (part === undefined) return undefined
     if (part.records.length < range.limit && !part.isTruncated) {
       part.records.forEach(take)
       return keys
     }
   }
-  return answerRange(transaction, range, count, take, () => keys)
+  // An incremental scan drops the values after each page.
+  return answerRange(transaction, range, isQuery ? LONG_READ_RECORDS : count, take, () => keys)
 }
 
 /** The positions [from, to) of the keys that a pattern can match. */

@@ -14,15 +14,17 @@ import {
   type Need,
   type Steps,
 } from '../base/machine.ts'
+import { exceedsWriteLimit, type KvLimits, MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
 import { kvCommands } from './command-table.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { findCommand } from './find-command.ts'
 import { chunksOf, type Part, type Parts } from './parts.ts'
 import { ReadLedger } from './read-ledger.ts'
 import { type ErrorReply, isError, type Reply } from './reply.ts'
+import { replyBytes } from './reply-size.ts'
 import { splitCommand } from './split-command.ts'
 import { StagedView } from './staged-view.ts'
-import { type KvLimits, KvTransaction } from './transaction.ts'
+import { KvTransaction } from './transaction.ts'
 
 export type CommandList = {
   readonly commands: readonly (readonly ByteString[])[]
@@ -94,11 +96,18 @@ export class StagedRun {
     for (let ordinal = first; ordinal < commands.length; ordinal++) {
       const args = commands[ordinal] as readonly ByteString[]
       left -= args.length
-      if (left < 0 || scratch.staged.bytes > COMMAND_WRITE_BYTES_MAX) break
+      if (left < 0 || this.writeExcess(scratch.staged) !== null) break
       if (this.#policy === 'resumed' && splitCommand(args, this.#context.machineVersion) !== null) continue
-      if (this.#attempt(wholeCommand(args), ordinal, scratch) === READ_LIMIT_EXCEEDED) break
+      const reply = this.#attempt(wholeCommand(args), ordinal, scratch)
+      if (reply === READ_LIMIT_EXCEEDED || reply === MEMORY_LIMIT_EXCEEDED) break
     }
     return this.#reads.rollBack()
+  }
+
+  /** The error if the staged writes are too large, or null. A memory limit also covers the replies. */
+  writeExcess({ bytes, records }: StagedView, repliedBytes = 0): ErrorReply | null {
+    if (exceedsWriteLimit(this.#limits.memory, bytes + repliedBytes, records)) return MEMORY_LIMIT_EXCEEDED
+    return bytes > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
   }
 
   #nextWindow(): number {
@@ -124,11 +133,15 @@ export class StagedRun {
     while (next.done !== true) {
       const reply = next.value === null ? null : yield* this.#executePart(next.value, ordinal, layer)
       if (isError(reply)) return reply
-      if (layer.staged.bytes > COMMAND_WRITE_BYTES_MAX) return TOO_MUCH_WRITTEN
+      const excess = this.writeExcess(layer.staged)
+      if (excess !== null) return excess
       yield null
       next = parts.next(reply)
     }
     if (isError(next.value)) return next.value
+    const { memory } = this.#limits
+    if (memory !== undefined && exceedsWriteLimit(memory, replyBytes(next.value)))
+      return MEMORY_LIMIT_EXCEEDED
     for (const writes of chunksOf(layer.staged.writes)) {
       this.staged.stage(writes, false)
       yield null
@@ -162,8 +175,12 @@ export class StagedRun {
     const step = new KvTransaction(staged, context, context.timeMs, this.#limits, 'none', database)
     this.#reads.beginAttempt()
     const reply = step.accept(part(step))
+    const { memory } = this.#limits
+    if (memory !== undefined && (step.needsTooMuch || this.#reads.bytesBeforeMiss > memory.readBytesMax))
+      return MEMORY_LIMIT_EXCEEDED
     // Also checked after a miss, because the missing records can only add to the total.
-    if (step.needsTooMuch || this.#reads.bytes > this.#limits.readBytesMax) return READ_LIMIT_EXCEEDED
+    if (memory === undefined && (step.needsTooMuch || this.#reads.bytes > this.#limits.readBytesMax))
+      return READ_LIMIT_EXCEEDED
     const writes = step.isWaiting ? undefined : step.finish()
     if (writes === undefined) return undefined
     assert(reply !== undefined, 'a command stopped although nothing was missing')

@@ -40,6 +40,10 @@ export class StagedView implements MachineView {
     return this.#bytes
   }
 
+  get records(): number {
+    return this.#writes.size
+  }
+
   get clearsData(): boolean {
     return this.#clearsData
   }

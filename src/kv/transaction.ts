@@ -25,10 +25,12 @@ import type {
 } from '../base/machine.ts'
 import {
   COMMAND_WRITE_BYTES_MAX,
+  distinctRanges,
   META_PARTITION,
   META_PREFIX,
   RECORD_KEY_BYTES_MAX,
 } from '../base/machine.ts'
+import { type KvLimits, MEMORY_LIMIT_EXCEEDED, MemoryMeter } from './command-limits.ts'
 import { databasesAt } from './databases.ts'
 import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { addCounts, countExpiry, countKey, type KeyCounts, storeCounts } from './key-counts.ts'
@@ -74,14 +76,6 @@ export type KvWalk = Omit<Walk<Reply>, 'kind' | 'take'> & {
 /** Which reads of a query run incrementally (`KvWalk`): none, only reads of many records, or all that support it. */
 export type Walks = 'none' | 'long' | 'all'
 
-export type KvLimits = {
-  /** Longest string value. */
-  readonly maxValueBytes: number
-  /** Limits on the value bytes that one logged command, and one maintenance batch, may read. */
-  readonly readBytesMax: number
-  readonly batchBytesMax: number
-}
-
 /** The lifetime of a tombstone, and so the time for which a WATCH of an absent key can succeed. */
 export const TOMBSTONE_MS = 3_600_000
 
@@ -109,6 +103,7 @@ export class KvTransaction {
   readonly scope: Scope | null
   readonly #view: MachineView
   readonly #clockMs: number
+  readonly #meter: MemoryMeter | null
   #needTimeMs = 0
   #neededKeys: ByteString[] | null = null
   #neededRanges: KeyRange[] | null = null
@@ -148,6 +143,7 @@ export class KvTransaction {
     this.machineVersion = context.machineVersion
     this.#events = context.wantsEvents === true ? [] : null
     this.limits = limits
+    this.#meter = limits.memory === undefined ? null : new MemoryMeter(limits.memory)
     this.#clockMs = clockMs
   }
 
@@ -165,15 +161,19 @@ export class KvTransaction {
     if (value === undefined) {
       this.#neededKeys ??= []
       this.#neededKeys.push(recordKey)
-    } else if (value !== null) this.#readBytes += value.length
+    } else if (value !== null) {
+      this.#readBytes += value.length
+      if (this.#meter !== null && !this.isWaiting) this.#meter.read(this.#readBytes, value.length)
+    }
     return value
   }
 
   /** Reads user data. Also undefined if the range exceeds the read limit; `needsTooMuch` is then true. */
   range(range: KeyRange): readonly KeyValue[] | undefined {
-    const part = this.part({ ...range, bytesMax: this.#readBytesMax })
-    this.#isRangeTooLarge ||= part?.isTruncated === true
-    return this.needsTooMuch ? undefined : part?.records
+    const part = this.part({ ...range, bytesMax: this.#readBytesMax, isReadLimit: true })
+    const isTruncated = part?.isTruncated === true
+    this.#isRangeTooLarge ||= isTruncated && (this.#meter === null || !this.isWaiting)
+    return isTruncated || this.needsTooMuch ? undefined : part?.records
   }
 
   /** Reads without a byte limit: for metadata and other ranges that are never large. */
@@ -194,6 +194,7 @@ export class KvTransaction {
     this.#lastFrom = range.from
     this.#lastBytes = part.bytes
     this.#readBytes += part.bytes
+    if (!this.isWaiting) this.#meter?.read(this.#readBytes, part.records.at(-1)?.value.length ?? 0)
     return part
   }
 
@@ -204,12 +205,12 @@ export class KvTransaction {
 
   /** The command exceeds the read limit, so `accept` refuses it. */
   get needsTooMuch(): boolean {
-    return this.#isRangeTooLarge || this.#readBytes > this.#readBytesMax
+    return this.#isRangeTooLarge || (this.#meter?.isExceeded ?? this.#readBytes > this.#readBytesMax)
   }
 
   /** A query that cannot run incrementally gets twice the read limit: it blocks no log entry and burdens only one node. */
   get #readBytesMax(): number {
-    return this.limits.readBytesMax * (this.walks === 'all' ? 2 : 1)
+    return (this.limits.memory ?? this.limits).readBytesMax * (this.walks === 'all' ? 2 : 1)
   }
 
   /** Call at most once per key and execution. Use `openAll` for several keys. */
@@ -472,7 +473,11 @@ export class KvTransaction {
       this.#neededKeys = this.#neededKeys?.filter((key) => key.startsWith(META_PREFIX)) ?? null
       if (this.#neededKeys?.length === 0) this.#neededKeys = null
       this.#neededRanges = null
-      return TOO_MUCH_READ
+      return this.#meter === null ? TOO_MUCH_READ : MEMORY_LIMIT_EXCEEDED
+    }
+    if (!this.isWaiting && this.#meter?.refuses(this.#writtenBytes, this.#writes?.length ?? 0, reply)) {
+      this.#takeBack()
+      return MEMORY_LIMIT_EXCEEDED
     }
     const isLongKey = this.#keyBytesMax > RECORD_KEY_BYTES_MAX
     if (!isLongKey && this.#writtenBytes <= COMMAND_WRITE_BYTES_MAX) return reply
@@ -587,10 +592,4 @@ export class KvTransaction {
     this.write(slot, garbageKey(slot, version), '', null)
     if (hasFieldExpiry(before)) this.write(slot, garbageKey(slot, expiryTreeVersion(version)), '', null)
   }
-}
-
-/** A command may name a key twice, as in `SUNION a a`. */
-function distinctRanges(ranges: readonly KeyRange[]): readonly KeyRange[] {
-  if (ranges.length < 2) return ranges
-  return [...new Map(ranges.map((range) => [JSON.stringify(range), range])).values()]
 }

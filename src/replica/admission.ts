@@ -141,7 +141,7 @@ export class Admission<Command, Reply> {
         ? null
         : { kind: 'unhealthy', reason: delay.message, error: delay, isFinal: false }
     }
-    const refusal = this.#facts.admitRows(command, bytes)
+    const refusal = this.#facts.admitMemory(command, bytes)
     if (refusal !== null) return { kind: 'unhealthy', reason: refusal.error.message, ...refusal }
     const error = this.#facts.admitGrowth(bytes)
     if (error === null) return null

@@ -14,7 +14,9 @@ import type { ByteString } from '../base/bytes.ts'
 import type { GroupId } from '../base/ids.ts'
 import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../base/log-entry.ts'
 import type { Context, Done, Machine, MachineEvent, Need } from '../base/machine.ts'
+import { type ReplicationMemory, UNLIMITED_LEASES } from '../base/memory-lease.ts'
 import type { Clock } from '../env/clock.ts'
+import { ApplyMemory } from './apply-memory.ts'
 import { commandSeed, decodePayload, type EntryPayload, isCheckPayload } from './entry-payload.ts'
 import { ExecutionView, needOf } from './execution.ts'
 import type { ProposalMarker } from './forwarding/proposal-marker.ts'
@@ -61,6 +63,7 @@ export type ApplierCallbacks<Command, Reply> = {
    * `marks` identifies those commands.
    */
   readonly takeMarked: (position: LogPosition, marks: readonly ProposalMarker[]) => Waiters<Reply> | null
+  readonly memory?: ReplicationMemory | undefined
   /** Throws if this release does not support that state machine version. */
   readonly requireVersion: (machineVersion: number) => void
   readonly onApplied: (index: LogIndex) => void
@@ -85,6 +88,9 @@ export class Applier<Command, Reply> {
   readonly #store: StateStore
   readonly #clock: Clock
   readonly #callbacks: ApplierCallbacks<Command, Reply>
+  readonly #memory: ApplyMemory
+  /** `StateStore.writtenBytes` before the current command. */
+  #writtenBytes = 0
   #view: ExecutionView
   #queue: Queued<Command>[] = []
   #queueHead = 0
@@ -115,6 +121,7 @@ export class Applier<Command, Reply> {
     this.#store = store
     this.#clock = clock
     this.#callbacks = callbacks
+    this.#memory = new ApplyMemory(callbacks.memory ?? UNLIMITED_LEASES)
     this.#view = new ExecutionView(store, 'applier')
   }
 
@@ -208,6 +215,7 @@ export class Applier<Command, Reply> {
     }
     assert(entry.index === this.#store.applied.position.index + 1, 'committed entries are consecutive')
     if (isCheck(entry)) this.#queuedChecks -= 1
+    this.#memory.beginEntry(entry.payload.length)
     const local = this.#callbacks.takeLocal(entry)
     const payload =
       entry.kind !== EntryKind.command
@@ -229,16 +237,24 @@ export class Applier<Command, Reply> {
   /** Returns false if apply must wait for data or for the next time slice. */
   #runCommands(work: Work<Command, Reply>, sliceEndMs: number): boolean {
     if (work.payload === null || work.payload.kind !== 'commands') return true
-    const { commands, seed } = work.payload
+    const { commands, seed, memoryBytesMax } = work.payload
     const machineVersion = this.#store.applied.machineVersion
     const wantsEvents = this.#callbacks.wantsEvents?.() === true
     while (work.nextOrdinal < commands.length) {
+      if (this.#waitsForMemory()) return false
       const ordinal = work.nextOrdinal
       // Keep logical time monotonic: a new leader may have timestamped this entry before it saw its predecessor's last
       // timestamps.
       const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)
       const { scope } = this.#store
-      const context = { timeMs, seed: commandSeed(seed, ordinal), machineVersion, scope, wantsEvents }
+      const context = {
+        timeMs,
+        seed: commandSeed(seed, ordinal),
+        machineVersion,
+        scope,
+        memoryBytesMax,
+        wantsEvents,
+      }
       const mayHaveWaitingReads = this.#store.isPartlyWritten
       const outcome = this.#runCommand(commands[ordinal] as Command, context, sliceEndMs)
       if (outcome?.kind !== 'done') {
@@ -295,7 +311,9 @@ export class Applier<Command, Reply> {
   }
 
   #announce({ writes, events, reply }: Done<Reply>, work: Work<Command, Reply>): void {
-    const { timeMs } = this.#store
+    const { timeMs, writtenBytes } = this.#store
+    this.#memory.afterCommand(writtenBytes - this.#writtenBytes)
+    this.#writtenBytes = writtenBytes
     this.#commandsUntilClockRead -= writes.length >> WRITES_PER_COMMAND_LOG2
     this.#view.reset()
     if (events !== undefined && events.length > 0)
@@ -330,7 +348,7 @@ export class Applier<Command, Reply> {
     const generation = this.#generation
     // Skip look-ahead while a large command is partly written, because later commands cannot run on that state.
     const keys = this.#store.isPartlyWritten ? need.keys : this.#withKeysAhead(need.keys)
-    this.#view.fulfil(keys, need.ranges).then(
+    this.#view.fulfil(keys, need.ranges, this.#memory.guard()).then(
       () => {
         if (generation === this.#generation)
           this.#aheadKeysMax = nextKeysMax(this.#aheadKeysMax, this.#view.fetchedBytes)
@@ -376,6 +394,15 @@ export class Applier<Command, Reply> {
       if (queued.payload.kind === 'commands')
         yield { index: queued.entry.index, payload: queued.payload, from: 0 }
     }
+  }
+
+  #waitsForMemory(): boolean {
+    const wait = this.#memory.beforeCommand()
+    if (wait === null) return false
+    this.#isBusy = true
+    const generation = this.#generation
+    void wait.then(() => this.#continueApplying(generation))
+    return true
   }
 
   #yieldLoop(): void {

@@ -47,6 +47,7 @@ const commands = fc
   .record({
     timeMs,
     seed: fc.integer({ min: 0, max: 0xffff_ffff }),
+    memoryBytesMax: fc.option(whole, { nil: undefined }),
     commands: fc.array(command, { minLength: 1, maxLength: 8 }),
     runs: fc.array(run, { maxLength: 3 }),
   })
@@ -144,6 +145,21 @@ test('the byte layout matches the format documentation: kind, time, seed, count,
   assert.equal(
     Buffer.from(bytes).subarray(0, 14).toString('hex'),
     '01060504030201' + '0000' + '0d0c0b0a' + '01',
+  )
+})
+
+test('a memory limit follows the seed', () => {
+  const limited = {
+    kind: 'commands',
+    timeMs: 1,
+    seed: 2,
+    memoryBytesMax: 300,
+    commands: [COUNT],
+    marks: [],
+  } as const
+  assert.equal(
+    Buffer.from(encodePayload(machine, limited)).toString('hex', 0, 16),
+    '05010000000000000002000000ac0201',
   )
 })
 

@@ -17,6 +17,9 @@ const KIND_CHECK = 2
 const KIND_VERSION = 3
 /** The payload kind for a batch in which some commands were forwarded by gateways on other nodes. */
 const KIND_MARKED = 4
+/** As `KIND_COMMANDS` and `KIND_MARKED`, with a memory limit. */
+const KIND_LIMITED = 5
+const KIND_MARKED_LIMITED = 6
 const HEADER_BYTES_MAX = 32
 const COMMAND_BYTES_GUESS = 64
 
@@ -25,6 +28,7 @@ export type EntryPayload<Command> =
       readonly kind: 'commands'
       readonly timeMs: number
       readonly seed: number
+      readonly memoryBytesMax?: number | undefined
       readonly commands: readonly Command[]
       /** Identifies the commands that gateways on other nodes forwarded and whose replies they are waiting for. */
       readonly marks: readonly ProposalMarker[]
@@ -42,9 +46,12 @@ export function encodePayload<Command>(
   switch (payload.kind) {
     case 'commands':
       assert(payload.commands.length > 0)
-      writer.u8(payload.marks.length === 0 ? KIND_COMMANDS : KIND_MARKED)
+      if (payload.memoryBytesMax === undefined)
+        writer.u8(payload.marks.length === 0 ? KIND_COMMANDS : KIND_MARKED)
+      else writer.u8(payload.marks.length === 0 ? KIND_LIMITED : KIND_MARKED_LIMITED)
       writer.u64(payload.timeMs)
       writer.u32(payload.seed)
+      if (payload.memoryBytesMax !== undefined) writer.varint(payload.memoryBytesMax)
       writer.varint(payload.commands.length)
       if (payload.marks.length > 0) writeMarkers(writer, payload.marks)
       for (const command of payload.commands) machine.encode(command, writer)
@@ -82,16 +89,18 @@ function decodeBody<Command>(
 ): EntryPayload<Command> {
   if (kind === KIND_CHECK) return { kind: 'check', timeMs }
   if (kind === KIND_VERSION) return { kind: 'version', timeMs, machineVersion: reader.varint() }
-  if (kind !== KIND_COMMANDS && kind !== KIND_MARKED) throw new MalformedBytes(`unknown payload kind ${kind}`)
+  if (kind < KIND_COMMANDS || kind > KIND_MARKED_LIMITED)
+    throw new MalformedBytes(`unknown payload kind ${kind}`)
   const seed = reader.u32()
+  const memoryBytesMax = kind >= KIND_LIMITED ? reader.varint() : undefined
   const count = reader.varint()
   // A command takes at least one byte, so a larger count is corrupt. Reject it before allocating.
   if (count === 0 || count > reader.remaining)
     throw new MalformedBytes(`${count} commands in ${reader.remaining} bytes`)
-  const marks = kind === KIND_MARKED ? readMarkers(reader, count) : NO_MARKERS
+  const marks = kind === KIND_MARKED || kind === KIND_MARKED_LIMITED ? readMarkers(reader, count) : NO_MARKERS
   const commands: Command[] = []
   for (let ordinal = 0; ordinal < count; ordinal++) commands.push(machine.decode(reader))
-  return { kind: 'commands', timeMs, seed, commands, marks }
+  return { kind: 'commands', timeMs, seed, memoryBytesMax, commands, marks }
 }
 
 /** The proposer's timestamp, in milliseconds since the Unix epoch. */

@@ -95,6 +95,7 @@ export function makeGroupParts<Command, Reply>(
       return proposer.takeLocal(position)
     },
     takeMarked: ({ term }, marks) => sent.takeMarked(term, marks),
+    memory: world.space?.workingMemory,
     requireVersion: hooks.requireVersion,
     onApplied: hooks.onApplied,
     wantsEvents: () => world.events?.isWanted() === true,

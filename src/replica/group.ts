@@ -221,6 +221,13 @@ export class Group<Command, Reply> {
     return this.#world.space?.isPaused(this.id) === true
   }
 
+  /** The entries that wait for apply fill half of the spare memory. The leader resends those that this follower drops. */
+  get #isBacklogged(): boolean {
+    const bytesMax = (this.#world.space?.workingMemory.entryBytesMax() ?? Number.POSITIVE_INFINITY) / 2
+    if (this.raft.logBytes <= bytesMax || !this.#isFit || this.#applier.queuedEntries === 0) return false
+    return this.raft.status().unappliedBytes > bytesMax
+  }
+
   get #isFit(): boolean {
     return !this.#isStopped && this.#replicaHealth.isWhole
   }
@@ -293,7 +300,8 @@ export class Group<Command, Reply> {
     // Ignore a leadership transfer to this replica if it could not persist its vote or could not serve as leader.
     if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
-    if (message.kind === 'append' && message.entries.length > 0 && this.#isPaused) return
+    if (message.kind === 'append' && message.entries.length > 0 && (this.#isPaused || this.#isBacklogged))
+      return
     this.raft.step(message)
     this.schedule()
   }

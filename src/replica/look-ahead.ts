@@ -10,6 +10,7 @@ import type { ByteString } from '../base/bytes.ts'
 import type { Done, Machine, Need } from '../base/machine.ts'
 import { commandSeed } from './entry-payload.ts'
 import type { ExecutionView } from './execution.ts'
+import type { EntryStamp } from './preparation.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /** The limit on commands examined per fetch. */
@@ -29,7 +30,7 @@ const PLACES_PER_ENTRY = 2 ** 20
 /** The commands of an entry, starting at ordinal `from`. */
 export type Upcoming<Command> = {
   readonly index: number
-  readonly payload: { readonly commands: readonly Command[]; readonly seed: number; readonly timeMs: number }
+  readonly payload: EntryStamp & { readonly commands: readonly Command[] }
   readonly from: number
 }
 
@@ -61,7 +62,13 @@ export function keysAhead<Command, Reply>(
       if (commands > AHEAD_COMMANDS_MAX || keys.size >= keysMax) return keys
       const place = index * PLACES_PER_ENTRY + ordinal
       if (complete.has(place)) continue
-      const context = { timeMs, seed: commandSeed(payload.seed, ordinal), machineVersion, scope }
+      const context = {
+        timeMs,
+        seed: commandSeed(payload.seed, ordinal),
+        machineVersion,
+        scope,
+        memoryBytesMax: payload.memoryBytesMax,
+      }
       const command = payload.commands[ordinal] as Command
       // Only the first step of a large command runs.
       const steps = machine.executeInSteps?.(view, command, context) ?? null

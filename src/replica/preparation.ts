@@ -38,8 +38,8 @@ export type PreparationHost<Command> = Pick<PreparationBatch<Command>, 'store' |
   readonly onFailure: (error: unknown) => void
 }
 
-/** The timestamp and random seed of the prepared entry. */
-export type EntryStamp = { readonly timeMs: number; readonly seed: number }
+/** The inputs that the leader fixes for an entry. */
+export type EntryStamp = Pick<Context, 'timeMs' | 'seed' | 'memoryBytesMax'>
 
 export class Preparation<Command> {
   readonly stamp: EntryStamp
@@ -67,6 +67,7 @@ export class Preparation<Command> {
       seed: commandSeed(stamp.seed, ordinal),
       machineVersion,
       scope,
+      memoryBytesMax: stamp.memoryBytesMax,
     })
     host.preparer
       .prepare({ commands, store, contextOf, admitGrowth, isCancelled: () => this.isCancelled })

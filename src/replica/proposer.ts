@@ -6,8 +6,15 @@
  * execute. Losing leadership therefore leaves no outcome unknown while this replica keeps applying.
  */
 import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { LogIndex, LogPosition } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
+import {
+  ENTRY_COST,
+  type ReplicationMemory,
+  UNLEASED_BYTES_MAX,
+  UNLIMITED_LEASES,
+} from '../base/memory-lease.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
@@ -60,6 +67,7 @@ export class Proposer<Command, Reply> {
   readonly #machine: Machine<Command, Reply>
   readonly #clock: Clock
   readonly #random: Random
+  readonly #memory: ReplicationMemory
   readonly #limits: ProposerLimits
   readonly #applied: () => Applied
   readonly #clusterVersion: () => number
@@ -89,7 +97,12 @@ export class Proposer<Command, Reply> {
   constructor(
     raft: Raft,
     machine: Machine<Command, Reply>,
-    world: { readonly clock: Clock; readonly random: Random; readonly clusterVersion?: () => number },
+    world: {
+      readonly clock: Clock
+      readonly random: Random
+      readonly clusterVersion?: () => number
+      readonly space?: { readonly workingMemory: ReplicationMemory }
+    },
     limits: ProposerLimits,
     applied: () => Applied,
     preparationHost: PreparationHost<Command> | null = null,
@@ -99,6 +112,7 @@ export class Proposer<Command, Reply> {
     this.#machine = machine
     this.#clock = world.clock
     this.#random = world.random
+    this.#memory = world.space?.workingMemory ?? UNLIMITED_LEASES
     this.#limits = limits
     this.#applied = applied
     this.#clusterVersion = world.clusterVersion ?? (() => 1)
@@ -207,7 +221,7 @@ export class Proposer<Command, Reply> {
     if (!host.isHealthy() || !this.proposeVersion(this.#requiredVersion(batch))) return
     const { position, machineVersion } = host.store.applied
     if (position.index !== this.#raft.lastIndex) return
-    const stamp = { timeMs: this.#stamp(), seed: this.#random.u32() }
+    const stamp = this.#entryStamp(batch)
     const commands = batch.map(({ command }) => command)
     const isUnchanged = (): boolean =>
       this.#pending[0] === batch[0] && this.#loggedVersion() === machineVersion
@@ -327,14 +341,40 @@ export class Proposer<Command, Reply> {
 
   #proposeEntry(batch: readonly Pending<Command, Reply>[]): boolean {
     if (!this.proposeVersion(this.#requiredVersion(batch))) return false
-    return this.#appendEntry(batch, { timeMs: this.#stamp(), seed: this.#random.u32() })
+    return this.#fitsBesideUnapplied(batch) && this.#appendEntry(batch, this.#entryStamp(batch))
   }
 
-  #appendEntry(batch: readonly Pending<Command, Reply>[], { timeMs, seed }: EntryStamp): boolean {
+  /**
+   * Each gateway admits writes by its own memory, so together they can send more than fits here or on a follower. The unapplied
+   * entries get half of the memory, because those applied last are still being flushed.
+   */
+  #fitsBesideUnapplied(batch: readonly Pending<Command, Reply>[]): boolean {
+    const bytes = bytesOf(batch)
+    if (bytes <= UNLEASED_BYTES_MAX || this.#raft.role !== 'leader') return true
+    const { unappliedBytes } = this.#raft.status()
+    return (
+      unappliedBytes <= UNLEASED_BYTES_MAX ||
+      (unappliedBytes + bytes) * ENTRY_COST <= this.#memory.entryBytesMax() / 2
+    )
+  }
+
+  #entryStamp(batch: readonly Pending<Command, Reply>[]): EntryStamp {
+    const spareBytes = this.#memory.entryBytesMax()
+    const isLimited = Number.isFinite(spareBytes) && this.#loggedVersion() >= FEATURE_VERSIONS.memoryLimit
+    // The commands' own data has been admitted already.
+    const memoryBytesMax = isLimited ? Math.ceil(spareBytes + bytesOf(batch) * ENTRY_COST) : undefined
+    return { timeMs: this.#stamp(), seed: this.#random.u32(), memoryBytesMax }
+  }
+
+  #appendEntry(
+    batch: readonly Pending<Command, Reply>[],
+    { timeMs, seed, memoryBytesMax }: EntryStamp,
+  ): boolean {
     const payload: EntryPayload<Command> = {
       kind: 'commands',
       timeMs,
       seed,
+      memoryBytesMax,
       commands: batch.map((pending) => pending.command),
       marks: markersOf(batch),
     }

@@ -2,14 +2,19 @@
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
-import type { MemoryLeases } from '../base/memory-lease.ts'
+import {
+  ENTRY_COST,
+  type MemoryLeases,
+  type ReplicationMemory,
+  UNLEASED_BYTES_MAX,
+} from '../base/memory-lease.ts'
 import type { Message } from '../raft/message.ts'
 
 /** Unless a refusal is final, the gateway retries the write. */
 export type Refusal = { readonly error: StorageError; readonly isFinal: boolean }
 
 export interface SpaceGate {
-  readonly workingMemory: MemoryLeases
+  readonly workingMemory: MemoryLeases & ReplicationMemory
   /** Charges the rows that a command adds to the memory budget, or returns why they do not fit. */
   admitRows(command: unknown, bytes: number): Refusal | null
   /** Charges a write that adds data to the budget, or returns why it does not fit. */
@@ -38,7 +43,8 @@ export function isOnlyNodeLow(world: SpaceWorld, group: GroupId): boolean {
 export type SpaceFacts = {
   /** Charges a write that adds data to the space budget, or returns why it is rejected. */
   readonly admitGrowth: (bytes: number) => StorageError | null
-  readonly admitRows: SpaceGate['admitRows']
+  /** Returns why the rows of a command, or its copies, do not fit into memory. */
+  readonly admitMemory: SpaceGate['admitRows']
   readonly admitRewrite: (command: unknown) => StorageError | null
   /** This node is short of disk or memory, and another leader may accept the write. */
   readonly isHandingOver: () => boolean
@@ -47,7 +53,13 @@ export type SpaceFacts = {
 export function spaceFacts(world: SpaceWorld, group: GroupId): SpaceFacts {
   return {
     admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(group, bytes) ?? null,
-    admitRows: (command, bytes) => world.space?.admitRows(command, bytes) ?? null,
+    admitMemory: (command, bytes) => {
+      if (world.space === undefined) return null
+      const error =
+        bytes > UNLEASED_BYTES_MAX ? world.space.workingMemory.admitEntry(bytes * ENTRY_COST) : null
+      // A retry would follow the later writes of its connection.
+      return error === null ? world.space.admitRows(command, bytes) : { error, isFinal: true }
+    },
     admitRewrite: (command) => world.space?.admitRewrite(group, command) ?? null,
     isHandingOver: () => isOnlyNodeLow(world, group),
   }

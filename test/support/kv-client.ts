@@ -19,6 +19,7 @@ export type KvClient = {
   /** The database that `call` and `log` use. */
   database: number
   machineVersion: number
+  memoryBytesMax?: number | undefined
   call(...args: readonly ByteString[]): Reply
   /** Executes the command as a log entry, even if it only reads. */
   log(args: readonly ByteString[], session?: DedupTag): Reply
@@ -69,12 +70,13 @@ function selected({ database }: KvClient): { readonly database?: number } {
   return database === 0 ? {} : { database }
 }
 
-function context({ timeMs, host, machineVersion }: KvClient): Context {
+function context({ timeMs, host, machineVersion, memoryBytesMax }: KvClient): Context {
   return {
     timeMs: Math.max(timeMs, host.timeMs),
     seed: 1,
     machineVersion,
     scope: host.scope,
+    memoryBytesMax,
   }
 }
 

@@ -214,3 +214,55 @@ test('a gateway and the replica that serves its read each admit the result', asy
   await cluster.run(500)
   await run(assert.rejects(rows.query({ limit: 16 }), { code: 'memoryExhausted' }))
 })
+
+test('the memory of the leader limits a write on every replica, and keys with large values can be listed', async () => {
+  const cluster = createSimCluster({ seed: 1, nodes: 3 })
+  const short = new Set<unknown>()
+  for (const node of cluster.nodes)
+    node.changes = { memory: memoryOf(64, () => (short.has(node) ? 16 : 1_000)) }
+  const scenario = await startScenarioOn(cluster)
+  const run = <Result>(call: Promise<Result>): Promise<Result> => scenario.settle('a call', call)
+  const connect = attachApplication(cluster, () => false)
+  const leader = leaderOf(scenario)
+  const { keys } = await run(connect((cluster.nodes.find((node) => node !== leader) ?? assert.fail()).host))
+  const names = Array.from({ length: 20 }, (_, at) => `large:${10 + at}`)
+  for (const name of names) await run(keys.set(name, 'v'.repeat(MIB / 2)))
+  short.add(leader)
+  await cluster.run(2_000)
+  const writes = [
+    () => keys.command('RPUSH', 'new', ...Array<string>(6).fill('v'.repeat(MIB / 2))),
+    () => keys.command('EVAL', "for _, key in ipairs(KEYS) do redis.pcall('DEL', key) end", 20, ...names),
+    () => keys.delete(...names),
+  ]
+  for (const write of writes) await run(assert.rejects(write(), TOO_LARGE, String(write)))
+  assert.equal(await run(keys.delete(...names.slice(0, 2))), 2)
+  for (const { host } of cluster.nodes) {
+    const db = await run(connect(host))
+    assert.deepEqual(((await run(db.keys.command('KEYS', '*'))) as string[]).sort(), names.slice(2))
+  }
+  short.clear()
+  await cluster.run(2_000)
+  for (const write of writes) await run<unknown>(write())
+})
+
+test('a follower that is short of memory limits its unapplied entries, and catches up', async () => {
+  const cluster = createSimCluster({ seed: 1, nodes: 3 })
+  const short = new Set<unknown>()
+  for (const node of cluster.nodes)
+    node.changes = { memory: memoryOf(4, () => (short.has(node) ? 1 : 1_000)) }
+  const scenario = await startScenarioOn(cluster)
+  const run = <Result>(call: Promise<Result>): Promise<Result> => scenario.settle('a call', call)
+  const leader = leaderOf(scenario)
+  const follower = cluster.nodes.find((node) => node !== leader) ?? assert.fail()
+  const { keys } = await run(attachApplication(cluster, () => false)(leader.host))
+  const raftOf = ({ replicas }: typeof leader) =>
+    (replicas.find(({ group }) => group === 1) ?? assert.fail()).raft
+  short.add(follower)
+  await cluster.run(2_000)
+  for (let at = 0; at < 8; at++) {
+    await run(keys.set(`key:${at}`, 'v'.repeat(MIB / 4)))
+    assert(raftOf(follower).status().unappliedBytes < MIB)
+  }
+  await cluster.run(10_000)
+  assert.equal(raftOf(follower).appliedIndex, raftOf(leader).appliedIndex)
+})

@@ -94,8 +94,9 @@ export function* decodeDump(
   payload: ByteString,
   stringBytesMax: number,
   elementsMax: number = DUMP_ELEMENTS_MAX,
+  memoryBytesMax?: number,
 ): Pausing<DumpedValue | DumpLimit | null> {
-  const input = new RdbInput(payload.slice(0, -FOOTER_BYTES), stringBytesMax, elementsMax)
+  const input = new RdbInput(payload.slice(0, -FOOTER_BYTES), stringBytesMax, elementsMax, memoryBytesMax)
   try {
     const type = input.byte()
     const value: DumpedValue =

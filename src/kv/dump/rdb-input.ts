@@ -28,7 +28,10 @@ export const DUMP_ELEMENTS_MAX = 4_000_000
  */
 export const SIMILAR_NAMES = { countMax: 32, bytesMin: 16_000, prefixBytes: 256 } as const
 
-export type DumpLimit = 'tooLong' | 'tooMany' | 'tooSimilar'
+/** What a decoded element counts towards a memory limit. */
+const ELEMENT_BYTES = 16
+
+export type DumpLimit = 'noMemory' | 'tooLong' | 'tooMany' | 'tooSimilar'
 
 export class RdbInput {
   readonly #bytes: ByteString
@@ -36,12 +39,19 @@ export class RdbInput {
   /** The number of long names seen for each combination of length and prefix. */
   readonly #similarNames = new Map<string, number>()
   #elementsLeft: number
+  #memoryBytesLeft: number
   #at = 0
   #expandedBytes = 0
   /** The limit at which reading stopped. */
   exceeded: DumpLimit | null = null
 
-  constructor(bytes: ByteString, stringBytesMax: number, elementsMax: number = DUMP_ELEMENTS_MAX) {
+  constructor(
+    bytes: ByteString,
+    stringBytesMax: number,
+    elementsMax: number = DUMP_ELEMENTS_MAX,
+    memoryBytesMax: number = Number.POSITIVE_INFINITY,
+  ) {
+    this.#memoryBytesLeft = memoryBytesMax
     this.#bytes = bytes
     this.#stringBytesMax = stringBytesMax
     this.#elementsLeft = elementsMax
@@ -50,6 +60,7 @@ export class RdbInput {
   countElements(count: number): void {
     this.#elementsLeft -= count
     if (this.#elementsLeft < 0) this.#exceed('tooMany')
+    this.#countMemory(count * ELEMENT_BYTES)
   }
 
   /**
@@ -69,6 +80,12 @@ export class RdbInput {
   countExpansion(bytes: number): void {
     this.#expandedBytes += bytes
     if (this.#expandedBytes > COMMAND_WRITE_BYTES_MAX) this.#exceed('tooLong')
+    this.#countMemory(bytes)
+  }
+
+  #countMemory(bytes: number): void {
+    this.#memoryBytesLeft -= bytes
+    if (this.#memoryBytesLeft < 0) this.#exceed('noMemory')
   }
 
   get isAtEnd(): boolean {

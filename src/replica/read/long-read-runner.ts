@@ -125,7 +125,7 @@ export class LongReadRunner<Command, Reply> {
   /** Returns null if the read was cancelled. */
   async #execute(read: LongRead<Command, Reply>): Promise<Outcome<Reply> | null> {
     const state = await this.#store.freezeForRead()
-    const lease = this.#memory.open()
+    const lease = this.#memory.open(this.#machine.omitsValues?.(read.command))
     state.guard = lease.guard
     try {
       const walk = await this.#startQuery(state, read)

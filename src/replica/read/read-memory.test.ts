@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { type KeyValue, partOf } from '../../base/machine.ts'
 import { type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { EngineReader } from '../../env/engine.ts'
-import { ReadMemory } from './read-memory.ts'
+import { inSmallSteps, ReadMemory } from './read-memory.ts'
 
 const LARGE = 'v'.repeat(3 * 2 ** 20)
 
@@ -50,4 +50,12 @@ test('reads that wait for memory fetch no more than two large values between the
   wait = null
   resolve()
   for (const values of await Promise.all(reads)) assert.equal(values.length, 16)
+})
+
+test('a small value among large ones does not enlarge the next step', async (t) => {
+  const { engine, open } = createWorld([LARGE, 'small', LARGE, LARGE, LARGE, LARGE])
+  const { mock } = t.mock.method(engine, 'range')
+  for (const reader of [open(), inSmallSteps()(engine)])
+    assert.equal((await reader.range({ from: '1', to: '2', limit: 6 })).length, 6)
+  assert.deepEqual(new Set(mock.calls.map((call) => call.arguments[0].limit)), new Set([1]))
 })

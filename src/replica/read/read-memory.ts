@@ -14,7 +14,7 @@ import {
 } from '../../base/memory-lease.ts'
 import { Queue } from '../../base/queue.ts'
 import type { EngineReader } from '../../env/engine.ts'
-import { bytesOf, isExhausted } from '../state/engine-fetch.ts'
+import { bytesOf, type Guard, isExhausted } from '../state/engine-fetch.ts'
 
 const MIB = 1024 * 1024
 /** With a larger offer, even a batch of the largest values fits into the spare memory. */
@@ -39,20 +39,30 @@ export class ReadMemory {
     this.#leases = leases
   }
 
-  open(): ReadLease {
-    return new ReadLease(this.#leases.open(MEMORY_COSTS.keys), this)
+  /** `omitsValues`: see `Machine.omitsValues`. */
+  open(omitsValues = false): ReadLease {
+    return new ReadLease(this.#leases.open(omitsValues ? MEMORY_COSTS.keyNames : MEMORY_COSTS.keys), this)
   }
 
   async inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
-    if (this.#runningSteps < RUNNING_STEPS_MAX) this.#runningSteps += 1
+    if (this.#runningSteps < this.#runningStepsMax) this.#runningSteps += 1
     else await new Promise<void>((resolve) => this.#waiting.push(resolve))
     try {
       return await step()
     } finally {
-      const next = this.#waiting.shift()
-      if (next === undefined) this.#runningSteps -= 1
-      else next()
+      this.#runningSteps -= 1
+      while (this.#runningSteps < this.#runningStepsMax) {
+        const next = this.#waiting.shift()
+        if (next === undefined) break
+        this.#runningSteps += 1
+        next()
+      }
     }
+  }
+
+  /** An iterator loads a block from each level of the engine, so a step among large values takes several times their size. */
+  get #runningStepsMax(): number {
+    return this.expectedBytes > STEP_BYTES ? 1 : RUNNING_STEPS_MAX
   }
 }
 
@@ -102,23 +112,17 @@ export class ReadLease {
     return values
   }
 
-  async #range(engine: EngineReader, range: KeyRange): Promise<KeyValue[]> {
-    const records: KeyValue[] = []
-    let { from, bytesMax = Number.POSITIVE_INFINITY } = range
-    while (records.length < range.limit && bytesMax >= 0) {
-      const limit = Math.min(range.limit - records.length, this.#stepRecords)
-      const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES) }
-      const found = await this.#step(
-        from,
-        () => engine.range(part),
-        ({ key, value }) => key.length + value.length,
-      )
-      records.push(...found)
-      if (isExhausted(part, found)) break
-      from = `${(found.at(-1) as KeyValue).key}\x00`
-      bytesMax -= bytesOf(found)
-    }
-    return records
+  #range(engine: EngineReader, range: KeyRange): Promise<KeyValue[]> {
+    return rangeInSteps(
+      range,
+      () => this.#stepRecords,
+      (part) =>
+        this.#step(
+          part.from,
+          () => engine.range(part),
+          ({ key, value }) => key.length + value.length,
+        ),
+    )
   }
 
   /** A step never waits for memory while it has records or a turn. It drops them, and starts again once the memory is granted. */
@@ -138,11 +142,14 @@ export class ReadLease {
       const sizes = found.map(sizeOf)
       const largest = Math.max(1, ...sizes)
       memory.expectedBytes = Math.max(largest, memory.expectedBytes * EXPECTED_DECAY)
-      const grown = Math.max(this.#stepRecords, found.length * STEP_GROWTH)
-      this.#stepRecords = Math.min(grown, Math.ceil(STEP_BYTES / largest), STEP_RECORDS_MAX)
+      this.#stepRecords = nextStepRecords(this.#stepRecords, found.length, memory.expectedBytes)
       const bytes = sizes.reduce((sum, size) => sum + size, 0)
       const wait = this.#hold(part, bytes)
-      return wait === null ? { found } : { wait }
+      if (wait !== null) return { wait }
+      // The engine has freed its copies, and this reply makes none.
+      if (this.#lease.costs === MEMORY_COSTS.keyNames && this.#parts.has(part))
+        void this.#lease.hold(part, bytes)
+      return { found }
     })
     return outcome.found ?? outcome.wait.then(() => this.#step(part, read, sizeOf, true))
   }
@@ -152,4 +159,61 @@ export class ReadLease {
     this.#parts.add(part)
     return this.#lease.hold(part, bytes * this.#lease.costs.result)
   }
+}
+
+/**
+ * For apply and scripts, which cannot wait for a lease. A fetch ends after its first large values, so the command reaches its read
+ * limit before much more is in memory.
+ */
+export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
+  return (engine) => ({
+    ioBatches: { firstReads: 1, bytesMax: STEP_BYTES },
+    async getMany(keys) {
+      const values = await engine.getMany(keys)
+      onFetched?.(values.reduce((sum, value) => sum + (value?.length ?? 0), 0))
+      return values
+    },
+    range(range) {
+      let [stepRecords, expectedBytes] = [1, 1]
+      return rangeInSteps(
+        range,
+        () => stepRecords,
+        async (part) => {
+          const found = await engine.range(part)
+          expectedBytes = Math.max(
+            1,
+            expectedBytes * EXPECTED_DECAY,
+            ...found.map(({ value }) => value.length),
+          )
+          stepRecords = nextStepRecords(stepRecords, found.length, expectedBytes)
+          onFetched?.(bytesOf(found))
+          return found
+        },
+      )
+    },
+  })
+}
+
+function nextStepRecords(stepRecords: number, foundRecords: number, largestBytes: number): number {
+  const grown = Math.max(stepRecords, foundRecords * STEP_GROWTH)
+  return Math.min(grown, Math.ceil(STEP_BYTES / largestBytes), STEP_RECORDS_MAX)
+}
+
+async function rangeInSteps(
+  range: KeyRange,
+  stepRecords: () => number,
+  read: EngineReader['range'],
+): Promise<KeyValue[]> {
+  const records: KeyValue[] = []
+  let { from, bytesMax = Number.POSITIVE_INFINITY } = range
+  while (records.length < range.limit && bytesMax >= 0) {
+    const limit = Math.min(range.limit - records.length, stepRecords())
+    const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES) }
+    const found = await read(part)
+    records.push(...found)
+    if (isExhausted(part, found)) break
+    from = `${(found.at(-1) as KeyValue).key}\x00`
+    bytesMax -= bytesOf(found)
+  }
+  return records
 }

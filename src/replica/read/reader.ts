@@ -152,7 +152,7 @@ export class Reader<Command, Reply> {
       onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
       // Each read of a batch that does not fit may fit alone.
       onFailed: ({ read, clockMs }, error, wasAlone) =>
-        isMemoryRefusal(error) && !wasAlone
+        isMemoryRefusal(error) && (!wasAlone || machine.omitsValues?.(read.command) === true)
           ? void this.#runWithFetches(read, clockMs)
           : this.#failRead(read, error),
     })
@@ -378,7 +378,7 @@ export class Reader<Command, Reply> {
       return
     }
     this.#rangeReads += 1
-    const lease = this.#memory.open()
+    const lease = this.#memory.open(this.#machine.omitsValues?.(read.command))
     await this.#fetchAndRun(read, clockMs, lease)
     lease.release()
     this.#rangeReads -= 1

@@ -22,6 +22,8 @@ export const PROTOCOL_VERSION: number = FORMAT_VERSIONS.peerProtocol
  * queued behind them long enough to matter.
  */
 const LARGE_PART_BYTES = 256 * 1024
+/** The chunks of a frame, the frame, and its decoded contents. */
+const RECEIVED_COPIES = 3
 const STATUS_ANSWERED = 0
 const STATUS_REFUSED = 1
 
@@ -53,6 +55,8 @@ export type LocalEnd = {
   readonly hello: () => Hello
   /** Receives every hello of the other side, including one that is then rejected. */
   readonly observe?: (hello: Hello) => void
+  /** Receives the size of the buffers of each large frame that is sent or received. */
+  readonly onAllocated?: ((bytes: number) => void) | undefined
   readonly clock: Pick<ClusterClock, 'ownWallMs' | 'monotonicMs'>
 }
 
@@ -117,6 +121,7 @@ export class PeerConnection {
   }
 
   send(frame: Uint8Array): void {
+    if (frame.length >= LARGE_PART_BYTES) this.#localEnd.onAllocated?.(frame.length)
     if (!this.#isClosed) this.#connection.write(frame)
   }
 
@@ -189,6 +194,7 @@ export class PeerConnection {
       this.#refuse('closing a peer connection: it did not begin with a hello')
       return
     }
+    if (body.remaining >= LARGE_PART_BYTES) this.#localEnd.onAllocated?.(body.remaining * RECEIVED_COPIES)
     if (type === FrameType.ping) this.#onPingFrame(body)
     else if (type === FrameType.pong) this.#onPongFrame(this.#hello, body)
     else if (type === FrameType.response) this.#onResponseFrame(body)

@@ -47,6 +47,7 @@ export type TransportCallbacks = {
   readonly onUnreachable: (peer: ReplicaId) => void
   /** A large frame is arriving from the peer, so it is alive. Called periodically until the frame is complete. */
   readonly onReceiving: (peer: ReplicaId) => void
+  readonly onAllocated?: LocalEnd['onAllocated']
   readonly onPeerAddress: (peer: ReplicaId, nodeId: NodeId, address: Address) => void
 }
 
@@ -76,6 +77,7 @@ export class Transport {
       hello: () => this.#hello(),
       observe: (hello) => this.#foreignPeers.observe(hello, this.#identity.clusterId),
       clock: world.clock,
+      onAllocated: callbacks.onAllocated,
     }
   }
 

@@ -4,9 +4,8 @@
  */
 
 import { storageError } from '../../base/errors/errors.ts'
-import { type MemoryLease, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
+import { type MemoryLease, TOO_LARGE, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
 import { decodedBytes } from '../../collections/view/result-size.ts'
-import { TOO_LARGE } from '../../env/memory.ts'
 import { GROUP_BYTES } from './view/count-groups.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 

@@ -3,6 +3,7 @@
  * deleted in batches. That is not atomic, but every key that existed before the command is gone when it returns.
  */
 import type { ByteString } from '../../base/bytes.ts'
+import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
 import { FLUSH_TOO_LARGE } from '../../kv/flush.ts'
 import { isError, OK, type Reply } from '../../kv/reply.ts'
 import { internalCommand, type ParsedCommand } from '../../redis/data-request.ts'
@@ -14,7 +15,8 @@ export async function flushDatabase(
   execute: (command: ParsedCommand) => Promise<Reply>,
 ): Promise<Reply> {
   const reply = await execute(command)
-  if (!isError(reply) || reply.text !== FLUSH_TOO_LARGE.text) return reply
+  if (!isError(reply) || ![FLUSH_TOO_LARGE.text, MEMORY_LIMIT_EXCEEDED.text].includes(reply.text))
+    return reply
   const run = (...args: readonly ByteString[]): Promise<Reply> =>
     execute(internalCommand(args, command.database))
   let cursor = '0'
@@ -23,7 +25,7 @@ export async function flushDatabase(
     if (isError(page)) return page
     const [next, keys] = page as readonly [ByteString, readonly ByteString[]]
     if (keys.length > 0 && isError(await run('unlink', ...keys))) {
-      // Retry key by key, because a slot migration may have split the batch between two groups.
+      // Retry key by key, because the batch may not fit into memory, or a slot migration may have split it between two groups.
       const failure = (await Promise.all(keys.map((key) => run('unlink', key)))).find(isError)
       if (failure !== undefined) return failure
     }

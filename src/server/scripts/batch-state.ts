@@ -17,10 +17,12 @@ import {
 } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
+import { memoryLimits } from '../../kv/command-limits.ts'
 import { mayBeAbsent, pageKeysAround } from '../../kv/record-keys.ts'
 import type { Message, Receivers } from '../../redis/subscriptions.ts'
 import { ExecutionView } from '../../replica/execution.ts'
 import type { PreparationBatch } from '../../replica/preparation.ts'
+import { inSmallSteps } from '../../replica/read/read-memory.ts'
 
 /** How long the batch may run before the event loop gets a turn. */
 const SLICE_MS = 5
@@ -33,13 +35,14 @@ const MISSES_BEFORE_READ_AHEAD = 64
 const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024
 /** Bounds the time for which one fetch blocks the event loop. */
 const FETCH_KEYS_MAX = 2_048
+const LARGE_FETCH_BYTES = 1024 * 1024
 
 /** Thrown to restart the batch after a wrong assumption. */
 export const WRONG_ASSUMPTION = new Error('a record that was assumed to be absent exists')
 /** Thrown when the proposer has cancelled the batch. */
 export const CANCELLED = new Error('the batch was cancelled')
 
-type Batch = Pick<PreparationBatch<KvCommand>, 'store' | 'isCancelled'>
+type Batch = Pick<PreparationBatch<KvCommand>, 'store' | 'isCancelled' | 'contextOf'>
 
 export class BatchState implements MachineView {
   readonly #batch: Batch
@@ -60,6 +63,8 @@ export class BatchState implements MachineView {
   #misses = 0
   #isOptimistic = true
   #wrongAssumptions = 0
+  /** The read limit that follows from the memory limit of the entry; infinite without one. */
+  readonly readBytesMax: number
   /** The total size of the fetched records. */
   bytes = 0
   /**
@@ -69,6 +74,9 @@ export class BatchState implements MachineView {
   hasReadLimitedRange = false
 
   constructor(batch: Batch, clock: Clock, receivers: Receivers | null) {
+    const { memoryBytesMax } = batch.contextOf(0)
+    this.readBytesMax =
+      memoryBytesMax === undefined ? Number.POSITIVE_INFINITY : memoryLimits(memoryBytesMax).readBytesMax
     this.#batch = batch
     this.#receivers = receivers
     this.#clock = clock
@@ -97,7 +105,8 @@ export class BatchState implements MachineView {
   }
 
   range(range: KeyRange): RangePart | undefined {
-    this.hasReadLimitedRange ||= range.bytesMax !== undefined && range.bytesMax < COMMAND_READ_BYTES_MAX
+    this.hasReadLimitedRange ||=
+      range.isReadLimit !== true && range.bytesMax !== undefined && range.bytesMax < COMMAND_READ_BYTES_MAX
     const known = this.#memory.range(range)
     if (known !== undefined) return known
     const id = boundsOf(range)
@@ -143,10 +152,20 @@ export class BatchState implements MachineView {
     for (const key of this.#assumed) if (keys.push(key) >= FETCH_KEYS_MAX) break
     if (keys.length + this.#missingRanges.size === 0) return
     const view = new ExecutionView(this.#batch.store)
-    await view.fulfil(keys, [...this.#missingRanges.values()])
+    await view.fulfil(
+      keys,
+      [...this.#missingRanges.values()],
+      Number.isFinite(this.readBytesMax) ? inSmallSteps() : undefined,
+    )
     this.resume()
     view.refresh()
+    const bytesBefore = this.bytes
     this.#keep(view, keys)
+    if (this.bytes <= this.readBytesMax / 4 || this.bytes - bytesBefore < LARGE_FETCH_BYTES) return
+    // Let the command check its memory limit before it asks for the rest. After a wrong assumption it runs again anyway.
+    this.#missingKeys.clear()
+    this.#missingRanges.clear()
+    if (this.hasWrongAssumption) this.#assumed.clear()
   }
 
   /** Whether a fetch has refuted an assumption since `beginAttempt`. */

@@ -12,6 +12,7 @@ import {
   type MachineView,
 } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
+import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED, memoryLimits } from '../../kv/command-limits.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
 import { stepSeed } from '../../kv/execute-transaction.ts'
 import { ReadLedger } from '../../kv/read-ledger.ts'
@@ -25,6 +26,7 @@ import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
  * writes and replies of a transaction.
  */
 const REUSED_BYTES_MAX = 32 * 1024 * 1024
+const REPLY_COPIES = 2
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
 
@@ -45,6 +47,9 @@ export class Effects {
   readonly #below: MachineView
   /** An upper bound on the peak size of the staged writes, plus the size of the recorded commands' replies. */
   #workBytes = 0
+  /** The size of all replies. Counted only under a memory limit. */
+  #replyBytes = 0
+  #wasRefused = false
   #reads: ReadLedger
   staged: StagedView
   readonly list: Effect[] = []
@@ -73,8 +78,22 @@ export class Effects {
   get excess(): ErrorReply | null {
     const countMax = transactionCommandsMax(this.context.machineVersion)
     if (this.count > countMax) return tooManyWrites(countMax)
+    if (this.#exceedsMemory) return MEMORY_LIMIT_EXCEEDED
     if (this.#reads.bytes > COMMAND_READ_BYTES_MAX) return TOO_MUCH_READ
     return Math.max(this.bytes, this.staged.bytes) > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
+  }
+
+  get #exceedsMemory(): boolean {
+    const { memoryBytesMax } = this.context
+    if (memoryBytesMax === undefined) return false
+    const limits = memoryLimits(memoryBytesMax)
+    // The interpreter copies each reply. It collects the copies of a value that is read repeatedly.
+    const readBytes = this.#reads.bytes + REPLY_COPIES * Math.min(this.#replyBytes, this.#reads.bytes)
+    return (
+      this.#wasRefused ||
+      readBytes > limits.readBytesMax ||
+      exceedsWriteLimit(limits, this.bytes + this.staged.bytes, this.staged.records)
+    )
   }
 
   /** True if no replica can refuse the recorded commands for their size, so applying them yields `staged` and `events`. */
@@ -85,12 +104,13 @@ export class Effects {
   /** Undefined if something is not in memory. */
   execute(args: readonly ByteString[], database: number): Reply | undefined {
     const { machine, context, limit } = this.#scope
-    const { timeMs, machineVersion, scope } = context
+    const { timeMs, machineVersion, scope, memoryBytesMax } = context
     const step = {
       timeMs,
       seed: stepSeed(context.seed, this.count),
       machineVersion,
       scope,
+      memoryBytesMax,
       wantsEvents: true,
     }
     const outcome = machine.execute(
@@ -100,6 +120,8 @@ export class Effects {
     )
     this.#reads.commit()
     if (outcome.kind === 'need') return undefined
+    this.#wasRefused ||= outcome.reply === MEMORY_LIMIT_EXCEEDED
+    if (memoryBytesMax !== undefined) this.#replyBytes += replyBytes(outcome.reply)
     if (outcome.writes.length > 0 || outcome.clearsData || isPublication(args)) {
       const stagedBytes = this.staged.bytes
       this.staged.stage(outcome.writes, outcome.clearsData)

@@ -8,6 +8,7 @@ import type { Context, Done, Machine } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { transactionSlot } from '../../kv/command-keys.ts'
+import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { REPLY_TOO_LARGE, TRANSACTION_REPLY_BYTES_MAX } from '../../kv/execute-transaction.ts'
 import { readU64, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
@@ -79,6 +80,8 @@ class Pass {
   readonly #state: BatchState
   readonly #staged: StagedView
   readonly #functions = new Map<ByteString, Reply>()
+  /** Far below the read limit, which counts staged records differently from applied ones. */
+  readonly #bytesMax: number
   #loggedBytes = 0
   #isClosed = false
   #firstCounter: ByteString | null | undefined
@@ -87,6 +90,7 @@ class Pass {
     this.#parts = parts
     this.#batch = batch
     this.#state = state
+    this.#bytesMax = Math.min(MEMORY_BYTES_MAX, state.readBytesMax / 8)
     this.#staged = new StagedView(state)
   }
 
@@ -104,7 +108,7 @@ class Pass {
         await this.#stage(command, contextOf(ordinal))
       }
       const isFull =
-        this.#loggedBytes > LOGGED_BYTES_MAX || this.#state.bytes + this.#staged.bytes > MEMORY_BYTES_MAX
+        this.#loggedBytes > LOGGED_BYTES_MAX || this.#state.bytes + this.#staged.bytes > this.#bytesMax
       if (isFull || this.#isClosed || this.#state.hasWrongAssumption || clock.monotonicMs() >= endMs) break
       if (this.#state.isSliceOver) await this.#state.yieldLoop()
     }
@@ -124,7 +128,12 @@ class Pass {
   }
 
   async #stage(command: KvCommand, context: Context): Promise<void> {
-    const { writes, clearsData } = await this.#execute(command, context)
+    // A command near its memory limit may have another outcome when it is applied, so no script may depend on it.
+    const { memoryBytesMax } = context
+    const stricter =
+      memoryBytesMax === undefined ? context : { ...context, memoryBytesMax: memoryBytesMax / 4 }
+    const { reply, writes, clearsData } = await this.#execute(command, stricter)
+    this.#isClosed ||= reply === MEMORY_LIMIT_EXCEEDED
     this.#staged.stage(writes, clearsData)
   }
 

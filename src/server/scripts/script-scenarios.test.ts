@@ -103,7 +103,7 @@ test('a batch that stops at a maintenance command still includes all commands be
   const write = { kind: 'client', args: ['set', 'a', '1'], session: null }
   const maintenance = { kind: 'collectGarbage', limit: 1 }
   const commands = [maintenance, write, maintenance, script, write]
-  const batch = { commands, isCancelled: () => false }
+  const batch = { commands, contextOf: () => ({}), isCancelled: () => false }
   const prepared = await prepareBatch({ clock: { monotonicMs: () => 0 } } as never, batch as never)
   assert.deepEqual(prepared, [maintenance, write, maintenance])
 })

@@ -14,12 +14,14 @@ export class GarbageMeter {
     this.#memory = memory
   }
 
-  /** Call once the buffers of a call are unreachable. */
-  add(bytes: number): void {
+  /** Call once the buffers of a call are unreachable. Returns whether it collected. */
+  add(bytes: number): boolean {
     this.#bytes += bytes
-    if (this.#bytes - this.#measuredAtBytes < MEASURED_BYTES_MIN) return
+    if (this.#bytes - this.#measuredAtBytes < MEASURED_BYTES_MIN) return false
     this.#measuredAtBytes = this.#bytes
-    if (this.#bytes > this.#memory.measure().availableBytes * GARBAGE_SHARE_MAX) this.collect()
+    const isDue = this.#bytes > this.#memory.measure().availableBytes * GARBAGE_SHARE_MAX
+    if (isDue) this.collect()
+    return isDue
   }
 
   collect(): void {

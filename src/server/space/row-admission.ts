@@ -5,16 +5,11 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { TOO_LARGE } from '../../base/memory-lease.ts'
 import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import {
-  type Memory,
-  memoryAdvice,
-  type ProcessMemory,
-  reserveBytesFor,
-  TOO_LARGE,
-} from '../../env/memory.ts'
+import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '../../env/memory.ts'
 import type { Refusal } from '../../replica/space-gate.ts'
 import type { CollectionViews } from '../collections/collection-views.ts'
 import type { ShardFeed } from '../collections/shard-feed.ts'

@@ -4,7 +4,6 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { MemoryLeases } from '../../base/memory-lease.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
@@ -39,7 +38,7 @@ const RECLAIM_INTERVAL_MS = 500
 
 export class SpaceService implements SpaceGate, DiskPressure {
   readonly monitor: StorageMonitor
-  readonly workingMemory: MemoryLeases
+  readonly workingMemory: SpaceGate['workingMemory']
   readonly #node: NodeContext
   readonly #reclaimer: SpaceReclaimer | null
   readonly #peers: PeerSpace

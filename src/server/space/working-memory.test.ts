@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { MEMORY_COSTS } from '../../base/memory-lease.ts'
+import { holdRequest, MEMORY_COSTS } from '../../base/memory-lease.ts'
 import type { Timer } from '../../env/clock.ts'
 import { WorkingMemory } from './working-memory.ts'
 
@@ -40,7 +40,7 @@ function createWorld() {
     }
     await setImmediate()
   }
-  return { now, start, pass }
+  return { now, leases, start, pass }
 }
 
 test('calls that do not fit together run in the order of their arrival', async () => {
@@ -99,4 +99,22 @@ test('a call that can never fit does not wait for running calls', async () => {
   await pass()
   assert.match(large.state, /too large/)
   assert.equal(small.state, 'running')
+})
+
+test('a read waits neither for the lease of its own request nor behind the calls that wait for that', async () => {
+  const { leases, start, pass } = createWorld()
+  assert.equal(holdRequest(leases.open(MEMORY_COSTS.redis), 6 * MIB), null)
+  const [other, read] = [start(60), start(60, leases.open(MEMORY_COSTS.keys))]
+  await pass()
+  assert.deepEqual([other.state, read.state], ['waiting', 'running'])
+})
+
+test('apply does not wait for leases, collects garbage, and continues after a timeout', async () => {
+  const { now, leases, start, pass } = createWorld()
+  start(100)
+  assert.equal(leases.untilAvailable(90 * MIB), null)
+  now.garbage = 50
+  await Promise.all([leases.untilAvailable(90 * MIB), pass()])
+  assert.equal(now.garbage, 0)
+  await Promise.all([leases.untilAvailable(200 * MIB) ?? assert.fail(), pass()])
 })

@@ -7,14 +7,20 @@
  * call has allocated. So neither calls that wait for each other nor a stalled client can block the queue.
  */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import type { MemoryCosts, MemoryLease, MemoryLeases } from '../../base/memory-lease.ts'
+import {
+  type MemoryCosts,
+  type MemoryLease,
+  type MemoryLeases,
+  REQUEST_PART,
+  type ReplicationMemory,
+  TOO_LARGE,
+} from '../../base/memory-lease.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import {
   type Memory,
   memoryAdvice,
   type ProcessMemory,
   reserveBytesFor,
-  TOO_LARGE,
   UNLIMITED_MEMORY,
 } from '../../env/memory.ts'
 import { formatMib } from './disk-budget.ts'
@@ -30,6 +36,11 @@ const SETTLE_MS = 1_000
 const OFFERED_SHARE = 1 / 2
 /** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
 const ROOM_SHARE_MIN = 1 / 2
+/** With this much room, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
+const AMPLE_BYTES = 640 * 1024 * 1024
+/** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
+const APPLY_WAIT_MS_MAX = 600
+const APPLY_POLL_MS = 20
 
 export type WorkingMemorySources = {
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
@@ -38,6 +49,7 @@ export type WorkingMemorySources = {
 
 type Account = {
   readonly number: number
+  readonly isNested: boolean
   readonly parts: Map<unknown, number>
   bytes: number
   /** When the call last asked for memory or was granted it. */
@@ -55,7 +67,7 @@ type Wait = PromiseWithResolvers<void> & {
   hasCollected?: boolean
 }
 
-export class WorkingMemory implements MemoryLeases {
+export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   readonly #sources: WorkingMemorySources
   readonly #garbage: GarbageMeter
   readonly #accounts = new Set<Account>()
@@ -63,6 +75,8 @@ export class WorkingMemory implements MemoryLeases {
   #waits: Wait[] = []
   #lastNumber = 0
   #heldBytes = 0
+  /** The memory that apply is waiting for. */
+  #awaitedBytes = 0
   #sample: Memory = UNLIMITED_MEMORY
   #sampledMs = Number.NEGATIVE_INFINITY
   /** The leases released since the sample, whose memory may still be allocated. */
@@ -82,6 +96,7 @@ export class WorkingMemory implements MemoryLeases {
     const number = ++this.#lastNumber
     const account: Account = {
       number,
+      isNested: costs.isNested === true,
       parts: new Map(),
       bytes: 0,
       activeMs: 0,
@@ -104,6 +119,54 @@ export class WorkingMemory implements MemoryLeases {
       },
       release: () => this.#release(account),
     }
+  }
+
+  /** Call periodically, so that `entryBytesMax` need not measure. */
+  measure(): Memory {
+    this.#sample = this.#sources.memory.measure()
+    this.#sampledMs = this.#sources.clock.monotonicMs()
+    this.#unsampledBytes = 0
+    return this.#sample
+  }
+
+  entryBytesMax(): number {
+    if (this.#unsampledBytes > roomOf(this.#sample) / 16) this.measure()
+    // The measurement covers the allocated part of the leases, which is taken to be half.
+    const bytes = roomOf(this.#sample) - this.#heldBytes / 2
+    if (bytes >= AMPLE_BYTES) return Number.POSITIVE_INFINITY
+    return Math.floor(Math.max(bytes, reserveBytesFor('write', this.#sample)))
+  }
+
+  admitEntry(bytes: number): StorageError | null {
+    const fits = (memory: Memory): boolean => bytes <= memory.availableBytes + this.#heldBytes
+    if (fits(this.#sample) || fits(this.#collect())) return null
+    return refusal(bytes, this.#heldBytes, this.#sample)
+  }
+
+  charge(bytes: number): void {
+    if (roomOf(this.#sample) - bytes < AMPLE_BYTES) this.#addGarbage(bytes)
+  }
+
+  untilAvailable(bytes: number): Promise<void> | null {
+    if (bytes <= this.#spareBytes() || bytes <= roomOf(this.measure())) return null
+    const { clock } = this.#sources
+    const endMs = clock.monotonicMs() + APPLY_WAIT_MS_MAX
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const poll = (delayMs: number): void =>
+      void clock.setTimer(delayMs, () => {
+        const isAvailable = bytes <= roomOf(this.measure()) || bytes <= roomOf(this.#collect())
+        if (!isAvailable && clock.monotonicMs() + 2 * delayMs < endMs) return poll(2 * delayMs)
+        this.#awaitedBytes -= bytes
+        resolve()
+      })
+    this.#awaitedBytes += bytes
+    poll(APPLY_POLL_MS)
+    return promise
+  }
+
+  #collect(): Memory {
+    this.#garbage.collect()
+    return this.measure()
   }
 
   #hold(account: Account, part: unknown, wanted: number): Promise<void> | null {
@@ -157,14 +220,8 @@ export class WorkingMemory implements MemoryLeases {
   /** A cheap lower bound on the memory that can be granted. */
   #spareBytes(): number {
     const isOld = this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
-    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 4) this.#measure()
-    return roomOf(this.#sample) - this.#unsampledBytes - this.#heldBytes
-  }
-
-  #measure(): void {
-    this.#sample = this.#sources.memory.measure()
-    this.#sampledMs = this.#sources.clock.monotonicMs()
-    this.#unsampledBytes = 0
+    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 4) this.measure()
+    return roomOf(this.#sample) - this.#unsampledBytes - this.#heldBytes - this.#awaitedBytes
   }
 
   /** Uses a later turn, in which the buffers of an ended call are unreachable. */
@@ -174,13 +231,29 @@ export class WorkingMemory implements MemoryLeases {
     this.#timer?.cancel()
     this.#timer = this.#sources.clock.setTimer(delayMs, () => {
       this.#isDue = false
-      this.#garbage.add(this.#garbageBytes)
+      const hasCollected = this.#garbage.add(this.#garbageBytes)
       this.#garbageBytes = 0
-      if (this.#waits.length > 0) this.#measure()
-      while (this.#waits.length > 0 && this.#decide(this.#waits[0] as Wait))
-        (this.#waits.shift() as Wait).account.waitCount -= 1
+      if (hasCollected || this.#waits.length > 0) this.measure()
+      for (let wait = this.#nextWait(); wait !== undefined && this.#decide(wait); wait = this.#nextWait()) {
+        this.#waits.splice(this.#waits.indexOf(wait), 1)
+        wait.account.waitCount -= 1
+      }
       if (this.#waits.length > 0) this.#schedule(POLL_MS)
     })
+  }
+
+  /** The oldest wait, unless a running call may be waiting for a nested one. */
+  #nextWait(): Wait | undefined {
+    const nested = this.#waits.find(({ account }) => account.isNested)
+    const isAwaited = nested !== undefined && [...this.#accounts].some((one) => this.#mayAwait(one, nested))
+    return isAwaited ? nested : this.#waits[0]
+  }
+
+  /** Whether the wait may belong to this call. By now the measurement covers the call's request. */
+  #mayAwait(call: Account, { account }: Wait): boolean {
+    if (!account.isNested || call.isNested || call.bytes === 0 || call.waitCount > 0) return false
+    const idleMs = this.#sources.clock.monotonicMs() - call.activeMs
+    return idleMs >= SETTLE_MS && idleMs < STALLED_MS
   }
 
   /** Grants or refuses the wait. Returns false if it continues. */
@@ -188,11 +261,12 @@ export class WorkingMemory implements MemoryLeases {
     const { account, part, bytes } = wait
     const nowMs = this.#sources.clock.monotonicMs()
     const neededBytes = account.bytes - (account.parts.get(part) ?? 0) + bytes
-    let [runningBytes, stoppedBytes] = [0, 0]
+    let [runningBytes, stoppedBytes] = [this.#awaitedBytes, 0]
     for (const other of this.#accounts) {
       if (other === account) continue
       if (other.waitCount === 0 && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
       else stoppedBytes += other.bytes
+      if (this.#mayAwait(other, wait)) runningBytes -= other.parts.get(REQUEST_PART) ?? 0
     }
     if (neededBytes + runningBytes <= roomOf(this.#sample)) {
       this.#set(account, part, bytes)

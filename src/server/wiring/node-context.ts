@@ -4,7 +4,7 @@ import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { type MemoryLeases, type ReplicationMemory, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import { type Memory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import type { Address } from '../../env/network.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -44,7 +44,7 @@ export class NodeContext {
   identity: Identity
   readonly log: SharedLog
   readonly machines: Machines
-  readonly workingMemory: MemoryLeases
+  readonly workingMemory: MemoryLeases & ReplicationMemory
   readonly transport: Transport
   readonly upgrade: UpgradeService
   readonly access: AccessService
@@ -92,6 +92,7 @@ export class NodeContext {
       onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
       onUnreachable: (peer) => this.host?.onUnreachable(peer),
       onReceiving: (peer) => this.host?.onReceiving(peer),
+      onAllocated: (bytes) => this.workingMemory.charge(bytes),
       onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
     })
     this.configuration = { password: utf8ToBytes(options.password ?? '') }
@@ -165,7 +166,7 @@ export class NodeContext {
 
   /** Unlimited when the environment does not report it. */
   measureMemory(): Memory {
-    return this.options.memory?.measure() ?? UNLIMITED_MEMORY
+    return this.workingMemory instanceof WorkingMemory ? this.workingMemory.measure() : UNLIMITED_MEMORY
   }
 
   transportIdentity(address: Address): TransportIdentity {

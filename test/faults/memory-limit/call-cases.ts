@@ -26,11 +26,14 @@ const DIMENSION = 768
 const [LARGE_KEYS, LARGE_BYTES] = [32, 12 * MIB]
 const [PARTS, PART_BYTES] = [4_096, 64 * 1024]
 const [DOCUMENTS, DOCUMENT_BYTES] = [4_096, 60_000]
+const SUM_OF_LENGTHS =
+  "local n = 0 for _, key in ipairs(KEYS) do n = n + #redis.call('GET', key) end return n"
 const NESTED = Array.from({ length: 2_000 }, () => ({ a: [] }))
 
 const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, at) => first + at)
 const rows = ({ db }: Caller) => db.collections.get('rows')
 const documents = ({ db }: Caller) => db.collections.get('documents')
+const largeKeys = (count: number): string[] => range(count).map((at) => `large:${at}`)
 const hasLength = async (result: Promise<unknown>, length: number): Promise<void> =>
   assert.equal(((await result) as unknown[]).length, length)
 
@@ -59,7 +62,7 @@ export async function createCollections({ db, grpc }: Caller): Promise<void> {
 }
 
 /** Matches the cases that read the data of `writeLargeValues`. */
-export const READS_LARGE_VALUES: RegExp = /documents|JSON|large value|GET|LRANGE|KEYS/
+export const READS_LARGE_VALUES: RegExp = /documents|JSON|large value|GET|LRANGE|LPOP|KEYS/
 
 export async function writeLargeValues({ db }: Caller): Promise<void> {
   const [nested, texts] = [db.collections.get('nested'), db.collections.get('documents')]
@@ -171,13 +174,37 @@ export const CASES: Readonly<Record<string, Case>> = {
   ],
   'library SET': [4, 64, ({ db, number }, mib) => db.keys.set(`set:${number}`, 'v'.repeat(mib * MIB))],
   'library GET': [1, 1, ({ db, number }) => hasLength(db.keys.get(`large:${number}`), LARGE_BYTES)],
-  'library MGET': [
-    1,
-    LARGE_KEYS,
-    ({ db }, n) => hasLength(db.keys.command('MGET', ...range(n).map((at) => `large:${at}`)), n),
-  ],
+  'library MGET': [1, LARGE_KEYS, ({ db }, n) => hasLength(db.keys.command('MGET', ...largeKeys(n)), n)],
   'library LRANGE': [128, PARTS, ({ db }, n) => hasLength(db.keys.command('LRANGE', 'list', 0, n - 1), n)],
   'library KEYS': [1, 1, ({ db }) => hasLength(db.keys.command('KEYS', 'large:*'), LARGE_KEYS)],
+  'library SCAN of large values': [1, 1, ({ db }) => db.keys.command('SCAN', 0)],
+  'library MSETNX of large values': [
+    2,
+    LARGE_KEYS,
+    async ({ db }, n) =>
+      assert.equal(await db.keys.command('MSETNX', ...largeKeys(n).flatMap((key) => [key, 1])), 0),
+  ],
+  'library commit on large values': [
+    2,
+    LARGE_KEYS,
+    ({ db }, n) =>
+      largeKeys(n)
+        .reduce((all, key) => all.command('SETNX', key, 1), db.atomic())
+        .commit(),
+  ],
+  'library script on large values': [
+    1,
+    LARGE_KEYS,
+    async ({ db }, n) =>
+      assert.equal(await db.keys.command('EVAL', SUM_OF_LENGTHS, n, ...largeKeys(n)), n * LARGE_BYTES),
+  ],
+  'library DEL of large values': [1, LARGE_KEYS, ({ db }, n) => db.keys.delete(...largeKeys(n))],
+  'library LPOP': [64, PARTS / 2, ({ db }, n) => db.keys.command('LPOP', 'list', n)],
+  'library SETRANGE': [
+    4,
+    64,
+    ({ db, number }, mib) => db.keys.command('SETRANGE', `range:${number}`, mib * MIB - 1, 'x'),
+  ],
   'gRPC query': [
     2_048,
     100_000,

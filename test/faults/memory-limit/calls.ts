@@ -27,8 +27,7 @@ import {
   writeLargeValues,
 } from './call-cases.ts'
 import { LimitedCluster, MIB } from './limited-cluster.ts'
-
-const REFUSAL = /memoryExhausted|parameterTooLarge|result size limit/
+import { isAnswered, runCase } from './run-case.ts'
 
 const { values } = parseArgs({
   options: {
@@ -75,17 +74,6 @@ async function openCaller(cluster: LimitedCluster, number: number): Promise<Call
   }
 }
 
-async function isAnswered(call: Promise<unknown>): Promise<boolean> {
-  try {
-    await call
-    return true
-  } catch (error) {
-    const { code, message } = error as Error & { readonly code?: string }
-    if (REFUSAL.test(`${code} ${message}`)) return false
-    throw error
-  }
-}
-
 async function untilIndexed(cluster: LimitedCluster, { db, grpc }: Caller): Promise<void> {
   for (const name of ['nested', 'documents']) await db.collections.get(name).count()
   const request = { collection_name: 'rows' }
@@ -111,34 +99,6 @@ async function fill(cluster: LimitedCluster, caller: Caller): Promise<void> {
   console.log(
     `${count} rows; ${Math.round(usedBytes / MIB)} MiB used of a budget of ${Math.round(budgetBytes / MIB)}`,
   )
-}
-
-async function runCase(
-  cluster: LimitedCluster,
-  callers: readonly Caller[],
-  [min, max, call]: Case,
-): Promise<void> {
-  const usedMib = (): number =>
-    Math.round(Math.max(...cluster.cgroups.map((one) => one.anonymousBytes())) / MIB)
-  const send = async (count: number, size: number): Promise<number> => {
-    const before = usedMib()
-    let peak = before
-    const sampler = setInterval(() => {
-      peak = Math.max(peak, usedMib())
-    }, 10)
-    process.stdout.write(`  ${count} × ${size}: `)
-    const calls = callers.slice(0, count).map((caller) => call(caller, size))
-    const outcomes = calls.map((one) => (size === min ? one.then(() => true) : isAnswered(one)))
-    const answered = await cluster.survive(Promise.all(outcomes)).finally(() => clearInterval(sampler))
-    const { length } = answered.filter(Boolean)
-    console.log(`${length} answered, ${before} to ${peak} MiB`)
-    return length
-  }
-  let size = min
-  await send(1, size)
-  while (size < max && (await send(1, Math.min(max, 2 * size))) === 1) size = Math.min(max, 2 * size)
-  if (callers.length > 1) await send(callers.length, size)
-  if (size < max) await send(callers.length, max)
 }
 
 async function withCluster(
@@ -184,7 +144,7 @@ try {
       for (const caller of callers.slice(0, cluster.nodes.length)) await untilIndexed(cluster, caller)
       for (const name of remaining.slice()) {
         console.log(`${Math.round(performance.now() / 1_000)} s, ${name}`)
-        await runCase(cluster, callers, CASES[name] as Case)
+        await cluster.survive(runCase(() => cluster.usedBytes(), callers, CASES[name] as Case))
         remaining.shift()
       }
     }).catch((error: unknown) => {

@@ -51,6 +51,11 @@ export class LimitedCluster {
     return (await (await fetch(`http://${host}:${port}/status`)).json()) as NodeStatus
   }
 
+  /** The anonymous memory of the fullest node. */
+  usedBytes(): number {
+    return Math.max(...this.cgroups.map((one, at) => (this.node(at).isRunning ? one.anonymousBytes() : 0)))
+  }
+
   async until(what: string, isDone: () => Promise<boolean>): Promise<void> {
     for (const endMs = performance.now() + HANG_TIMEOUT_MS; !(await isDone()); await sleep(500))
       assert(performance.now() < endMs, `gave up waiting until ${what}`)

@@ -1,5 +1,6 @@
 /** BITFIELD and BITFIELD_RO: integers of 1 to 64 bits at any bit offset of a string. */
 import type { ByteString } from '../../../base/bytes.ts'
+import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../integers.ts'
 import { type ErrorReply, error, type Reply } from '../../reply.ts'
@@ -45,6 +46,7 @@ export function bitfield(transaction: KvTransaction, args: readonly ByteString[]
     0,
   )
   if (isTooLong(transaction, length)) return STRING_TOO_LONG
+  if (exceedsWriteLimit(transaction.limits.memory, length)) return MEMORY_LIMIT_EXCEEDED
   const bytes = paddedBytes(before, Math.max(length, before.length))
   const replies = operations.map((operation) => apply(bytes, operation))
   const after = bytes.toString('latin1')

@@ -1,6 +1,7 @@
 /** SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and the command table rows of BITFIELD. A bitmap is a string, stored in one record. */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../../base/bytes.ts'
+import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../integers.ts'
@@ -37,6 +38,7 @@ function setBit(transaction: KvTransaction, args: Args): Reply | undefined {
   const [at, before] = [offset >>> 3, bitAt(value, offset)]
   if (at < value.length && before === bit) return before
   if (isTooLong(transaction, at + 1)) return STRING_TOO_LONG
+  if (exceedsWriteLimit(transaction.limits.memory, at + 1)) return MEMORY_LIMIT_EXCEEDED
   const byte = value.charCodeAt(at) ^ ((before ^ bit) << (7 - (offset & 7)))
   putStringKeepingExpiry(transaction, entry, withBytes(value, at, String.fromCharCode(byte)))
   transaction.notify('$', 'setbit', entry)

@@ -2,6 +2,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { MEMORY_LIMIT_EXCEEDED, type MemoryLimits } from '../../command-limits.ts'
 import {
   checkIntact,
   type DumpedValue,
@@ -74,6 +75,7 @@ type Target = {
   readonly timeMs: number
   readonly machineVersion: number
   readonly maxValueBytes: number
+  readonly memory: MemoryLimits | undefined
 }
 
 function openTarget(transaction: KvTransaction, args: readonly ByteString[]): Target {
@@ -86,13 +88,20 @@ function openTarget(transaction: KvTransaction, args: readonly ByteString[]): Ta
   const { timeMs, machineVersion, limits } = transaction
   const expireMs = readExpiry(args[2] as ByteString, options.isAbsolute, timeMs)
   if (typeof expireMs !== 'number') fail(expireMs)
-  return { entry, expireMs, timeMs, machineVersion, maxValueBytes: limits.maxValueBytes }
+  return {
+    entry,
+    expireMs,
+    timeMs,
+    machineVersion,
+    maxValueBytes: limits.maxValueBytes,
+    memory: limits.memory,
+  }
 }
 
 /** Null if the key, or every field of a hash, has already expired. */
 function* decode(
   payload: ByteString,
-  { machineVersion, maxValueBytes, expireMs, timeMs }: Target,
+  { machineVersion, maxValueBytes, memory, expireMs, timeMs }: Target,
 ): Pausing<DumpedValue | ErrorReply | null> {
   const isCurrent = machineVersion >= FEATURE_VERSIONS.aggregates
   if (!(yield* checkIntact(payload, isCurrent))) return BAD_CHECKSUM
@@ -102,9 +111,11 @@ function* decode(
     payload,
     maxValueBytes,
     isCurrent ? DUMP_ELEMENTS_MAX : Number.POSITIVE_INFINITY,
+    memory?.writeBytesMax,
   )
   if (value === null) return BAD_DATA
   if (value === 'tooLong') return STRING_TOO_LONG
+  if (value === 'noMemory') return MEMORY_LIMIT_EXCEEDED
   if (value === 'tooMany') return TOO_MANY_ELEMENTS
   if (value === 'tooSimilar') return TOO_MANY_SIMILAR
   if ((yield* longestValue(value)) > maxValueBytes) return STRING_TOO_LONG

@@ -1,5 +1,6 @@
 /** The string commands that read or edit values and take no options. */
 import type { ByteString } from '../../../base/bytes.ts'
+import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import {
   DECREMENT_OVERFLOW,
   NAN_OR_INFINITY,
@@ -177,6 +178,7 @@ export function setrange(transaction: KvTransaction, args: Args): Reply | undefi
   if (part.length === 0) return before.length
   const from = Number(offset)
   if (isTooLong(transaction, from + part.length)) return STRING_TOO_LONG
+  if (exceedsWriteLimit(transaction.limits.memory, from + part.length)) return MEMORY_LIMIT_EXCEEDED
   const value = before.slice(0, from).padEnd(from, '\0') + part + before.slice(from + part.length)
   putStringKeepingExpiry(transaction, entry, value)
   transaction.notify('$', 'setrange', entry)

@@ -1,0 +1,48 @@
+/**
+ * Paces apply while memory is short (docs/internals/design/memory-admission.md). Pacing only delays a command, so it never changes
+ * a result.
+ */
+import { ENTRY_COST, type ReplicationMemory } from '../base/memory-lease.ts'
+import { inSmallSteps } from './read/read-memory.ts'
+import type { Guard } from './state/engine-fetch.ts'
+
+/** The reserve covers a command that uses less. */
+const PACED_BYTES_MIN = 1024 * 1024
+
+export class ApplyMemory {
+  readonly #memory: ReplicationMemory
+  #fetchedBytes = 0
+  /** The estimated memory of the next command. */
+  #nextBytes = 0
+
+  constructor(memory: ReplicationMemory) {
+    this.#memory = memory
+  }
+
+  guard(): Guard | undefined {
+    if (!Number.isFinite(this.#memory.entryBytesMax())) return undefined
+    return inSmallSteps((bytes) => {
+      if (bytes < PACED_BYTES_MIN) return
+      this.#fetchedBytes += bytes
+      this.#memory.charge(bytes)
+    })
+  }
+
+  beginEntry(bytes: number): void {
+    this.#nextBytes = Math.max(this.#nextBytes, bytes * ENTRY_COST)
+  }
+
+  /** Returns null if the command may run at once. */
+  beforeCommand(): Promise<void> | null {
+    const bytes = this.#nextBytes
+    this.#nextBytes = 0
+    return bytes < PACED_BYTES_MIN ? null : this.#memory.untilAvailable(bytes)
+  }
+
+  /** Large commands tend to come together, so the next one waits until the memory of this one is available again. */
+  afterCommand(writtenBytes: number): void {
+    this.#nextBytes = this.#fetchedBytes + writtenBytes * ENTRY_COST
+    this.#fetchedBytes = 0
+    if (this.#nextBytes >= PACED_BYTES_MIN) this.#memory.charge(this.#nextBytes)
+  }
+}
