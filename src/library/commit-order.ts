@@ -98,7 +98,8 @@ class CommitOrder {
 
   /** `call` sends the commit on its own. */
   commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
-    if (this.#ungroupedLeft-- > 0 || !canJoinGroup(member)) return this.run('ordered', call)
+    if (this.#ungroupedLeft-- > 0 || this.#transport.acceptsGroups === false || !canJoinGroup(member))
+      return this.run('ordered', call)
     // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
     this.#isScheduled = true

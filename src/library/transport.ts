@@ -23,6 +23,8 @@ export interface Transport {
   startDeadline?<Result>(call: () => Result): () => Result
   /** False while the cluster may have nodes that do not order commits among key calls. Absent: true. */
   readonly isOrderEnforced?: boolean
+  /** False while the cluster may have nodes that take a group of commits for an ordinary commit. Absent: true. */
+  readonly acceptsGroups?: boolean
   /** Resolves when a blocking command should be retried, when `signal` aborts, or on `close`. The wait delays no other call. */
   wait(args: ByteString[], signal: AbortSignal): Promise<void>
   /** Resolves once the node delivers the messages. `signal` ends the subscription. */

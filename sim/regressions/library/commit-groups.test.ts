@@ -5,7 +5,6 @@ import type { Database } from '../../../src/api/api.ts'
 import type { AtomicOperation } from '../../../src/api/atomic-types.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { CommitRequest } from '../../../src/server/collections/service/atomic-commit.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -63,7 +62,7 @@ const INVALID: Build[] = [append('a'), upsert(2), (commit, name) => commit.upser
 
 function recordRequests(cluster: SimCluster): CommitRequest[] {
   const requests: CommitRequest[] = []
-  const { collections } = cluster.nodes[0]?.running as RunningNode
+  const { collections } = cluster.nodes[0]?.running ?? assert.fail()
   const commit = collections.commit.bind(collections)
   collections.commit = (request, context) => {
     requests.push(request)
@@ -193,3 +192,24 @@ test('in an outage, the wait behind a group counts towards the deadline of a cal
     const rejected = Promise.all([...commits, db.keys.get('log')].map((call) => assert.rejects(call)))
     assert(await Promise.race([rejected, wait(13_000)]), 'a call has outlived its deadline')
   }))
+
+test('with several data groups, only commits in one slot form a group', () =>
+  runConnected(
+    { seed: 'slots', nodes: 1, node: { dataGroups: 2 } },
+    async ({ cluster, connect, loseNextReply }) => {
+      const requests = recordRequests(cluster)
+      for (const [keys, singles] of [
+        [['{a}1', '{a}2', '{a}3'], 0],
+        [['b', 'c', 'f'], 3],
+        [['a', 'd', 'g'], 3],
+      ] as const) {
+        const db = await connect()
+        await db.keys.set('ready', 1)
+        requests.length = 0
+        loseNextReply()
+        const results = await Promise.all(keys.map((key) => append('x')(db.atomic(), key).commit()))
+        for (const result of results) assert.deepEqual(result, { ok: true, replies: [1] })
+        assert.equal(requests.filter(({ isGroup }) => !isGroup).length, singles)
+      }
+    },
+  ))

@@ -72,7 +72,8 @@ export class RemoteTransport implements Transport {
   #operations = new Map<string, Hello['operations'][string]>()
   #commands = new Map<string, NativeCommand>()
   #waits = 0
-  #isOrderEnforced = false
+  /** The highest that a node has reported. */
+  #clusterVersion = 0
   #nextVersionPollMs = 0
   #closing: Promise<void> | null = null
 
@@ -100,10 +101,18 @@ export class RemoteTransport implements Transport {
   }
 
   get isOrderEnforced(): boolean {
-    this.#isOrderEnforced ||= this.#hosts.some(
-      ({ clusterVersion }) => clusterVersion >= FEATURE_VERSIONS.orderedSessions,
-    )
-    return this.#isOrderEnforced
+    return this.#hasVersion(FEATURE_VERSIONS.orderedSessions)
+  }
+
+  get acceptsGroups(): boolean {
+    return this.#hasVersion(FEATURE_VERSIONS.transactions)
+  }
+
+  #hasVersion(version: number): boolean {
+    if (this.#clusterVersion < version)
+      for (const host of this.#hosts)
+        this.#clusterVersion = Math.max(this.#clusterVersion, host.clusterVersion)
+    return this.#clusterVersion >= version
   }
 
   /** Resolves when one node has accepted the login and reported its time and operations. */
@@ -122,7 +131,7 @@ export class RemoteTransport implements Transport {
       classify: classifyOutcome,
     })) as Hello
     this.#clockOffsetMs = hello.timeMs - this.env.clock.wallMs()
-    this.#isOrderEnforced ||= (hello.clusterVersion ?? 0) >= FEATURE_VERSIONS.orderedSessions
+    this.#clusterVersion = Math.max(this.#clusterVersion, hello.clusterVersion ?? 0)
     this.#operations = new Map(Object.entries(hello.operations))
     this.#commands = new Map(Object.entries(hello.commands))
   }
@@ -134,7 +143,7 @@ export class RemoteTransport implements Transport {
     let result: Promise<unknown>
     try {
       if (this.#closing !== null) throw new HoldfastError(CLOSED)
-      if (!this.isOrderEnforced) this.#pollVersion()
+      if (!this.isOrderEnforced || (operation === 'commit' && !this.acceptsGroups)) this.#pollVersion()
       result =
         operation === 'command'
           ? this.#command(args[0] as ByteString[])
