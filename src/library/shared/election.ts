@@ -59,6 +59,11 @@ export class Election {
     return this.#failure !== null
   }
 
+  /** Null unless this process runs the node. */
+  get ownThread(): NodeThread | null {
+    return this.#failure === null ? (this.#ownNode?.thread ?? null) : null
+  }
+
   /** Resolves when a node serves the directory. Rejects with a `HoldfastError`. */
   async untilServed(): Promise<void> {
     await this.verify()

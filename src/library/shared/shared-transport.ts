@@ -1,10 +1,13 @@
 /**
- * The transport of `open({ shared: true })`: that of `connect()`, over a Unix socket. The owner of the node uses it too, so calls
- * keep their order and their request IDs when their own process takes over.
+ * The transport of `open({ shared: true })`: that of `connect()`, over a Unix socket. The owner of the node calls its thread
+ * directly. After a takeover it keeps to the socket until no call is pending there, so calls keep their order and request IDs.
  */
 import { resolve } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
 import type { Operations } from '../../api/operations/table.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Reply } from '../../kv/reply.ts'
+import type { NodeThread } from '../node-thread.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEADLINE_MS_MAX, DEFAULT_POLICY } from '../../client/policy.ts'
 import { isDirectoryPath } from '../../env-node/object-store/object-url.ts'
@@ -23,6 +26,9 @@ const LOCATIONS: Partial<Record<keyof Operations, string>> = { backup: 'to', 'sn
 
 export class SharedTransport extends RemoteTransport {
   readonly #election: Election
+  /** Set once: the node of this process has no successor for it, so its calls need no retries. */
+  #thread: NodeThread | null = null
+  #socketCalls = 0
 
   constructor(candidate: Candidate) {
     const election = new Election(candidate)
@@ -62,7 +68,36 @@ export class SharedTransport extends RemoteTransport {
   ): ReturnType<Operations[Name]> {
     const property = LOCATIONS[operation]
     if (property !== undefined) (args as unknown[])[0] = withAbsolutePath(args[0], property)
-    return super.call(operation, ...args)
+    const result =
+      this.#directThread()?.call<keyof Operations>(operation, ...args) ?? this.#track<unknown>(super.call(operation, ...args))
+    return result as ReturnType<Operations[Name]>
+  }
+
+  override attempt(args: ByteString[], keepsWaiting: () => boolean): Promise<Reply> {
+    return this.#directThread()?.call('command', args) ?? this.#track(super.attempt(args, keepsWaiting))
+  }
+
+  override wait(args: ByteString[], signal: AbortSignal): Promise<void> {
+    return this.#thread?.wait(args, signal) ?? super.wait(args, signal)
+  }
+
+  override get isOrderEnforced(): boolean {
+    return this.#thread !== null || super.isOrderEnforced
+  }
+
+  #directThread(): NodeThread | null {
+    if (this.#socketCalls === 0) this.#thread ??= this.#election.ownThread
+    return this.#thread
+  }
+
+  #track<Result>(call: Promise<Result>): Promise<Result> {
+    this.#socketCalls += 1
+    void call.then(this.#untrack, this.#untrack)
+    return call
+  }
+
+  readonly #untrack = (): void => {
+    this.#socketCalls -= 1
   }
 
   /** Call it once. */
