@@ -15,6 +15,7 @@ import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
+import { MessageSender, receiveMessages } from './thread-channel.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from './transport.ts'
 import type { ThreadOperations as Operations } from './worker/node-worker.ts'
 
@@ -23,6 +24,7 @@ const PRELOAD = /(^|[\s"])(-r|--require|--import|--(experimental[-_])?loader)\b/
 export class NodeThread implements Transport {
   readonly env: ClientEnv = SYSTEM_ENV
   readonly #worker: Worker
+  readonly #sender: MessageSender<ToWorker>
   #onLog: (entry: LogEntry) => void
   readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()
   readonly #subscriptions = new Map<number, SubscriptionRequest>()
@@ -44,13 +46,15 @@ export class NodeThread implements Transport {
       env: threadEnvironment(),
       resourceLimits: WORKER_LIMITS,
     })
-    this.#worker.on('message', (message: FromWorker) => this.#receive(message))
+    this.#sender = new MessageSender(this.#worker)
+    const receiver = receiveMessages<FromWorker>(this.#worker, (message) => this.#receive(message))
     this.#worker.on('error', (error: Error) => {
       this.#hasThrown = true
       const hint = 'No acknowledged write is lost. Close the database and open it again.'
       this.#fail({ code: 'internalError', message: `the database thread failed: ${error.stack}`, hint })
     })
     this.#worker.on('exit', () => {
+      receiver.drain()
       this.#hasExited = true
       this.#failure ??= CLOSED
       this.#rejectPending(this.#failure)
@@ -114,7 +118,7 @@ export class NodeThread implements Transport {
 
   #cancel(id: number): void {
     this.#subscriptions.delete(id)
-    this.#worker.postMessage({ id, operation: 'cancel', args: [] } satisfies ToWorker)
+    this.#sender.send({ id, operation: 'cancel', args: [] })
   }
 
   #drain(): Promise<unknown> {
@@ -128,7 +132,7 @@ export class NodeThread implements Transport {
       if (!this.#hasExited && !this.#hasThrown) await this.#send('stop', [])
     } finally {
       if (!this.#hasExited) {
-        this.#worker.postMessage({ id: 0, operation: 'exit', args: [] } satisfies ToWorker)
+        this.#sender.send({ id: 0, operation: 'exit', args: [] })
         await new Promise((resolve) => this.#worker.once('exit', resolve))
       }
     }
@@ -141,10 +145,10 @@ export class NodeThread implements Transport {
   ): Promise<unknown> {
     const id = ++this.#lastId
     try {
-      this.#worker.postMessage(
+      this.#sender.send(
         (signal === undefined
           ? { id, operation, args }
-          : { id, operation, args, isAbortable: true }) satisfies ToWorker,
+          : { id, operation, args, isAbortable: true }),
       )
     } catch (error) {
       throw invalidArgument(`arguments must be plain data: ${(error as Error).message}`)

@@ -78,8 +78,8 @@ test('an uncaught error in the node fails the database, not the process, and the
   writeFileSync(
     faulty,
     `import ${JSON.stringify(`${SOURCE}library/worker/node-worker.ts`)}
-    import { parentPort } from 'node:worker_threads'
-    parentPort.on('message', ({ operation }) => { if (operation === 'list') throw new Error('planted bug') })`,
+    import { OPERATIONS } from ${JSON.stringify(`${SOURCE}api/operations/table.ts`)}
+    OPERATIONS.list.bind = () => ({ list: () => new Promise(() => setImmediate(() => { throw new Error('planted bug') })) })`,
   )
   const thread = new NodeThread(pathToFileURL(faulty), () => {})
   await thread.call('start', { dataDir })

@@ -1,5 +1,6 @@
 /**
- * The binary encoding of the arguments and results of remote operations (docs/internals/formats/library-calls.md).
+ * The binary encoding of the arguments and results of remote operations (docs/internals/formats/library-calls.md), and of small
+ * messages between threads.
  *
  * Failure model: both directions throw `parameterInvalid` and nothing else. The decoder reads untrusted bytes: it checks
  * each length against the input before it allocates, bounds the depth and the number of values, and sets no prototype.
@@ -55,9 +56,12 @@ const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
 const INITIAL_BYTES = 2_048
+/** Recently decoded short strings, by hash. Names repeat, and V8 must intern a new string before it can name a property. */
+const knownStrings = Array.from({ length: 2_048 }, () => '')
+const NO_SPACE = new RangeError('the value exceeds its space')
 
 export function encodeValue(value: unknown): Buffer {
-  const encoder = new Encoder()
+  const encoder = new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   encoder.value(value, 0)
   return encoder.bytes.subarray(0, encoder.at)
 }
@@ -70,10 +74,32 @@ export function decodeValue(bytes: Buffer, budget = Number.POSITIVE_INFINITY): u
   return value
 }
 
-class Encoder {
-  bytes = Buffer.allocUnsafe(INITIAL_BYTES)
+export class Encoder {
+  bytes: Buffer
   at = 0
-  #view = viewOf(this.bytes)
+  #view: DataView
+  #end: number
+  #mayGrow = true
+
+  constructor(bytes: Buffer) {
+    this.bytes = bytes
+    this.#view = viewOf(bytes)
+    this.#end = bytes.length
+  }
+
+  /** Encodes in place, and returns the offset after the value. Null if it does not fit before `end`, or is not plain data. */
+  encodeAt(value: unknown, start: number, end: number): number | null {
+    this.at = start
+    this.#end = end
+    this.#mayGrow = false
+    try {
+      this.value(value, 0)
+      return this.at
+    } catch {
+      // The caller sends the value by structured cloning instead, which reports what it cannot copy.
+      return null
+    }
+  }
 
   value(value: unknown, depth: number): void {
     if (typeof value === 'string') this.#string(value)
@@ -83,8 +109,8 @@ class Encoder {
     else if (typeof value === 'bigint') this.#bigint(value)
     else if (depth >= DEPTH_MAX) throw notPlain(`they are circular, or nested more than ${DEPTH_MAX} deep`)
     else if (Array.isArray(value)) this.#array(value, depth + 1)
-    else if (isPlainObject(value)) this.#object(value, depth + 1)
     else if (isTypedArray(value)) this.#typedArray(value)
+    else if (isPlainObject(value)) this.#object(value, depth + 1)
     else if (isDate(value)) this.#float64(Tag.date, value.getTime())
     else throw notPlain(`${Object.prototype.toString.call(value)} cannot be sent`)
   }
@@ -92,11 +118,13 @@ class Encoder {
   /** Writes a type tag, and reserves space for `moreBytes` after it. */
   #tag(tag: number, moreBytes: number): void {
     const neededBytes = this.at + 1 + moreBytes
-    if (neededBytes > this.bytes.length) {
+    if (neededBytes > this.#end) {
+      if (!this.#mayGrow) throw NO_SPACE
       const grown = Buffer.allocUnsafe(Math.max(neededBytes + INITIAL_BYTES, this.bytes.length * 2))
       this.bytes.copy(grown, 0, 0, this.at)
       this.bytes = grown
       this.#view = viewOf(grown)
+      this.#end = grown.length
     }
     this.bytes[this.at++] = tag
   }
@@ -174,7 +202,7 @@ class Encoder {
     if (type === undefined) throw notPlain(`a ${array[Symbol.toStringTag]} cannot be sent; send its bytes`)
     this.#header(Tag.typedArray, array.length, 1 + array.byteLength)
     this.bytes[this.at++] = type
-    this.bytes.set(new Uint8Array(array.buffer, array.byteOffset, array.byteLength), this.at)
+    this.bytes.set(bytesOf(array), this.at)
     this.at += array.byteLength
   }
 }
@@ -189,16 +217,22 @@ function floatWidthOf(items: readonly unknown[]): 0 | 4 | 8 {
   return width
 }
 
-class Decoder {
+export class Decoder {
   at = 0
   readonly #bytes: Buffer
   readonly #view: DataView
   #budget: number
 
-  constructor(bytes: Buffer, budget: number) {
+  constructor(bytes: Buffer, budget: number = Number.POSITIVE_INFINITY) {
     this.#bytes = bytes
     this.#view = viewOf(bytes)
     this.#budget = budget
+  }
+
+  /** Afterwards `at` is the offset after the value, which shares no memory with the input. */
+  decodeAt(start: number): unknown {
+    this.at = start
+    return this.value(0)
   }
 
   value(depth: number): unknown {
@@ -219,7 +253,7 @@ class Decoder {
       case Tag.bigint:
         return this.#bigint()
       case Tag.latin1:
-        return this.#bytes.latin1Slice(this.#take(this.#count()), this.at)
+        return latin1Of(this.#bytes, this.#take(this.#count()), this.at)
       case Tag.utf16:
         return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
       case Tag.date:
@@ -305,8 +339,26 @@ class Decoder {
     if (Type === undefined) throw malformed('unknown type of array')
     this.#spend(TYPED_ARRAY_COST - 1)
     const from = this.#bytes.byteOffset + this.#take(length * Type.BYTES_PER_ELEMENT)
-    return new Type((this.#bytes.buffer as ArrayBuffer).slice(from, this.#bytes.byteOffset + this.at))
+    const copy = new Uint8Array(new Uint8Array(this.#bytes.buffer, from, length * Type.BYTES_PER_ELEMENT))
+    return Type === Uint8Array ? copy : new Type(copy.buffer)
   }
+}
+
+function latin1Of(bytes: Buffer, start: number, end: number): string {
+  const length = end - start
+  if (length > SHORT_STRING_CHARS) return bytes.latin1Slice(start, end)
+  let hash = 0
+  for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0
+  const slot = hash & (knownStrings.length - 1)
+  const known = knownStrings[slot] as string
+  let isKnown = known.length === length
+  for (let at = 0; isKnown && at < length; at++) isKnown = known.charCodeAt(at) === bytes[start + at]
+  if (!isKnown) knownStrings[slot] = bytes.latin1Slice(start, end)
+  return knownStrings[slot] as string
+}
+
+function bytesOf(array: NodeJS.TypedArray): Uint8Array {
+  return array instanceof Uint8Array ? array : new Uint8Array(array.buffer, array.byteOffset, array.byteLength)
 }
 
 function viewOf(bytes: Buffer): DataView {

@@ -7,10 +7,11 @@ import type { Endpoints, LogEntry } from '../../api/api.ts'
 import { fieldsOf } from '../../api/operations/error-fields.ts'
 import { createExecutor, type Executor } from '../../api/operations/executor.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
-import type { Operations } from '../../api/operations/table.ts'
+import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { holdRequest, MEMORY_COSTS, type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { Queue } from '../../base/queue.ts'
 import { redact } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { ReplyParser } from '../../client/resp-parser.ts'
@@ -23,6 +24,7 @@ import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
 import type { FromWorker, ToWorker } from '../messages.ts'
 import { comparable, type NodeOptions } from '../open-options.ts'
+import { MessageSender, receiveMessages } from '../thread-channel.ts'
 import { isUnordered, messageOf } from '../transport.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
 
@@ -31,7 +33,8 @@ const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: unde
 
 exitWithAncestors()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
-const post = (message: FromWorker): void => port.postMessage(message)
+const sender = new MessageSender<FromWorker>(port)
+const post = (message: FromWorker): void => sender.send(message)
 let runtime: Runtime | null = null
 let stopping: Promise<void> | undefined
 let executor: Executor = () => assert.fail('the node has not started')
@@ -82,20 +85,43 @@ export type ThreadOperations = Operations & typeof lifecycle
 
 const cancellable = new Map<number, AbortController>()
 
-/** The messages behind a call that waits for memory, which must not overtake it. Null if no call waits. */
-let delayed: ToWorker[] | null = null
+/** Reads need no order among each other, and the key session orders commands and commits. */
+const CONCURRENT: ReadonlySet<string> = new Set([
+  ...Object.entries(OPERATIONS).flatMap(([name, { retry }]) => (retry === 'read' ? name : [])),
+  ...['command', 'unorderedCommand', 'transaction', 'commit'],
+])
 
-port.on('message', receive)
+/** The messages that have not started, because they must not overtake an earlier call. */
+const delayed = new Queue<ToWorker>()
+let isWaitingForMemory = false
+/** The calls that have started since the microtask queue was last empty. */
+let started: 'none' | 'concurrent' | 'alone' = 'none'
 
-function receive(request: ToWorker): void {
-  if (delayed === null) void execute(request)
-  else delayed.push(request)
+receiveMessages<ToWorker>(port, (request) => {
+  delayed.push(request)
+  resume()
+})
+
+/** Row writes and schema changes take different numbers of microtasks to reach the WAL, so each starts alone. */
+function resume(): void {
+  for (let next = delayed.first; next !== undefined && !isWaitingForMemory; next = delayed.first) {
+    const isConcurrent = CONCURRENT.has(next.operation)
+    if (started === 'none') void Promise.resolve().then(() => process.nextTick(afterMicrotasks))
+    else if (started === 'alone' || !isConcurrent) return
+    started = isConcurrent ? 'concurrent' : 'alone'
+    delayed.shift()
+    void execute(next)
+  }
 }
 
-function resume(): void {
-  const requests = delayed ?? []
-  delayed = null
-  for (const request of requests) receive(request)
+function afterMicrotasks(): void {
+  started = 'none'
+  resume()
+}
+
+function afterMemoryWait(): void {
+  isWaitingForMemory = false
+  resume()
 }
 
 async function execute(request: ToWorker): Promise<void> {
@@ -110,8 +136,8 @@ async function execute(request: ToWorker): Promise<void> {
   try {
     const wait = holdRequest(lease, sizeOf(request.args))
     if (wait !== null) {
-      delayed = []
-      await wait.finally(() => setImmediate(resume))
+      isWaitingForMemory = true
+      await wait.finally(() => setImmediate(afterMemoryWait))
     }
     post({ kind: 'result', id, value: await run(request, lease) })
   } catch (error) {
