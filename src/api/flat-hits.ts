@@ -1,10 +1,12 @@
 /** Search hits as parallel arrays, which cross threads and sockets faster than an object per hit. */
+import { type ResultRows, unpackRows } from './packed-rows.ts'
 import type { Hit, Id, Row } from './api.ts'
 
 /** If the search returns only the primary key, `rows` is that field's name instead of an array. */
-export type FlatHits = readonly [ids: readonly Id[], scores: readonly number[], rows: readonly Row[] | string]
+export type FlatHits = readonly [ids: readonly Id[], scores: readonly number[], rows: ResultRows | string]
 
-export function toHits([ids, scores, rows]: FlatHits): Hit[] {
+export function toHits([ids, scores, result]: FlatHits): Hit[] {
+  const rows = typeof result === 'string' ? result : unpackRows(result)
   return ids.map((id, at) => ({
     id,
     score: scores[at] as number,

@@ -1,5 +1,5 @@
 /** Copies selected rows of a column into a new column. Used to build results and to split writes. */
-import { allocateLike } from './allocate-like.ts'
+import { type ArrayType, pooledArray } from './pooled-array.ts'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 
 /** `rows` lists the row numbers in output order, and may contain duplicates. */
@@ -9,7 +9,7 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
   switch (column.kind) {
     case 'texts': {
       const offsets = gatherOffsets(column.offsets, rows)
-      const values = new Uint8Array(offsets[length] as number)
+      const values = pooledArray(Uint8Array, offsets[length] as number)
       for (let at = 0; at < length; at++) {
         const row = rows[at] as number
         copyBytes(
@@ -58,13 +58,15 @@ function gatherValues<Values extends { [index: number]: number | bigint }>(
   values: Values,
   rows: Uint32Array,
 ): Values {
-  const gathered = allocateLike(values, rows.length)
+  // Decoded columns can be Buffers, whose constructor is deprecated.
+  const Type = values instanceof Uint8Array ? Uint8Array : values.constructor
+  const gathered = pooledArray(Type as unknown as ArrayType<Values>, rows.length)
   for (let at = 0; at < rows.length; at++) gathered[at] = values[rows[at] as number] as number
   return gathered
 }
 
 function gatherOffsets(offsets: Int32Array, rows: Uint32Array): Int32Array {
-  const gathered = new Int32Array(rows.length + 1)
+  const gathered = pooledArray(Int32Array, rows.length + 1)
   for (let at = 0; at < rows.length; at++) {
     const row = rows[at] as number
     const length = (offsets[row + 1] as number) - (offsets[row] as number)

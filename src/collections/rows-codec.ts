@@ -44,25 +44,20 @@ export function encodeRows(rows: Rows): Uint8Array {
 /** Writes at `start`, a multiple of 8. `target` must have `rowsBytes` zeroed bytes there. */
 export function writeRows(rows: Rows, target: Uint8Array, start: number): void {
   assert(start % ALIGNMENT === 0)
-  const header = new DataView(target.buffer, target.byteOffset, target.length)
-  header.setUint32(start, rows.count, true)
-  header.setUint32(start + 4, rows.columns.size, true)
+  setU32(target, start, rows.count)
+  setU32(target, start + 4, rows.columns.size)
   let at = start + ROWS_HEADER_BYTES
   for (const [field, column] of rows.columns) {
     assert(column.length === rows.count, 'all columns must have the same length')
-    header.setUint32(at, field, true)
-    at = writeColumn(column, target, header, at + FIELD_HEADER_BYTES)
+    setU32(target, at, field)
+    at = writeColumn(column, target, at + FIELD_HEADER_BYTES)
   }
-  assert(at === start + rowsBytes(rows))
+  assert(at === start + rowsBytes(rows) && at <= target.length)
 }
 
 /** The columns are views of `bytes`, which must not be modified afterwards. */
 export function decodeRows(bytes: Uint8Array): Rows {
-  const { buffer, byteOffset, length } = bytes
-  // Avoid a Buffer: its subarrays would be Buffers too, which are slow to create.
-  const aligned =
-    byteOffset % ALIGNMENT === 0 ? new Uint8Array(buffer, byteOffset, length) : new Uint8Array(bytes)
-  const reader = new RowsReader(aligned)
+  const reader = new RowsReader(bytes.byteOffset % ALIGNMENT === 0 ? bytes : new Uint8Array(bytes))
   const count = reader.u32()
   const columns = new Map<number, Column>()
   for (let left = reader.u32(); left > 0; left--) {
@@ -74,6 +69,24 @@ export function decodeRows(bytes: Uint8Array): Rows {
     columns.set(field, column)
   }
   return { count, columns }
+}
+
+/** Decoded rows that keep their encoding, so that they can be forwarded without a copy. */
+export class EncodedRows implements Rows {
+  readonly count: number
+  readonly columns: Rows['columns']
+  readonly #bytes: Uint8Array
+
+  constructor(bytes: Uint8Array) {
+    const { count, columns } = decodeRows(bytes)
+    this.count = count
+    this.columns = columns
+    this.#bytes = bytes
+  }
+
+  get bytes(): Uint8Array {
+    return this.#bytes
+  }
 }
 
 function columnBytes(column: Column): number {
@@ -92,18 +105,18 @@ function textBytes(offsets: Int32Array, length: number): number {
 }
 
 /** Returns the offset after the column. */
-function writeColumn(column: Column, target: Uint8Array, header: DataView, at: number): number {
+function writeColumn(column: Column, target: Uint8Array, at: number): number {
   const { kind, length, validity } = column
   target[at] = tagOf(column)
   target[at + 1] = validity === null ? 0 : 1
-  if (kind === 'vectors') header.setUint32(at + 4, column.width, true)
-  header.setUint32(at + 8, length, true)
+  if (kind === 'vectors') setU32(target, at + 4, column.width)
+  setU32(target, at + 8, length)
   let next = at + COLUMN_HEADER_BYTES
   if (validity !== null) next = writeBuffer(validity, Math.ceil(length / 8), target, next)
   if (kind === 'texts' || kind === 'lists') next = writeBuffer(column.offsets, (length + 1) * 4, target, next)
-  if (kind === 'lists') return writeColumn(column.items, target, header, next)
+  if (kind === 'lists') return writeColumn(column.items, target, next)
   const bytes = kind === 'texts' ? textBytes(column.offsets, length) : column.values.byteLength
-  header.setUint32(at + 12, bytes, true)
+  setU32(target, at + 12, bytes)
   return writeBuffer(column.values, bytes, target, next)
 }
 
@@ -133,27 +146,39 @@ function alignedTo8(bytes: number): number {
   return Math.ceil(bytes / ALIGNMENT) * ALIGNMENT
 }
 
+/** Creating a `DataView` costs more than the few numbers of a header. */
+function u32At(bytes: Uint8Array, at: number): number {
+  let value = 0
+  for (let byte = 3; byte >= 0; byte--) value = (value << 8) | (bytes[at + byte] as number)
+  return value >>> 0
+}
+
+function setU32(bytes: Uint8Array, at: number, value: number): void {
+  for (let byte = 0; byte < 4; byte++) bytes[at + byte] = value >>> (8 * byte)
+}
+
 class RowsReader {
   readonly #bytes: Uint8Array
-  readonly #view: DataView
+  readonly #buffer: ArrayBufferLike
+  readonly #byteOffset: number
   #at = 0
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    this.#buffer = bytes.buffer
+    this.#byteOffset = bytes.byteOffset
   }
 
   u32(): number {
-    const at = this.#take(4)
-    return this.#view.getUint32(at, true)
+    return u32At(this.#bytes, this.#take(4))
   }
 
   column(isItems: boolean = false): Column {
     const at = this.#take(COLUMN_HEADER_BYTES)
     const tag = this.#bytes[at] as number
-    const width = this.#view.getUint32(at + 4, true)
-    const length = this.#view.getUint32(at + 8, true)
-    const bytes = this.#view.getUint32(at + 12, true)
+    const width = u32At(this.#bytes, at + 4)
+    const length = u32At(this.#bytes, at + 8)
+    const bytes = u32At(this.#bytes, at + 12)
     const validity = this.#bytes[at + 1] === 0 ? null : this.#raw(Math.ceil(length / 8))
     switch (tag) {
       case Tag.booleans:
@@ -197,13 +222,12 @@ class RowsReader {
     type: { new (buffer: ArrayBufferLike, at: number, length: number): Values; BYTES_PER_ELEMENT: number },
     length: number,
   ): Values {
-    const { byteOffset } = this.#raw(length * type.BYTES_PER_ELEMENT)
-    return new type(this.#bytes.buffer, byteOffset, length)
+    const at = this.#take(alignedTo8(length * type.BYTES_PER_ELEMENT))
+    return new type(this.#buffer, this.#byteOffset + at, length)
   }
 
   #raw(length: number): Uint8Array {
-    const at = this.#take(alignedTo8(length))
-    return this.#bytes.subarray(at, at + length)
+    return new Uint8Array(this.#buffer, this.#byteOffset + this.#take(alignedTo8(length)), length)
   }
 
   #take(length: number): number {

@@ -1,5 +1,6 @@
 /** The application's handles on collections. The node's thread validates and executes the calls. */
 
+import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
 import type { Collection, CollectionOptions, Collections, Hit, QueryOptions, Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../api/field-types.ts'
@@ -12,6 +13,9 @@ import { createRowDecoder, decodeGroups, type RowDecoder } from './row-decoder.t
 import { toPlainData, trim } from './row-inputs.ts'
 import { trace, traced } from './tracing.ts'
 import type { Transport } from './transport.ts'
+
+/** The last argument of a read, which lets the node answer with packed rows. */
+const MAY_PACK = true
 
 const schemas = new WeakMap<object, readonly SchemaField[]>()
 
@@ -62,8 +66,8 @@ export function createCollection(
   { send, copy }: Writer = { send: (change) => sendChange(thread, change) },
 ): Collection {
   const decode = fields.length === 0 ? null : createRowDecoder(name, fields)
-  const rows = async (read: Promise<Row[]>, options: QueryOptions): Promise<Row[]> => {
-    const found = await read
+  const rows = async (read: Promise<ResultRows>, options: QueryOptions): Promise<Row[]> => {
+    const found = unpackRows(await read)
     if (decode !== null) for (const row of found) decode(row, options.fields)
     return found
   }
@@ -76,8 +80,8 @@ export function createCollection(
     name,
     ...createWrites(rowChanges(name, fields, copy), send, decode),
     get: async (ids, options = {}) =>
-      rows(abortable(thread, options).call('get', name, plain(ids), withoutSignal(options)), options),
-    query: async (options) => rows(abortable(thread, options).call('query', name, sent(options)), options),
+      rows(abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK), options),
+    query: async (options) => rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
     async page(options = {}) {
       const page = await abortable(thread, options).call('page', name, sent(options))
       for (const row of page.rows) decode?.(row, options.fields)
@@ -105,7 +109,7 @@ export function createCollection(
         await abortable(thread, options).call('countBy', name, field, sent(options)),
       ),
     search: async (vector, options = {}) =>
-      hits(abortable(thread, options).call('search', name, trim(vector), sent(options)), options),
+      hits(abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK), options),
     async hybridSearch(queries, options = {}) {
       if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
       return hits(

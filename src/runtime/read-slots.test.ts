@@ -17,12 +17,16 @@ const PLAIN: ViewRequest = {
   ...sizes,
 }
 
-test('a small read round-trips through a slot, and any other request is rejected', () => {
+test('a small read round-trips through a slot, and a large one is rejected', () => {
   const slots = new ReadSlots()
   const checkCancelled = (): void => {}
   const values = new Map(Object.entries({ low: 0.1, ids: [1, 2n ** 62n], text: '{"int64":"1"}', is: true }))
   const small: readonly ViewRequest[] = [
     PLAIN,
+    { kind: 'keys', keys: makeColumn(makeField(100, 'id', DataType.int64), [-1n, 2n ** 62n]), fields: [101] },
+    { ...PLAIN, bounds: { radius: 1, rangeFilter: null } },
+    { ...PLAIN, queryCount: 3 },
+    { ...PLAIN, choice: { ...choice, values: new Map([['low', [Number.NaN]]]) } },
     { ...PLAIN, choice: { ...choice, values, partitions: [] } },
     { ...PLAIN, groupBy: { field: 102, size: 1, isStrict: false } },
     { ...PLAIN, sparse: { offsets: [0, 1], bm25: null } },
@@ -35,10 +39,8 @@ test('a small read round-trips through a slot, and any other request is rejected
     assert.deepEqual(new ReadSlots(slots.buffer).readRequest(5, checkCancelled), read)
   }
   const others: readonly ViewRequest[] = [
-    { ...PLAIN, choice: { ...choice, values: new Map([['low', [Number.NaN]]]) } },
-    { ...PLAIN, choice: { ...choice, expression: '値'.repeat(22_000) } },
-    { ...PLAIN, queryCount: 3 },
-    { ...PLAIN, bounds: { radius: 1, rangeFilter: null } },
+    { ...PLAIN, choice: { ...choice, expression: '値'.repeat(33_000) } },
+    { ...PLAIN, queries: new Uint8Array(65_536) },
   ]
   for (const request of others) assert.equal(slots.writeRequest(0, 'shard', request, 0), false)
   assert.equal(slots.writeRequest(4_000, 'shard', PLAIN, 0), false)
@@ -55,11 +57,12 @@ test('hits and rows round-trip through a slot and stay valid after its reuse, an
   }
   const replies = [0, 3, 3_000, 2, 1].map(replyOf)
   assert.deepEqual(
-    replies.map((reply) => slots.writeReply(1, reply) && slots.readReply(1)),
+    replies.map((reply) => slots.writeReply(1, reply) && slots.readReply(1)).map((reply) => structuredClone(reply)),
     replies,
   )
   const plan = { access: 'scan', indexes: [], rowsExamined: 2, unindexed: [] } as const
   assert.equal(slots.writeReply(1, { ...replyOf(2), plan }), false)
+  assert.equal(slots.writeReply(1, { ...replyOf(3), counts: [1, 2] } as ViewReply), false)
   assert.equal(slots.writeReply(1, replyOf(6_000)), false)
   assert.equal(slots.writeReply(1, { kind: 'refused', message: 'no' }), false)
 })

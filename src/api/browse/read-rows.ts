@@ -1,4 +1,5 @@
 /** Reads a page of rows in primary key order. No page costs more than the first, because none uses an offset. */
+import { unpackRows } from '../packed-rows.ts'
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
@@ -41,11 +42,11 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
   const { schema } = await call.describe(name)
   const key = primaryKeyOf(schema).name
   const matching = after === undefined ? { filter } : afterKey({ filter }, key, parseId(schema, after))
-  const rows = await rowOperations(call).query(name, {
+  const rows = unpackRows(await rowOperations(call).query(name, {
     ...(id === undefined ? matching : byIds(schema, [parseId(schema, id)])),
     fields: selectFields(schema, query),
     limit: limit + 1,
-  })
+  }))
   const next = rows.length > limit ? String(rows[limit - 1]?.[key] as Id) : null
   return { ...toTable(schema, rows.slice(0, limit)), next }
 }

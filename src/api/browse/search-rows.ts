@@ -1,5 +1,6 @@
 /** Searches a collection by text, by vector, or for the rows that are most similar to a stored one. */
 
+import { unpackRows } from '../packed-rows.ts'
 import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../collections/schema.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
 import { describedCollection } from '../../server/collections/service/call.ts'
@@ -139,7 +140,7 @@ async function readInput(
 ): Promise<unknown> {
   const source = sourceOf(schema, field).name
   const options = { ...byIds(schema, [parseId(schema, id)]), fields: [source] }
-  const [row] = await rowOperations(call).query(name, options)
+  const [row] = unpackRows(await rowOperations(call).query(name, options))
   if (row === undefined) throw invalidArgument(`no row has the primary key ${id}`)
   if (row[source] === null) throw invalidArgument(`the field '${source}' of row ${id} is null`)
   return row[source]

@@ -1,5 +1,10 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
 
+import { Buffer } from 'node:buffer'
+import type { Column } from '../../collections/column.ts'
+import { gatherColumn } from '../../collections/gather-rows.ts'
+import { pooledArray } from '../../collections/pooled-array.ts'
+import { compareKeys, lowestKeys } from '../../collections/view/key-order.ts'
 import { isDate } from 'node:util/types'
 import {
   type Filter as BoundFilter,
@@ -52,9 +57,11 @@ function bindValues({ filter = '', values = {} }: Filter): BoundFilter {
 /** A Date becomes its ISO 8601 string, which filters compare with a Timestamptz and with a Date stored in JSON. */
 function filterValue(given: unknown, what: string): FilterValue {
   const value = withoutDate(given, what)
-  if (typeof value === 'bigint' || isInt64(value)) return narrow(BigInt(value))
+  if (typeof value === 'bigint') return narrow(value)
+  // Adding 0 normalises -0.
+  if (typeof value === 'number') return value + 0
   if (typeof value === 'string') return value.toWellFormed()
-  if (typeof value === 'number' || typeof value === 'boolean') return value
+  if (typeof value === 'boolean') return value
   if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
   return Array.from(value, (item: unknown, at) => {
     if (typeof item === 'string') return item
@@ -65,6 +72,39 @@ function filterValue(given: unknown, what: string): FilterValue {
 }
 
 export function byIds(schema: Schema, ids: readonly Id[]): Filter {
+  checkIds(schema, ids)
+  return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids } }
+}
+
+/** The distinct keys in ascending order, without the numbers that no row can have. */
+export function sortedKeys(schema: Schema, ids: readonly Id[]): Column {
+  checkIds(schema, ids)
+  const keys = primaryKeyOf(schema).type === DataType.int64 ? integerKeys(ids) : textKeys(ids)
+  if (keys.length < 2) return keys
+  const order = lowestKeys(keys, keys.length)
+  return gatherColumn(keys, order.filter((row, at) => at === 0 || compareKeys(keys, row, order[at - 1] as number) !== 0))
+}
+
+function integerKeys(ids: readonly Id[]): Column {
+  const valid = ids.filter((id) => isInt64(id) || (Number.isInteger(id) && isInt64(BigInt(id))))
+  const values = pooledArray(BigInt64Array, valid.length)
+  for (const [at, id] of valid.entries()) values[at] = BigInt(id)
+  return { kind: 'longs', length: valid.length, validity: null, values }
+}
+
+function textKeys(ids: readonly Id[]): Column {
+  const texts = ids.map((id) => withoutDate(id, 'an ID') as string)
+  const offsets = pooledArray(Int32Array, texts.length + 1)
+  const values = Buffer.allocUnsafe(texts.reduce((sum, text) => sum + Buffer.byteLength(text), 0))
+  let end = 0
+  for (const [at, text] of texts.entries()) {
+    end += values.write(text, end)
+    offsets[at + 1] = end
+  }
+  return { kind: 'texts', length: texts.length, validity: null, offsets, values }
+}
+
+function checkIds(schema: Schema, ids: readonly Id[]): void {
   if (!Array.isArray(ids)) throw invalidArgument('ids must be an array')
   const { name, type } = primaryKeyOf(schema)
   const isText = type !== DataType.int64
@@ -75,7 +115,6 @@ export function byIds(schema: Schema, ids: readonly Id[]): Filter {
     throw invalidArgument(
       `ids[${wrong}] must be ${isText ? 'a string' : 'an integer'}, like the primary key '${name}', not ${showValue(ids[wrong])}`,
     )
-  return { filter: `${name} in {ids}`, values: { ids } }
 }
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */

@@ -1,5 +1,7 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
+import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
+import { askForRows, partitionIdsOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { parseOrderBy } from '../../collections/request/order-by.ts'
 import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
@@ -25,6 +27,7 @@ import {
   offsetOf,
   outputOf,
   QUERY_OPTIONS,
+  sortedKeys,
 } from './read-options.ts'
 import { type Cursor, type Page, readPage } from './row-pages.ts'
 import type { ServiceClient } from './service-client.ts'
@@ -32,8 +35,8 @@ import type { ServiceClient } from './service-client.ts'
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
 export type RowOperations = {
-  get(name: string, ids: readonly Id[], options?: QueryOptions): Promise<Row[]>
-  query(name: string, options: OrderedQuery): Promise<Row[]>
+  get(name: string, ids: readonly Id[], options?: QueryOptions, mayPack?: boolean): Promise<ResultRows>
+  query(name: string, options: OrderedQuery, mayPack?: boolean): Promise<ResultRows>
   page(name: string, options: OrderedQuery): Promise<RowPage<Row>>
   scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
   count(name: string, options: Filter): Promise<number>
@@ -44,21 +47,23 @@ export const ORDERED_QUERY_OPTIONS: readonly string[] = [...QUERY_OPTIONS, 'orde
 
 const DEFAULT_PAGE_ROWS = 100
 
-const projections = new PlanCache<Pick<QueryRequest, 'output' | 'orderBy'>>()
+const INVALID_ORDER = "orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }"
+
+type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
+
+const projections = new PlanCache<Projection>()
 
 export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperations {
-  const query = (name: string, options: OrderedQuery): Promise<Row[]> =>
-    caller.read('Query', name, (call, collection) => runQuery(call, collection, options), options)
+  const query: RowOperations['query'] = (name, options, mayPack) =>
+    caller.read('Query', name, (call, collection) => runQuery(call, collection, options, mayPack), options)
   return {
-    query(name, options) {
+    query(name, options, mayPack) {
       checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
-      return query(name, options)
+      return query(name, options, mayPack)
     },
-    get(name, ids, options = {}) {
+    get(name, ids, options = {}, mayPack = false) {
       checkOptions('get()', options, ['fields'])
-      const read: Action<Collection, Row[]> = (call, collection) =>
-        runQuery(call, collection, Object.assign(byIds(collection.schema, ids), options))
-      return caller.read('Query', name, read, ids)
+      return caller.read('Query', name, (call, collection) => runGet(call, collection, ids, options, mayPack), ids)
     },
     page(name, options) {
       checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
@@ -68,7 +73,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
       const read: Action<Collection, Page> = (call, collection) =>
         readPage(
-          (page) => runQuery(call, collection, page),
+          (page) => runQuery(call, collection, page).then(unpackRows),
           primaryKeyOf(collection.schema).name,
           options,
           cursor,
@@ -77,7 +82,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
     },
     async count(name, options) {
       checkOptions('count()', options, FILTER_OPTIONS)
-      const [row] = await query(name, { fields: ['count(*)'], ...options })
+      const [row] = unpackRows(await query(name, { fields: ['count(*)'], ...options }))
       return row?.['count(*)'] as number
     },
     countBy(name, field, options) {
@@ -92,10 +97,20 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
   }
 }
 
-async function runQuery(call: Call, collection: Collection, options: OrderedQuery): Promise<Row[]> {
+async function runGet(call: Call, collection: Collection, ids: readonly Id[], options: QueryOptions, mayPack: boolean): Promise<ResultRows> {
+  const { output } = projectionOf(collection, options)
+  // A key lookup can neither count nor omit the rows of released and dropped partitions.
+  if (output === null || partitionIdsOf(collection, []) !== null)
+    return runQuery(call, collection, { ...byIds(collection.schema, ids), ...options }, mayPack)
+  const request = { kind: 'keys', keys: sortedKeys(collection.schema, ids), fields: output.fields.map(({ id }) => id) } as const
+  requireLoaded(collection)
+  return packRows(await askForRows(call, collection, request, true), output, mayPack)
+}
+
+async function runQuery(call: Call, collection: Collection, options: OrderedQuery, mayPack?: boolean): Promise<ResultRows> {
   const plan = planQuery(collection, options)
   const rows = await queryRows(call, collection, plan)
-  return plan.output === null ? [{ 'count(*)': rows.count }] : objectsFromRows(rows, plan.output)
+  return plan.output === null ? [{ 'count(*)': rows.count }] : packRows(rows, plan.output, mayPack)
 }
 
 async function runPage(call: Call, collection: Collection, options: OrderedQuery): Promise<RowPage<Row>> {
@@ -111,17 +126,22 @@ async function runPage(call: Call, collection: Collection, options: OrderedQuery
   }
 }
 
-export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {
+function projectionOf(collection: Collection, options: OrderedQuery): Projection {
   const { schema, properties } = collection
-  const [fields, order, zone] = [outputOf(options), orderOf(options.orderBy), timeZoneOf(properties)]
-  const key = JSON.stringify(fields) + order
-  const { output, orderBy } =
+  const order = orderOf(options.orderBy)
+  const key = options.fields === undefined ? `*${order}` : JSON.stringify(outputOf(options)) + order
+  return (
     projections.get(collection, key) ??
     projections.set(collection, key, {
-      output: resolveQueryOutput(schema, fields, { zone, parts: [] }),
+      output: resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] }),
       orderBy: parseOrderBy(schema, order, 'orderBy'),
     })
-  const filter = withTimeZone(filterOf(schema, options), zone)
+  )
+}
+
+export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {
+  const { output, orderBy } = projectionOf(collection, options)
+  const filter = withTimeZone(filterOf(collection.schema, options), timeZoneOf(collection.properties))
   // As in Milvus, -1 means no limit.
   const limit = numberOption('limit', options.limit) === -1 ? null : countOption('limit', options.limit, 1)
   if (limit === null && filter.expression === '' && output !== null)
@@ -142,10 +162,12 @@ export function planQuery(collection: Collection, options: OrderedQuery): QueryR
 
 function orderOf(orderBy: OrderBy | undefined): string {
   if (orderBy === undefined) return ''
-  const keys = isPlainObject(orderBy)
-    ? Object.entries(orderBy).filter(([, order]) => order !== undefined)
-    : null
-  if (keys === null || keys.some(([, order]) => order !== 'asc' && order !== 'desc'))
-    throw invalidArgument("orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }")
-  return keys.map(([field, order]) => `${field}:${order}`).join(',')
+  if (!isPlainObject(orderBy)) throw invalidArgument(INVALID_ORDER)
+  let text = ''
+  for (const field of Object.keys(orderBy)) {
+    const order: unknown = orderBy[field]
+    if (order === 'asc' || order === 'desc') text += `${text === '' ? '' : ','}${field}:${order}`
+    else if (order !== undefined) throw invalidArgument(INVALID_ORDER)
+  }
+  return text
 }

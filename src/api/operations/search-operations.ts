@@ -1,4 +1,5 @@
 /** Searches for the library: by dense vector, sparse vector or text, and several of these fused. */
+import { packRows } from '../packed-rows.ts'
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Collection } from '../../collections/catalog/collections.ts'
@@ -16,7 +17,7 @@ import {
   withTimeZone,
 } from '../../collections/request/read-plans.ts'
 import { type Field, isDenseVector, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
-import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
+import { storedValues } from '../../collections/values/stored-values.ts'
 import { readOffsetPage } from '../../server/collections/search/offset-pages.ts'
 import { searchCollection } from '../../server/collections/search/prepared-searches.ts'
 import { type Found, runHybridSearch } from '../../server/collections/search/run-search.ts'
@@ -40,18 +41,18 @@ const CANDIDATES_MIN = 50
 const SEARCH_OPTIONS = [...QUERY_OPTIONS, 'vectorField', 'ef']
 
 export type SearchOperations = {
-  search(name: string, query: unknown, options: SearchOptions): Promise<FlatHits>
+  search(name: string, query: unknown, options: SearchOptions, mayPack?: boolean): Promise<FlatHits>
   hybridSearch(name: string, queries: readonly unknown[], options: HybridSearchOptions): Promise<FlatHits>
   explain(name: string, options: ExplainOptions): Promise<Explanation>
 }
 
 export function searchOperations(caller: ServiceClient): SearchOperations {
   return {
-    search(name, query, options) {
+    search(name, query, options, mayPack) {
       checkOptions('search()', options, SEARCH_OPTIONS)
       return caller.read('Search', name, async (call, collection) => {
         const { hits, prepared } = await search(call, collection, query, options)
-        return flatten(collection, prepared.plan, hits)
+        return flatten(collection, prepared.plan, hits, mayPack)
       })
     },
     hybridSearch(name, queries, options) {
@@ -211,12 +212,12 @@ function encodeText({ name }: Field, query: unknown): Uint8Array {
   })
 }
 
-function flatten({ schema }: Collection, { output }: SearchPlan, hits: Hits): FlatHits {
+function flatten({ schema }: Collection, { output }: SearchPlan, hits: Hits, mayPack?: boolean): FlatHits {
   const key = primaryKeyOf(schema)
   const keys = hits.rows.columns.get(key.id) ?? assert.fail('hits have the primary key')
   const scores: number[] = []
   for (const score of hits.scores) scores.push(score)
-  const rows = output.fields.length === 1 ? key.name : objectsFromRows(hits.rows, output)
+  const rows = output.fields.length === 1 ? key.name : packRows(hits.rows, output, mayPack)
   return [storedValues(key, keys) as Id[], scores, rows]
 }
 

@@ -5,6 +5,7 @@
  * Failure model: both directions throw `parameterInvalid` and nothing else. The decoder reads untrusted bytes: it checks
  * each length against the input before it allocates, bounds the depth and the number of values, and sets no prototype.
  */
+import { pooledArray } from '../../collections/pooled-array.ts'
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
@@ -68,7 +69,7 @@ export function encodeValue(value: unknown): Buffer {
 
 /** `budget` bounds the memory of the result: one byte of input can describe an object. */
 export function decodeValue(bytes: Buffer, budget = Number.POSITIVE_INFINITY): unknown {
-  const decoder = new Decoder(bytes, budget)
+  const decoder = new Decoder(bytes, { budget })
   const value = decoder.value(0)
   if (decoder.at !== bytes.length) throw malformed('bytes follow the value')
   return value
@@ -221,9 +222,12 @@ export class Decoder {
   at = 0
   readonly #bytes: Buffer
   readonly #view: DataView
+  readonly #isPooled: boolean
   #budget: number
 
-  constructor(bytes: Buffer, budget: number = Number.POSITIVE_INFINITY) {
+  /** With `isPooled`, typed arrays may share their buffer, so they must not reach an application. */
+  constructor(bytes: Buffer, { budget = Number.POSITIVE_INFINITY, isPooled = false } = {}) {
+    this.#isPooled = isPooled
     this.#bytes = bytes
     this.#view = viewOf(bytes)
     this.#budget = budget
@@ -338,9 +342,10 @@ export class Decoder {
     const Type = TYPED_ARRAYS[this.#bytes[this.#take(1)] as number]
     if (Type === undefined) throw malformed('unknown type of array')
     this.#spend(TYPED_ARRAY_COST - 1)
-    const from = this.#bytes.byteOffset + this.#take(length * Type.BYTES_PER_ELEMENT)
-    const copy = new Uint8Array(new Uint8Array(this.#bytes.buffer, from, length * Type.BYTES_PER_ELEMENT))
-    return Type === Uint8Array ? copy : new Type(copy.buffer)
+    const from = this.#take(length * Type.BYTES_PER_ELEMENT)
+    const copy = this.#isPooled ? pooledArray(Uint8Array, this.at - from) : new Uint8Array(this.at - from)
+    this.#bytes.copy(copy, 0, from, this.at)
+    return Type === Uint8Array ? copy : new Type(copy.buffer, copy.byteOffset, length)
   }
 }
 

@@ -7,6 +7,7 @@
  *
  * With a `VectorStorage`, each full block moves to a file (spilled-rows.ts). The same kernel scores rows from both places.
  */
+import { pooledArray } from '../pooled-array.ts'
 import assert from 'node:assert/strict'
 import { crc32 } from '../../base/checksum.ts'
 import { DataType, vectorBytes } from '../schema.ts'
@@ -238,7 +239,7 @@ export class VectorTable {
     compareRows?: RowOrder,
     bounds: Bounds | null = null,
   ): Hits {
-    const kept = new Uint32Array(rows.length)
+    const kept = pooledArray(Uint32Array, rows.length)
     let count = 0
     for (let at = 0; at < rows.length; at++) {
       const row = rows[at] as number
@@ -304,7 +305,7 @@ export class VectorTable {
   }
 
   #scoreRows(metric: Metric, inverse: number, rows: Uint32Array): Float32Array {
-    const all = new Float32Array(rows.length)
+    const all = pooledArray(Float32Array, rows.length)
     for (let done = 0; done < rows.length; ) {
       const { block, count } = this.#pick(rows, done)
       const { kernel, picks, scores } = block.region

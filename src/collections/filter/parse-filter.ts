@@ -25,5 +25,6 @@ export function compileFilter(
   const seed = templates.has(SEED_TEMPLATE) ? Number(templates.get(SEED_TEMPLATE)) : undefined
   const context: Context = { schema, fields: new Set(), depth: 0, seed }
   const condition = compileCondition(context, syntax)
-  return { condition, fields: [...context.fields].toSorted((left, right) => left - right) }
+  const fields = [...context.fields]
+  return { condition, fields: fields.length > 1 ? fields.sort((left, right) => left - right) : fields }
 }

@@ -209,7 +209,8 @@ function textRange({ operator, text }: Of<'textOrder'>, prefix: string): KeyRang
 }
 
 function numberRange(low: number | bigint, high: number | bigint, prefix: string): KeyRange[] {
-  return low <= high ? [{ low: prefix + numberKey(low), high: after(prefix + numberKey(high)) }] : []
+  const first = prefix + numberKey(low)
+  return low <= high ? [{ low: first, high: after(low === high ? first : prefix + numberKey(high)) }] : []
 }
 
 function memberRanges({ form, set }: Of<'wideMember'>, prefix: string): KeyRange[] {
@@ -247,7 +248,7 @@ const SAFE_JSON_NUMBERS = numberRange(
 function numberKey(value: number | bigint): string {
   if (typeof value === 'bigint') writeLong(value, scratch, 0)
   else writeDouble(value, scratch, 0)
-  return charactersOf(scratch)
+  return String.fromCharCode.apply(null, scratch as unknown as number[])
 }
 
 function charactersOf(bytes: Uint8Array): string {

@@ -84,8 +84,10 @@ export class SegmentIndex {
   /** The entries in `boxes`, as sorted runs. They may include dead rows. */
   *find(boxes: readonly Box[]): Task<Uint32Array[]> {
     // Take both runs now, because another read may merge them between the steps.
-    const [main, recent] = [this.#main, this.#recent]
-    return (yield* searchRun(this.columns, main, boxes)).concat(yield* searchRun(this.columns, recent, boxes))
+    const runs = [this.#main, this.#recent]
+    const parts: Uint32Array[] = []
+    for (const run of runs) if (run.length > 0) for (const part of yield* searchRun(this.columns, run, boxes)) parts.push(part)
+    return parts
   }
 
   *#extractKeys(keys: IndexKeys, source: KeyColumn, rowCount: number): Task<void> {

@@ -82,7 +82,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   if (stored === undefined) return undefined
   const head = stored === null ? EMPTY_HEAD : parseHead(stored)
   const [step, ...rest] = args
-  if (step === ShardStep.head) return head.isDropped ? DROPPED : formatHead(head)
+  if (step === ShardStep.head) return head.isDropped ? DROPPED : (stored ?? formatHead(head))
   if (step === ShardStep.givenKeys) {
     const ranges = records.get(GIVEN_KEYS_KEY)
     return head.isDropped ? DROPPED : ranges === null ? '[]' : ranges

@@ -56,5 +56,6 @@ function hasLargeInteger(value: unknown, depth: number): boolean {
 
 /** Returns a number if the integer is safe. */
 export function narrow(value: bigint): number | bigint {
-  return Number.isSafeInteger(Number(value)) ? Number(value) : value
+  const number = Number(value)
+  return Number.isSafeInteger(number) ? number : value
 }

@@ -3,28 +3,36 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { pickMembers } from '../json-object.ts'
-import type { OutputFields } from '../request/output-fields.ts'
-import { DataType, dynamicFieldOf, type Field } from '../schema.ts'
+import { DataType, type Field } from '../schema.ts'
 import { narrow } from './exact-json.ts'
 import { formatTimestamp } from './timestamps.ts'
 
 type Row = Record<string, unknown>
+type NamedField = Pick<Field, 'id' | 'name' | 'type' | 'elementType' | 'isDynamic'>
+/** The part of `OutputFields` that shapes an object. */
+type Output = {
+  readonly fields: readonly NamedField[]
+  readonly dynamicKeys: readonly string[] | null
+  readonly time?: { readonly zone: string | undefined }
+}
 
 export function objectsFromRows(
   { count, columns }: Rows,
-  { fields, dynamicKeys, time }: OutputFields,
+  { fields, dynamicKeys, time }: Output,
 ): Row[] {
-  const columnOf = ({ id }: Field): Column =>
+  const columnOf = ({ id }: NamedField): Column =>
     columns.get(id) ?? assert.fail(`rows have no column of field ${id}`)
   const rows: Row[] = []
   for (let row = 0; row < count; row++) rows.push({})
   for (const field of fields) {
     if (field.isDynamic) continue
-    const values = storedValues(field, columnOf(field), time?.zone)
-    for (let row = 0; row < count; row++) setMember(rows[row] as Row, field.name, values[row])
+    const column = columnOf(field)
+    const read = readerOf(field, column, time?.zone)
+    for (let row = 0; row < count; row++)
+      setMember(rows[row] as Row, field.name, hasValue(column.validity, row) ? read(row) : null)
   }
-  const dynamic = dynamicFieldOf({ fields })
-  if (dynamic === null) return rows
+  const dynamic = fields.find(({ isDynamic }) => isDynamic)
+  if (dynamic === undefined) return rows
   const column = columnOf(dynamic)
   assert(column.kind === 'texts', 'the dynamic field is JSON')
   const extras = storedValues(dynamic, dynamicKeys === null ? column : pickMembers(column, dynamicKeys))

@@ -2,6 +2,7 @@
  * The second stage of planning: locates an access path's entries in the indexes, and picks the smallest of its
  * alternatives. Binary searches give the exact number of entries, so the planner needs no statistics.
  */
+import { pooledArray } from '../pooled-array.ts'
 import assert from 'node:assert/strict'
 import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
 import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
@@ -132,7 +133,7 @@ export function lookupIn({ spans, indexNames, isExact }: IndexLookup, number: nu
 
 /** The live rows of a lookup in one segment, ascending and distinct. */
 export function liveRowsOf(lookup: IndexLookup, snapshot: SegmentSnapshot): Uint32Array {
-  const rows = new Uint32Array(lookup.count)
+  const rows = pooledArray(Uint32Array, lookup.count)
   let count = 0
   let isAscending = true
   for (const { part, entries } of lookup.spans) {
@@ -149,7 +150,10 @@ export function liveRowsOf(lookup: IndexLookup, snapshot: SegmentSnapshot): Uint
   if (isAscending) return live
   if (count > snapshot.count * SORTED_SHARE_MAX)
     return rowsOfBits(bitsOfRows(live, snapshot.count), snapshot.count)
-  return live.sort().filter((row, at) => row !== live[at + 1])
+  live.sort()
+  let distinct = 1
+  for (let at = 1; at < count; at++) if (live[at] !== live[distinct - 1]) live[distinct++] = live[at] as number
+  return distinct === count ? live : live.subarray(0, distinct)
 }
 
 export function bitsOfRows(rows: Uint32Array, count: number): Uint8Array {

@@ -67,7 +67,7 @@ export function* walkIndex(read: ShardRead, wanted: WantedRows, limits: WalkLimi
     const batch = cursor.take(Math.min(BLOCK_ROWS, Math.max(top.missing, examined >>> 1)))
     const lookup = lookupOf(batch.spans, [], isExact)
     const ties = batch.isTied ? Math.min(lookup.count, limits.matches) : 0
-    const first = yield* walkTies(read, { ...wanted, limit: top.missing }, levels, batch.spans[0], ties)
+    const first = ties <= FEW_TIES ? null : yield* walkTies(read, { ...wanted, limit: top.missing }, levels, batch.spans[0], ties)
     if (first !== null) top.merge(first)
     else if (lookup.count > limits.matches) return null
     else
@@ -88,7 +88,7 @@ function* walkTies(
 ): Task<TopRows | null> {
   const rest = wanted.order.slice(wanted.prefix.length)
   const [tied, next] = [rest.slice(0, levels.length), rest[levels.length]]
-  if (sample === undefined || next === undefined || matches <= FEW_TIES) return null
+  if (sample === undefined || next === undefined) return null
   const row = Uint32Array.of(sample.part.keys.rowOf(sample.entries[0] as number))
   const readers = orderReaders(read.segments[sample.segment] as Segment, tied, row)
   const prefix = [...wanted.prefix, ...readers.map((valueAt) => valueAt(0))]
@@ -97,33 +97,35 @@ function* walkTies(
   return yield* walkIndex(read, { ...wanted, prefix }, { matches, expectedMax: budget, budget })
 }
 
-function* cheapestWalk(read: ShardRead, { order, prefix }: WantedRows): Task<Walk | null> {
-  const restriction = allOf([read.restriction, rowsAt(order, prefix)])
-  const [tied, rest] = [order.slice(0, prefix.length).map(({ column }) => column), order.slice(prefix.length)]
+function* cheapestWalk(read: ShardRead, wanted: WantedRows): Task<Walk | null> {
+  const { order, prefix } = wanted
+  const rest = order.slice(prefix.length)
   // An index that leaves ties to sort must be clearly smaller, because the counts include dead rows.
   const costOf = ({ entryCount, levels }: Walk): number => entryCount * (1 + rest.length - levels.length)
   let best: Walk | null = null
   for (const index of read.indexes) {
     if (!index.columns.some(({ id }) => id === rest[0]?.column.id)) continue
-    // The tied columns eliminate the boxes of other values.
-    const found = boxesOf(restriction, [...index.columns, ...tied])
-    const boxes = found.boxes.map((box) => box.slice(0, index.columns.length))
-    const levels = levelsOf(index, boxes, rest)
-    if (levels.length === 0) continue
-    const spans = isSearchable(found) ? yield* searchIndex(index, boxes, read.snapshots) : null
-    if (spans === null && isSearchable(found)) continue
-    const isExact =
-      read.choice.filter === null || (spans !== null && tied.length === 0 && isSearchExact(found))
-    const walk = {
-      index,
-      levels,
-      spans,
-      isExact,
-      entryCount: spans === null ? read.rowCount : entryCountOf(spans),
-    }
-    if (best === null || costOf(walk) < costOf(best)) best = walk
+    const walk = yield* planWalk(read, index, wanted)
+    if (walk !== null && (best === null || costOf(walk) < costOf(best))) best = walk
   }
   return best
+}
+
+/** Null if the index does not have the order, or is unavailable. */
+function* planWalk(read: ShardRead, index: ScalarIndex, { order, prefix }: WantedRows): Task<Walk | null> {
+  const { path, located } = read
+  const tied = order.slice(0, prefix.length).map(({ column }) => column)
+  const isLocated = located !== null && tied.length === 0 && path?.kind === 'index' && path.index === index && path.isExact
+  // The tied columns eliminate the boxes of other values.
+  const found = isLocated ? path : boxesOf(allOf([read.restriction, rowsAt(order, prefix)]), [...index.columns, ...tied])
+  const boxes = found.boxes.map((box) => box.slice(0, index.columns.length))
+  const levels = levelsOf(index, boxes, order.slice(prefix.length))
+  if (levels.length === 0) return null
+  const isUnfiltered = read.choice.filter === null
+  if (!isSearchable(found)) return { index, levels, spans: null, isExact: isUnfiltered, entryCount: read.rowCount }
+  const spans = isLocated ? (located.spans as readonly IndexSpan[]) : yield* searchIndex(index, boxes, read.snapshots)
+  const isExact = isUnfiltered || isLocated || (tied.length === 0 && isSearchExact(found))
+  return spans && { index, levels, spans, isExact, entryCount: entryCountOf(spans) }
 }
 
 /** The leading keys of `order` by which the entries of each box are sorted. */

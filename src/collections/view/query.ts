@@ -12,7 +12,7 @@ import type { Choice } from './choice.ts'
 import type { IndexLookup } from './index-lookup.ts'
 import { type WalkLimits, walkIndex } from './index-walk.ts'
 import { decodeOrderValue, type OrderColumn, rowsAfter } from './order-position.ts'
-import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
+import { gatherResult } from './result-size.ts'
 import { type OrderKey, withKeyOrder } from './row-order.ts'
 import { FEW_ROWS, type ShardRead } from './shard-read.ts'
 import { TopRows, type WantedRows } from './top-rows.ts'
@@ -34,7 +34,10 @@ export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
   const { fields, limit, orderBy = [] } = request
   const order = withKeyOrder(orderBy, read.keyField.id).map((key) => ({
     column: read.columnOf({ field: key.field, path: compilePath(key.path) }),
-    ...key,
+    field: key.field,
+    path: key.path,
+    isDescending: key.isDescending,
+    isNullFirst: key.isNullFirst,
   }))
   const after = request.after?.map(decodeOrderValue) ?? null
   if (after !== null) read.restrict(rowsAfter(order, after))
@@ -45,7 +48,6 @@ export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
   const limits = walkLimits(read, lookup, limit)
   const top =
     (limits && (yield* walkIndex(read, wanted, limits))) ?? (yield* sortMatches(read, wanted, lookup))
-  checkResultSize(limit - top.missing, bytesPerRow(read.segments, fields))
   return gatherResult(read.segments, fields, top.first(), request.resultBytesMax)
 }
 

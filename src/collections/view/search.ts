@@ -82,7 +82,8 @@ export class ShardSearch {
     const sampled = segments.map((_, number) => this.#planSampled(number, request))
     const width = queries.length / queryCount
     const found: Found[] = []
-    const rowBytes = bytesPerRow(segments, [keyField, ...request.fields])
+    // An estimate stops a search of many queries early. `gatherResult` checks the exact size.
+    const rowBytes = queryCount === 1 ? 0 : bytesPerRow(segments, [keyField, ...request.fields])
     let total = 0
     for (let query = from; query < to; query++) {
       const vector = queries.subarray(query * width, (query + 1) * width)
@@ -230,7 +231,7 @@ export function resultOf(
     scores.set(one.scores, at)
     at += one.places.length
   }
-  const counts = Uint32Array.from(found, (one) => one.places.length)
+  const counts = new Uint32Array(found.map((one) => one.places.length))
   return {
     counts,
     scores,

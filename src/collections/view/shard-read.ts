@@ -49,6 +49,8 @@ export class ShardRead {
   readonly indexes: readonly ScalarIndex[]
   restriction: Restriction = { kind: 'and', operands: [] }
   path: AccessPath | null = null
+  /** The entries of `path`, once `selectiveLookup` has located them. */
+  located: IndexLookup | null = null
   /** The columns on which the read could use an index. */
   readonly #wanted = new Map<string, KeyColumn>()
 
@@ -115,6 +117,7 @@ export class ShardRead {
   *selectiveLookup(shareMax: number = SELECTIVE_SHARE_MAX): Task<IndexLookup | null> {
     const { path, snapshots, postingsMax } = this
     const lookup = path && (yield* lookUp(path, { snapshots, keyName: this.keyField.name, postingsMax }))
+    this.located = lookup
     if (path?.kind === 'keys') return lookup
     return lookup !== null && lookup.count <= Math.max(FEW_ROWS, this.rowCount * shareMax) ? lookup : null
   }
@@ -125,20 +128,25 @@ export class ShardRead {
     for (const name of own.indexNames) this.trace.indexes.push(name)
     this.trace.rowsExamined += own.count
     const rows = liveRowsOf(own, this.snapshots[number] as SegmentSnapshot)
+    const isChosen = lookup.isExact && this.#isAllVisible(this.snapshots[number] as SegmentSnapshot)
+    const chosen = isChosen ? rows : yield* this.#selectInSteps(number, rows, lookup.isExact)
+    this.trace.rowsTested += rows.length
+    this.trace.rowsMatched += chosen.length
+    return chosen
+  }
+
+  /** As `select`, but overwrites `rows`. */
+  *#selectInSteps(number: number, rows: Uint32Array, isMatched: boolean): Task<Uint32Array> {
     const segment = this.segments[number] as Segment
-    const onDisk = (this.choice.filter?.fields ?? []).filter(
-      (id) => !lookup.isExact && segment.longBytesOf(id) > 0,
-    )
+    const onDisk = (this.choice.filter?.fields ?? []).filter((id) => !isMatched && segment.longBytesOf(id) > 0)
     let count = 0
     let steps = 0
     for (const batch of segment.batchesOf(onDisk, rows)) {
       if (steps++ > 0) yield
-      const selected = this.select(number, batch, lookup.isExact)
+      const selected = this.select(number, batch, isMatched)
       rows.set(selected, count)
       count += selected.length
     }
-    this.trace.rowsTested += rows.length
-    this.trace.rowsMatched += count
     return rows.subarray(0, count)
   }
 
@@ -146,7 +154,7 @@ export class ShardRead {
   select(number: number, rows: Uint32Array, isMatched: boolean): Uint32Array {
     const snapshot = this.snapshots[number] as SegmentSnapshot
     const { filter, partitions, sinceSeconds = 0 } = this.choice
-    if (rows.length === 0 || (isMatched && partitions === null && snapshot.oldestSeconds >= sinceSeconds))
+    if (rows.length === 0 || (isMatched && this.#isAllVisible(snapshot)))
       return rows
     return snapshot.segment.select(
       rows,
@@ -173,9 +181,14 @@ export class ShardRead {
   }
 
   /** Whether every live row of the segment is chosen. */
-  isUnrestricted({ oldestSeconds }: SegmentSnapshot): boolean {
-    const { filter, partitions, sinceSeconds = 0 } = this.choice
-    return filter === null && partitions === null && oldestSeconds >= sinceSeconds
+  isUnrestricted(snapshot: SegmentSnapshot): boolean {
+    return this.choice.filter === null && this.#isAllVisible(snapshot)
+  }
+
+  /** Whether neither its partition nor its age excludes a row of the segment. */
+  #isAllVisible({ oldestSeconds }: SegmentSnapshot): boolean {
+    const { partitions, sinceSeconds = 0 } = this.choice
+    return partitions === null && oldestSeconds >= sinceSeconds
   }
 
   recordScan(rowCount: number): void {

@@ -28,7 +28,7 @@ import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
-import { bytesPerRow, checkResultSize, gatherResult } from './result-size.ts'
+import { gatherResult } from './result-size.ts'
 import { RowOrigins } from './row-origins.ts'
 import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-places.ts'
 import { type SearchResult, searchSegments } from './search.ts'
@@ -255,7 +255,8 @@ export class ShardView {
 
   /** As `placesOf`, without the rows written before `sinceSeconds`. */
   placesSince(keys: Column, sinceSeconds: number): Uint32Array {
-    return this.placesOf(keys).filter((place) => this.#secondsOf(place) >= sinceSeconds)
+    const places = this.placesOf(keys)
+    return sinceSeconds <= 0 ? places : places.filter((place) => this.#secondsOf(place) >= sinceSeconds)
   }
 
   /** The partition of each key's row. Every key must have a row. */
@@ -270,7 +271,6 @@ export class ShardView {
   /** Returns rows in the order of `keys`, omitting keys that are absent or expired. */
   rowsWithKeys(keys: Column, fields: readonly Field[], sinceSeconds = 0, bytesMax?: number): Rows {
     const places = this.placesSince(keys, sinceSeconds)
-    checkResultSize(places.length, bytesPerRow(this.#segments, fields))
     return gatherResult(this.#segments, fields, places, bytesMax)
   }
 

@@ -1,4 +1,5 @@
 /** Keeps the first `limit` of the offered rows, in memory proportional to the limit. */
+import { pooledArray } from '../pooled-array.ts'
 import type { Column } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
 import type { Task } from '../task.ts'
@@ -71,7 +72,9 @@ export class TopRows {
   first(): Uint32Array {
     if (!this.#isKeyOrder) {
       this.#trim()
-      return new Uint32Array(this.#ranked.map(({ place }) => place))
+      const ordered = pooledArray(Uint32Array, this.#ranked.length)
+      for (const [at, { place }] of this.#ranked.entries()) ordered[at] = place
+      return ordered
     }
     const { segments, keyField } = this.#read
     const { limit } = this.#wanted

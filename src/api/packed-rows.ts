@@ -1,0 +1,46 @@
+/**
+ * The rows of a read in the columnar encoding of the view (docs/internals/formats/library-calls.md). The node forwards the bytes,
+ * and only the caller builds objects.
+ */
+import assert from 'node:assert/strict'
+import type { Rows } from '../collections/column.ts'
+import type { OutputFields } from '../collections/request/output-fields.ts'
+import { decodeRows, EncodedRows, encodeRows, rowsBytes } from '../collections/rows-codec.ts'
+import type { DataType } from '../collections/schema.ts'
+import { objectsFromRows } from '../collections/values/stored-values.ts'
+import type { Row } from './api.ts'
+
+/** A smaller result costs less as objects than with a description of its fields. */
+const PACKED_BYTES_MIN = 2_048
+
+type PackedField = readonly [id: number, name: string, type: DataType, elementType: DataType | null, isDynamic: boolean]
+type PackedRows = { readonly fields: readonly PackedField[]; readonly zone: string | undefined; readonly bytes: Uint8Array }
+export type ResultRows = Row[] | PackedRows
+
+/** Clients before release 0.6 do not set `mayPack`. */
+export function packRows(rows: Rows, output: OutputFields, mayPack: boolean | undefined): ResultRows {
+  const { fields, dynamicKeys, time } = output
+  // The dynamic field may be much larger than the selected keys.
+  const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
+  if (mayPack !== true || picksKeys || rowsBytes(rows) < PACKED_BYTES_MIN) return objectsFromRows(rows, output)
+  assert(fields.every(({ id }) => rows.columns.has(id)), 'the rows lack an output field')
+  return {
+    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [id, name, type, elementType, isDynamic]),
+    zone: time?.zone,
+    bytes: rows instanceof EncodedRows ? rows.bytes : encodeOutput(rows, output),
+  }
+}
+
+/** Omits the columns that only served to order the rows. */
+function encodeOutput({ count, columns }: Rows, { fields }: OutputFields): Uint8Array {
+  return encodeRows({ count, columns: new Map([...columns].filter(([id]) => fields.some((field) => field.id === id))) })
+}
+
+export function unpackRows(rows: ResultRows): Row[] {
+  if (Array.isArray(rows)) return rows
+  return objectsFromRows(decodeRows(rows.bytes), {
+    fields: rows.fields.map(([id, name, type, elementType, isDynamic]) => ({ id, name, type, elementType, isDynamic })),
+    dynamicKeys: null,
+    time: { zone: rows.zone },
+  })
+}
