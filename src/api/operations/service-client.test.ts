@@ -1,4 +1,8 @@
 import assert from 'node:assert/strict'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { CollectionCatalog } from '../../server/collections/collection-catalog.ts'
+import { type Caller, createExecutor } from './executor.ts'
+import type { Operations } from './table.ts'
 import { test } from 'node:test'
 import { readWithNewFields } from './service-client.ts'
 
@@ -16,4 +20,26 @@ test('a read is repeated only if a field was added while it ran', async () => {
     )
     assert.deepEqual([used, result], [expected, expected.length])
   }
+})
+
+test('a gateway that has not learnt of a new field returns its value in a row that overtakes the read', async (t) => {
+  const { cluster, settle } = await startScenario({ seed: 'new-field', nodes: 1 })
+  const node = cluster.nodes[0]?.running ?? assert.fail('the node serves')
+  const origin = { protocol: 'milvus', address: '' }
+  const execute = createExecutor({ node, principal: node.access.system, origin } as Caller)
+  const call = (name: keyof Operations, ...args: unknown[]): Promise<unknown> =>
+    settle(name, execute(name, args, { database: 'default', requestId: null, signal: undefined }))
+  await call('create', 'rows', { schema: { old: 'integer' } })
+  const stale = await settle('catalog', node.collections.run('Query', {}, ({ catalog }) => catalog.read(), {}))
+  await call('create', 'rows', { schema: { old: 'integer', added: 'integer?' } })
+  const rows = [{ id: 1, old: 1, added: 2 }]
+  await call('write', 'rows', 'Insert', rows)
+
+  // The first catalog read precedes the change, and only a second one updates the node's copy.
+  const known = t.mock.getter(CollectionCatalog.prototype, 'known', () => stale)
+  const read = t.mock.method(CollectionCatalog.prototype, 'read', async function (this: CollectionCatalog) {
+    if (read.mock.callCount() > 0) known.mock.restore()
+    return this.known
+  })
+  assert.deepEqual(await call('get', 'rows', [1]), rows)
 })

@@ -1,5 +1,6 @@
 /** Calls the collection service on behalf of one operation, with backpressure, and waits for collections that are loading. */
 
+import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
@@ -77,7 +78,7 @@ export class ServiceClient {
     return this.run(
       method,
       name,
-      async (call, target) => readWithNewFields(call, await collectionToRead(call, target), action),
+      async (call, target) => await readWithNewFields(call, await collectionToRead(call, target), action),
       input,
     )
   }
@@ -122,9 +123,19 @@ export async function readWithNewFields<Result>(
   collection: Collection,
   action: Action<Collection, Result>,
 ): Promise<Result> {
-  const result = await action(call, collection)
-  const newest = newestVersion(call, collection)
-  return newest.nextFieldId > collection.nextFieldId ? readWithNewFields(call, newest, action) : result
+  call.detectsNewFields = true
+  for (let used = collection; ; used = newestVersion(call, used)) {
+    try {
+      const result = await action(call, used)
+      // A replica before release 0.6 does not detect the field.
+      if (newestVersion(call, used).nextFieldId <= used.nextFieldId) return result
+    } catch (error) {
+      if (!call.detectsNewFields || (error as Error | null)?.message !== UNKNOWN_FIELD) throw error
+      // The field was committed before its rows, so this catalog has it, unless the collection is gone.
+      await call.catalog.read()
+      call.detectsNewFields = newestVersion(call, used).nextFieldId > used.nextFieldId
+    }
+  }
 }
 
 /** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */

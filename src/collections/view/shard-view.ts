@@ -54,6 +54,7 @@ export class ShardView {
   /** The sequence of the last applied batch. */
   #sequence = 0
   #wasteCount = 0
+  #lastFieldId = 0
   #wasteBytes = 0
   readonly compactor: SegmentCompactor
   readonly texts: TextIndexer
@@ -153,6 +154,11 @@ export class ShardView {
    */
   get segmentStarts(): readonly number[] {
     return this.#segmentStarts
+  }
+
+  /** The highest field ID in the applied rows, which may be ahead of the schema. */
+  get lastFieldId(): number {
+    return this.#lastFieldId
   }
 
   get memoryBytes(): number {
@@ -333,8 +339,10 @@ export class ShardView {
   }
 
   #applyPlain(batch: PlainBatch): void {
-    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)
-    else if (batch.kind === 'deletion') {
+    if (batch.kind === 'rows') {
+      for (const id of batch.rows.columns.keys()) this.#lastFieldId = Math.max(this.#lastFieldId, id)
+      this.#insert(batch.rows, batch.partition)
+    } else if (batch.kind === 'deletion') {
       this.#wasteCount += batch.rows.count
       this.#delete(batch.rows)
     } else if (batch.kind === 'droppedPartition') this.#dropPartition(batch.partition)

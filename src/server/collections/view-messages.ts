@@ -56,7 +56,11 @@ export type ViewRequest = RowsQuestion & {
   readonly explain?: true
   /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */
   readonly resultBytesMax?: number
+  /** A view that has values of this or a later field refuses with `UNKNOWN_FIELD`. Nodes before release 0.6 ignore it. */
+  readonly nextFieldId?: number
 }
+
+export const UNKNOWN_FIELD = 'the shard has a field that the gateway does not know'
 
 /** Fields are named by their ids; the primary key is always returned. */
 type RowsQuestion =

@@ -77,6 +77,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
+    /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */
+    detectsNewFields?: boolean
     /**
      * The ID of the collection on which the call was authorized, or null if none had that name. Set for methods that forward
      * the collection name to another component.

@@ -1,5 +1,6 @@
 /** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 
+import { storageError } from '../../../base/errors/errors.ts'
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
@@ -131,11 +132,13 @@ async function hitsOfShards(
 }
 
 export async function askAll(
-  { reader, signal, earlySequences }: Call,
-  { id, shardCount }: Collection,
+  { reader, signal, earlySequences, detectsNewFields }: Call,
+  { id, shardCount, nextFieldId }: Collection,
   request: ViewRequest,
   isStrong: boolean,
 ): Promise<readonly ViewReply[]> {
+  // Each request is built for one read, so it needs no copy.
+  if (detectsNewFields === true) (request as { nextFieldId?: number }).nextFieldId = nextFieldId
   const ask = (number: number): Promise<ViewReply> =>
     reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
   const replies =
@@ -145,8 +148,11 @@ export async function askAll(
   // Discard the prefetched sequence numbers: a later read in this call may go to another replica, and must not see an older state
   // than this read.
   earlySequences.discard()
-  for (const reply of replies)
+  for (const reply of replies) {
     if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
+    if (detectsNewFields === true && 'rows' in reply && 'fields' in request && !request.fields.every((field) => reply.rows.columns.has(field)))
+      throw storageError('groupUnavailable', { message: 'a new field is not yet loaded on the replica that was read', hint: 'Try again.' })
+  }
   return replies
 }
 

@@ -42,6 +42,7 @@ import {
   PARTITION_FIELD,
   type RowChoice,
   type ShardDefinition,
+  UNKNOWN_FIELD,
   type ViewReply,
   type ViewRequest,
 } from '../view-messages.ts'
@@ -443,6 +444,7 @@ function* answer(
   prepared: Prepared | undefined,
 ): Task<ViewReply> {
   const { view, indexes } = hosted
+  if (view.lastFieldId >= (request.nextFieldId ?? Number.POSITIVE_INFINITY)) return { kind: 'refused', message: UNKNOWN_FIELD }
   switch (request.kind) {
     case 'count':
       return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
@@ -484,6 +486,7 @@ function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows
   const found = view.rowsWithKeys(keys, fields, sinceSeconds, hosted.resultBytesMax)
   hosted.trace.indexes.push(view.keyField.name)
   hosted.trace.rowsExamined += found.count
+  if (expiry === undefined && !ids.includes(PARTITION_FIELD)) return found
   const live = expiry === undefined ? found : unexpiredRows(found, expiry)
   const columns = new Map([...live.columns].filter(([id]) => id === view.keyField.id || ids.includes(id)))
   if (ids.includes(PARTITION_FIELD))
