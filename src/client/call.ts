@@ -119,6 +119,8 @@ export class Call<Host extends Endpoint, Result> {
       (value) => this.#settled(host, { status: 'fulfilled', value }),
       (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
     )
+    // With no other host to ask, only the deadline needs a timer.
+    if (this.#context.hosts.length === 1) return
     if (kind === 'read' && this.#running.size === 1 && policy.hedgeAfterMs < policy.attemptTimeoutMs)
       this.#schedule(policy.hedgeAfterMs, () => this.#hedge(host))
     else if (kind === 'read' || kind === 'once')

@@ -34,6 +34,8 @@ export class ReadSlots {
   readonly #numbers: Float64Array
   readonly #encoder: Encoder
   readonly #decoder: Decoder
+  /** Rows are encoded here, because V8 fills shared memory byte by byte. */
+  readonly #scratch = new Uint8Array(SLOT_BYTES)
 
   constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(SLOT_COUNT * SLOT_BYTES)) {
     this.buffer = buffer
@@ -69,7 +71,8 @@ export class ReadSlots {
     this.#numbers[slot * SLOT_NUMBERS] = length
     this.#numbers[slot * SLOT_NUMBERS + 1] = Number(scores !== null)
     const start = slot * SLOT_BYTES + HEADER_BYTES
-    writeRows(reply.rows, this.#bytes.fill(0, start, start + length), start)
+    writeRows(reply.rows, this.#scratch.fill(0, 0, length), 0)
+    this.#bytes.set(this.#scratch.subarray(0, length), start)
     if (scores !== null) new Float32Array(this.buffer, start + length, scores.length).set(scores)
     return true
   }

@@ -26,7 +26,7 @@ export type Executor = (
 export function createExecutor(caller: Caller): Executor {
   const { node, toStoreUrl, principal, origin } = caller
   const admit = createRequestWindow()
-  return async (name, args, options) => {
+  const execute = (name: keyof Operations, args: readonly unknown[], options: CallOptions): unknown => {
     const { privilege, bind, retry } = OPERATIONS[name]
     const methods = privilege === 'admin' ? [] : (privilege.methods ?? [])
     const context = new Context(caller, options, admit, methods, args)
@@ -41,6 +41,13 @@ export function createExecutor(caller: Caller): Executor {
       })
     if (!isAdmin) throw new PermissionDenied(`${name} requires the admin role, which ${principal.name} lacks`)
     return invoke(bind(Object.assign(context, { node, toStoreUrl })), name, args)
+  }
+  return (name, args, options) => {
+    try {
+      return Promise.resolve(execute(name, args, options))
+    } catch (error) {
+      return Promise.reject(error)
+    }
   }
 }
 

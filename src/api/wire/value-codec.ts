@@ -57,8 +57,11 @@ const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
 const INITIAL_BYTES = 2_048
+const KNOWN_STRING_BITS = 10
 /** Recently decoded short strings, by hash. Names repeat, and V8 must intern a new string before it can name a property. */
-const knownStrings = Array.from({ length: 2_048 }, () => '')
+const knownStrings = Array.from({ length: 1 << KNOWN_STRING_BITS }, () => '')
+/** Their bytes, which compare faster than their characters. */
+const knownWords = new Int32Array((knownStrings.length * SHORT_STRING_CHARS) / 4)
 const NO_SPACE = new RangeError('the value exceeds its space')
 
 export function encodeValue(value: unknown): Buffer {
@@ -110,7 +113,7 @@ export class Encoder {
     else if (typeof value === 'bigint') this.#bigint(value)
     else if (depth >= DEPTH_MAX) throw notPlain(`they are circular, or nested more than ${DEPTH_MAX} deep`)
     else if (Array.isArray(value)) this.#array(value, depth + 1)
-    else if (isTypedArray(value)) this.#typedArray(value)
+    else if (ArrayBuffer.isView(value) && isTypedArray(value)) this.#typedArray(value)
     else if (isPlainObject(value)) this.#object(value, depth + 1)
     else if (isDate(value)) this.#float64(Tag.date, value.getTime())
     else throw notPlain(`${Object.prototype.toString.call(value)} cannot be sent`)
@@ -203,7 +206,8 @@ export class Encoder {
     if (type === undefined) throw notPlain(`a ${array[Symbol.toStringTag]} cannot be sent; send its bytes`)
     this.#header(Tag.typedArray, array.length, 1 + array.byteLength)
     this.bytes[this.at++] = type
-    this.bytes.set(bytesOf(array), this.at)
+    // `set` copies byte by byte into unaligned shared memory.
+    Buffer.prototype.copy.call(bytesOf(array), this.bytes, this.at)
     this.at += array.byteLength
   }
 }
@@ -222,6 +226,7 @@ export class Decoder {
   at = 0
   readonly #bytes: Buffer
   readonly #view: DataView
+  readonly #length: number
   readonly #isPooled: boolean
   #budget: number
 
@@ -229,6 +234,7 @@ export class Decoder {
   constructor(bytes: Buffer, { budget = Number.POSITIVE_INFINITY, isPooled = false } = {}) {
     this.#isPooled = isPooled
     this.#bytes = bytes
+    this.#length = bytes.length
     this.#view = viewOf(bytes)
     this.#budget = budget
   }
@@ -257,7 +263,7 @@ export class Decoder {
       case Tag.bigint:
         return this.#bigint()
       case Tag.latin1:
-        return latin1Of(this.#bytes, this.#take(this.#count()), this.at)
+        return this.#latin1(this.#take(this.#count()), this.at)
       case Tag.utf16:
         return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
       case Tag.date:
@@ -280,7 +286,7 @@ export class Decoder {
   /** Consumes `length` bytes and returns their start offset. */
   #take(length: number): number {
     const { at } = this
-    if (length > this.#bytes.length - at) throw malformed('it is truncated')
+    if (length > this.#length - at) throw malformed('it is truncated')
     this.at = at + length
     return at
   }
@@ -298,6 +304,24 @@ export class Decoder {
     if (depth >= DEPTH_MAX) throw malformed(`it is nested more than ${DEPTH_MAX} deep`)
     this.#spend(CONTAINER_COST - 1)
     return depth + 1
+  }
+
+  #latin1(start: number, end: number): string {
+    const length = end - start
+    if (length > SHORT_STRING_CHARS) return this.#bytes.latin1Slice(start, end)
+    // Words are read from the end. The last one may reach into the length that precedes the string.
+    const view = this.#view
+    let hash = length
+    for (let at = end; at > start; at -= 4) hash = Math.imul(hash ^ view.getInt32(at - 4, true), 0x9e37_79b1)
+    const slot = hash >>> (32 - KNOWN_STRING_BITS)
+    let differs = (knownStrings[slot] as string).length ^ length
+    for (let at = end, index = (slot * SHORT_STRING_CHARS) / 4; at > start; at -= 4, index++) {
+      const word = view.getInt32(at - 4, true)
+      differs |= word ^ (knownWords[index] as number)
+      knownWords[index] = word
+    }
+    if (differs !== 0) knownStrings[slot] = this.#bytes.latin1Slice(start, end)
+    return knownStrings[slot] as string
   }
 
   #bigint(): bigint {
@@ -347,19 +371,6 @@ export class Decoder {
     this.#bytes.copy(copy, 0, from, this.at)
     return Type === Uint8Array ? copy : new Type(copy.buffer, copy.byteOffset, length)
   }
-}
-
-function latin1Of(bytes: Buffer, start: number, end: number): string {
-  const length = end - start
-  if (length > SHORT_STRING_CHARS) return bytes.latin1Slice(start, end)
-  let hash = 0
-  for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0
-  const slot = hash & (knownStrings.length - 1)
-  const known = knownStrings[slot] as string
-  let isKnown = known.length === length
-  for (let at = 0; isKnown && at < length; at++) isKnown = known.charCodeAt(at) === bytes[start + at]
-  if (!isKnown) knownStrings[slot] = bytes.latin1Slice(start, end)
-  return knownStrings[slot] as string
 }
 
 function bytesOf(array: NodeJS.TypedArray): Uint8Array {

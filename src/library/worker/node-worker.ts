@@ -93,8 +93,8 @@ const CONCURRENT: ReadonlySet<string> = new Set([
 
 /** The messages that have not started, because they must not overtake an earlier call. */
 const delayed = new Queue<ToWorker>()
-let isWaitingForMemory = false
-/** The calls that have started since the microtask queue was last empty. */
+let isPaused = false
+/** The calls that have started since the last pause. */
 let started: 'none' | 'concurrent' | 'alone' = 'none'
 
 receiveMessages<ToWorker>(port, (request) => {
@@ -104,23 +104,22 @@ receiveMessages<ToWorker>(port, (request) => {
 
 /** Row writes and schema changes take different numbers of microtasks to reach the WAL, so each starts alone. */
 function resume(): void {
-  for (let next = delayed.first; next !== undefined && !isWaitingForMemory; next = delayed.first) {
+  for (let next = delayed.first; next !== undefined && !isPaused; next = delayed.first) {
     const isConcurrent = CONCURRENT.has(next.operation)
-    if (started === 'none') void Promise.resolve().then(() => process.nextTick(afterMicrotasks))
-    else if (started === 'alone' || !isConcurrent) return
+    if (started === 'alone' || (started === 'concurrent' && !isConcurrent)) {
+      isPaused = true
+      // A tick that a microtask requests runs once the microtask queue is empty.
+      return void Promise.resolve().then(() => process.nextTick(unpause))
+    }
     started = isConcurrent ? 'concurrent' : 'alone'
     delayed.shift()
     void execute(next)
   }
 }
 
-function afterMicrotasks(): void {
+function unpause(): void {
+  isPaused = false
   started = 'none'
-  resume()
-}
-
-function afterMemoryWait(): void {
-  isWaitingForMemory = false
   resume()
 }
 
@@ -136,8 +135,8 @@ async function execute(request: ToWorker): Promise<void> {
   try {
     const wait = holdRequest(lease, sizeOf(request.args))
     if (wait !== null) {
-      isWaitingForMemory = true
-      await wait.finally(() => setImmediate(afterMemoryWait))
+      isPaused = true
+      await wait.finally(() => setImmediate(unpause))
     }
     post({ kind: 'result', id, value: await run(request, lease) })
   } catch (error) {

@@ -73,7 +73,7 @@ export class ShardReader {
     early?: Promise<number>,
   ): Promise<ViewReply> {
     const next = isStrong ? await (early ?? this.nextSequence(shard)) : 1
-    return this.askAt(shard, request, next, signal)
+    return await this.askAt(shard, request, next, signal)
   }
 
   /** Reads the sequence number of the shard's next record batch. The read is linearizable. */

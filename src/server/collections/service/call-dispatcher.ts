@@ -22,7 +22,7 @@ import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
 import type { Action, Call, CollectionParts, Metadata, PortContext } from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
-import { leasedReader } from './leased-reader.ts'
+import { LeasedReader } from './leased-reader.ts'
 
 export interface CallDispatcher {
   readonly workingMemory: MemoryLeases
@@ -80,7 +80,7 @@ export function createCallDispatcher(
     workingMemory,
     async run(method, request, action, context) {
       context.signal?.throwIfAborted()
-      return enter(context, (call) => {
+      return await enter(context, (call) => {
         const outcome = retryIfStale(authorized(method, action), call, request)
         observe(method, outcome, context.signal)
         auditCall(call, method, request, outcome)
@@ -134,7 +134,7 @@ function createCall(
     logger: parts.logger,
     catalog: parts.catalog,
     writer: parts.writer,
-    reader: leasedReader(parts.reader, lease),
+    reader: new LeasedReader(parts.reader, lease),
     lease,
     router: parts.router,
     feeds: parts.feeds,
@@ -151,6 +151,7 @@ function createCall(
     requestId,
     stream,
     earlySequences: new EarlySequences(),
+    detectsNewFields: false,
   }
 }
 

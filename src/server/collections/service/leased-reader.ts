@@ -2,27 +2,40 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { readLeased } from '../leased-reads.ts'
-import type { ViewReply } from '../view-messages.ts'
+import type { ViewReply, ViewRequest } from '../view-messages.ts'
 import type { Call } from './call.ts'
 
-export function leasedReader(reader: Call['reader'], lease: MemoryLease): Call['reader'] {
-  const attempts = new Map<ByteString, object[]>()
-  return {
-    nextSequence(shard) {
-      // Each attempt of a write starts here, and drops the rows of the previous one.
-      for (const part of attempts.get(shard) ?? []) lease.free(part)
-      attempts.set(shard, [])
-      return reader.nextSequence(shard)
-    },
-    countDeleted: (...range) => reader.countDeleted(...range),
-    ask: (shard, request, ...rest) =>
-      readLeased(lease, {}, request, (one) => reader.ask(shard, one, ...rest)) as Promise<ViewReply>,
-    askAt(shard, request, next, signal) {
-      const part = {}
-      attempts.get(shard)?.push(part)
-      return readLeased(lease, part, request, (one) =>
-        reader.askAt(shard, one, next, signal),
-      ) as Promise<ViewReply>
-    },
+type Reader = Call['reader']
+
+export class LeasedReader implements Reader {
+  readonly #reader: Reader
+  readonly #lease: MemoryLease
+  /** The parts of the lease that the current attempt of a write holds. */
+  #attempts: { readonly shard: ByteString }[] = []
+
+  constructor(reader: Reader, lease: MemoryLease) {
+    this.#reader = reader
+    this.#lease = lease
+  }
+
+  nextSequence(shard: ByteString): Promise<number> {
+    // Each attempt of a write starts here, and drops the rows of the previous one.
+    for (const part of this.#attempts) if (part.shard === shard) this.#lease.free(part)
+    this.#attempts = this.#attempts.filter((part) => part.shard !== shard)
+    return this.#reader.nextSequence(shard)
+  }
+
+  countDeleted(shard: ByteString, first: number, next: number): Promise<number | null> {
+    return this.#reader.countDeleted(shard, first, next)
+  }
+
+  ask(shard: ByteString, request: ViewRequest, isStrong: boolean, signal?: AbortSignal, early?: Promise<number>): Promise<ViewReply> {
+    return readLeased(this.#lease, {}, request, (one) => this.#reader.ask(shard, one, isStrong, signal, early)) as Promise<ViewReply>
+  }
+
+  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+    const part = { shard }
+    this.#attempts.push(part)
+    return readLeased(this.#lease, part, request, (one) => this.#reader.askAt(shard, one, next, signal)) as Promise<ViewReply>
   }
 }
