@@ -1,6 +1,7 @@
 /** Search hits as parallel arrays, which cross threads and sockets faster than an object per hit. */
-import { type ResultRows, unpackRows } from './packed-rows.ts'
+
 import type { Hit, Id, Row } from './api.ts'
+import { type ResultRows, unpackRows } from './packed-rows.ts'
 
 /** If the search returns only the primary key, `rows` is that field's name instead of an array. */
 export type FlatHits = readonly [ids: readonly Id[], scores: readonly number[], rows: ResultRows | string]

@@ -13,8 +13,18 @@ import type { Row } from './api.ts'
 /** A smaller result costs less as objects than with a description of its fields. */
 const PACKED_BYTES_MIN = 2_048
 
-type PackedField = readonly [id: number, name: string, type: DataType, elementType: DataType | null, isDynamic: boolean]
-type PackedRows = { readonly fields: readonly PackedField[]; readonly zone: string | undefined; readonly bytes: Uint8Array }
+type PackedField = readonly [
+  id: number,
+  name: string,
+  type: DataType,
+  elementType: DataType | null,
+  isDynamic: boolean,
+]
+type PackedRows = {
+  readonly fields: readonly PackedField[]
+  readonly zone: string | undefined
+  readonly bytes: Uint8Array
+}
 export type ResultRows = Row[] | PackedRows
 
 /** Clients before release 0.6 do not set `mayPack`. */
@@ -22,10 +32,20 @@ export function packRows(rows: Rows, output: OutputFields, mayPack: boolean | un
   const { fields, dynamicKeys, time } = output
   // The dynamic field may be much larger than the selected keys.
   const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
-  if (mayPack !== true || picksKeys || rowsBytes(rows) < PACKED_BYTES_MIN) return objectsFromRows(rows, output)
-  assert(fields.every(({ id }) => rows.columns.has(id)), 'the rows lack an output field')
+  if (mayPack !== true || picksKeys || rowsBytes(rows) < PACKED_BYTES_MIN)
+    return objectsFromRows(rows, output)
+  assert(
+    fields.every(({ id }) => rows.columns.has(id)),
+    'the rows lack an output field',
+  )
   return {
-    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [id, name, type, elementType, isDynamic]),
+    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [
+      id,
+      name,
+      type,
+      elementType,
+      isDynamic,
+    ]),
     zone: time?.zone,
     bytes: rows instanceof EncodedRows ? rows.bytes : encodeOutput(rows, output),
   }
@@ -33,13 +53,22 @@ export function packRows(rows: Rows, output: OutputFields, mayPack: boolean | un
 
 /** Omits the columns that only served to order the rows. */
 function encodeOutput({ count, columns }: Rows, { fields }: OutputFields): Uint8Array {
-  return encodeRows({ count, columns: new Map([...columns].filter(([id]) => fields.some((field) => field.id === id))) })
+  return encodeRows({
+    count,
+    columns: new Map([...columns].filter(([id]) => fields.some((field) => field.id === id))),
+  })
 }
 
 export function unpackRows(rows: ResultRows): Row[] {
   if (Array.isArray(rows)) return rows
   return objectsFromRows(decodeRows(rows.bytes), {
-    fields: rows.fields.map(([id, name, type, elementType, isDynamic]) => ({ id, name, type, elementType, isDynamic })),
+    fields: rows.fields.map(([id, name, type, elementType, isDynamic]) => ({
+      id,
+      name,
+      type,
+      elementType,
+      isDynamic,
+    })),
     dynamicKeys: null,
     time: { zone: rows.zone },
   })

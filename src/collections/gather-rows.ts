@@ -1,6 +1,7 @@
 /** Copies selected rows of a column into a new column. Used to build results and to split writes. */
-import { type ArrayType, pooledArray } from './pooled-array.ts'
+import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
+import { type ArrayType, pooledArray } from './pooled-array.ts'
 
 /** `rows` lists the row numbers in output order, and may contain duplicates. */
 export function gatherColumn(column: Column, rows: Uint32Array): Column {
@@ -41,23 +42,26 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
       }
       return { kind: 'vectors', length, validity, width, values }
     }
+    case 'longs': {
+      // In a loop of their own, V8 copies the values without allocating bigints.
+      const [source, values] = [column.values, pooledArray(BigInt64Array, length)]
+      for (let at = 0; at < length; at++) values[at] = source[rows[at] as number] as bigint
+      return { kind: 'longs', length, validity, values }
+    }
     default:
       return { kind: column.kind, length, validity, values: gatherValues(column.values, rows) } as Column
   }
 }
 
-/** Up to this length, a loop costs less than creating a view. */
+/** Up to this length, a loop costs less than a native call. */
 const LOOP_BYTES_MAX = 48
 
 function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, to: number): void {
-  if (end - start > LOOP_BYTES_MAX) target.set(source.subarray(start, end), to)
+  if (end - start > LOOP_BYTES_MAX) Buffer.prototype.copy.call(source, target, to, start, end)
   else for (let at = start; at < end; at++) target[to + at - start] = source[at] as number
 }
 
-function gatherValues<Values extends { [index: number]: number | bigint }>(
-  values: Values,
-  rows: Uint32Array,
-): Values {
+function gatherValues<Values extends { [index: number]: number }>(values: Values, rows: Uint32Array): Values {
   // Decoded columns can be Buffers, whose constructor is deprecated.
   const Type = values instanceof Uint8Array ? Uint8Array : values.constructor
   const gathered = pooledArray(Type as unknown as ArrayType<Values>, rows.length)

@@ -1,12 +1,12 @@
 /** The application's handles on collections. The node's thread validates and executes the calls. */
 
-import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
 import type { Collection, CollectionOptions, Collections, Hit, QueryOptions, Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../api/field-types.ts'
 import { type FlatHits, toHits } from '../api/flat-hits.ts'
 import type { Page } from '../api/operations/row-pages.ts'
 import type { ChangeResult, RowChange } from '../api/operations/write-operations.ts'
+import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
 import { createRowDecoder, decodeGroups, type RowDecoder } from './row-decoder.ts'
@@ -66,22 +66,17 @@ export function createCollection(
   { send, copy }: Writer = { send: (change) => sendChange(thread, change) },
 ): Collection {
   const decode = fields.length === 0 ? null : createRowDecoder(name, fields)
-  const rows = async (read: Promise<ResultRows>, options: QueryOptions): Promise<Row[]> => {
-    const found = unpackRows(await read)
-    if (decode !== null) for (const row of found) decode(row, options.fields)
-    return found
-  }
-  const hits = async (read: Promise<FlatHits>, options: QueryOptions): Promise<Hit[]> => {
-    const found = toHits(await read)
-    if (decode !== null) for (const { row } of found) decode(row, options.fields)
-    return found
-  }
+  const { rows, hits } = resultReaders(decode)
   return {
     name,
     ...createWrites(rowChanges(name, fields, copy), send, decode),
     get: async (ids, options = {}) =>
-      rows(abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK), options),
-    query: async (options) => rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
+      rows(
+        abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK),
+        options,
+      ),
+    query: async (options) =>
+      rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
     async page(options = {}) {
       const page = await abortable(thread, options).call('page', name, sent(options))
       for (const row of page.rows) decode?.(row, options.fields)
@@ -127,6 +122,24 @@ export function createCollection(
     explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
     load: () => thread.call('load', name),
     release: () => thread.call('release', name),
+  }
+}
+
+function resultReaders(decode: RowDecoder | null): {
+  readonly rows: (read: Promise<ResultRows>, options: QueryOptions) => Promise<Row[]>
+  readonly hits: (read: Promise<FlatHits>, options: QueryOptions) => Promise<Hit[]>
+} {
+  return {
+    async rows(read, options) {
+      const found = unpackRows(await read)
+      if (decode !== null) for (const row of found) decode(row, options.fields)
+      return found
+    },
+    async hits(read, options) {
+      const found = toHits(await read)
+      if (decode !== null) for (const { row } of found) decode(row, options.fields)
+      return found
+    },
   }
 }
 

@@ -146,9 +146,7 @@ export class NodeThread implements Transport {
     const id = ++this.#lastId
     try {
       this.#sender.send(
-        (signal === undefined
-          ? { id, operation, args }
-          : { id, operation, args, isAbortable: true }),
+        signal === undefined ? { id, operation, args } : { id, operation, args, isAbortable: true },
       )
     } catch (error) {
       throw invalidArgument(`arguments must be plain data: ${(error as Error).message}`)

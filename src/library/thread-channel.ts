@@ -67,7 +67,10 @@ export class MessageSender<Message extends object> {
 }
 
 /** Unlike a port, it runs no microtasks between messages that arrive together. Call `drain` when the sender has exited. */
-export function receiveMessages<Message extends object>(port: Port, onMessage: (message: Message) => void): { drain(): void } {
+export function receiveMessages<Message extends object>(
+  port: Port,
+  onMessage: (message: Message) => void,
+): { drain(): void } {
   return new MessageReceiver(port, onMessage)
 }
 

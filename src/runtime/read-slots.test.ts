@@ -57,7 +57,9 @@ test('hits and rows round-trip through a slot and stay valid after its reuse, an
   }
   const replies = [0, 3, 3_000, 2, 1].map(replyOf)
   assert.deepEqual(
-    replies.map((reply) => slots.writeReply(1, reply) && slots.readReply(1)).map((reply) => structuredClone(reply)),
+    replies
+      .map((reply) => slots.writeReply(1, reply) && slots.readReply(1))
+      .map((reply) => structuredClone(reply)),
     replies,
   )
   const plan = { access: 'scan', indexes: [], rowsExamined: 2, unindexed: [] } as const

@@ -10,10 +10,10 @@
  *   reply     f64 × 2: length of the rows, 1 for hits or 0 for rows; rows (collections/rows-codec.ts); f32 scores
  */
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../base/bytes.ts'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
-import { pooledArray } from '../collections/pooled-array.ts'
+import type { ByteString } from '../base/bytes.ts'
 import type { TemplateValue } from '../collections/filter/parse-syntax.ts'
+import { pooledArray } from '../collections/pooled-array.ts'
 import { EncodedRows, rowsBytes, writeRows } from '../collections/rows-codec.ts'
 import type { Read } from '../server/collections/view/view-host.ts'
 import type { RowChoice, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
@@ -25,7 +25,11 @@ const SLOT_NUMBERS = SLOT_BYTES / Float64Array.BYTES_PER_ELEMENT
 const HEADER_BYTES = 2 * Float64Array.BYTES_PER_ELEMENT
 
 /** The codec has no maps, so a choice travels as a list. */
-type EncodedChoice = [expression: string, values: [string, TemplateValue][], partitions: readonly number[] | null]
+type EncodedChoice = [
+  expression: string,
+  values: [string, TemplateValue][],
+  partitions: readonly number[] | null,
+]
 type Encoded = [shard: ByteString, sinceSeconds: number, request: { choice?: EncodedChoice | RowChoice }]
 
 export class ReadSlots {
@@ -49,8 +53,14 @@ export class ReadSlots {
   writeRequest(slot: number, shard: ByteString, request: ViewRequest, sinceSeconds: number): boolean {
     if (slot >= SLOT_COUNT) return false
     const choice = 'choice' in request ? request.choice : null
-    const plain = choice === null ? request : { ...request, choice: [choice.expression, [...choice.values], choice.partitions] }
-    return this.#encoder.encodeAt([shard, sinceSeconds, plain], slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES) !== null
+    const plain =
+      choice === null
+        ? request
+        : { ...request, choice: [choice.expression, [...choice.values], choice.partitions] }
+    return (
+      this.#encoder.encodeAt([shard, sinceSeconds, plain], slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES) !==
+      null
+    )
   }
 
   readRequest(slot: number, checkCancelled: () => void): Read {
@@ -64,7 +74,11 @@ export class ReadSlots {
 
   /** Returns false if the reply must travel as a message. */
   writeReply(slot: number, reply: ViewReply): boolean {
-    if (reply.plan !== undefined || !(reply.kind === 'rows' || (reply.kind === 'hits' && reply.counts.length === 1))) return false
+    if (
+      reply.plan !== undefined ||
+      !(reply.kind === 'rows' || (reply.kind === 'hits' && reply.counts.length === 1))
+    )
+      return false
     const scores = reply.kind === 'hits' ? reply.scores : null
     const length = rowsBytes(reply.rows)
     if (HEADER_BYTES + length + (scores?.byteLength ?? 0) > SLOT_BYTES) return false

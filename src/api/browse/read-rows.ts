@@ -1,5 +1,5 @@
 /** Reads a page of rows in primary key order. No page costs more than the first, because none uses an offset. */
-import { unpackRows } from '../packed-rows.ts'
+
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
@@ -7,6 +7,7 @@ import { byIds, outputOf } from '../operations/read-options.ts'
 import { rowOperations } from '../operations/row-operations.ts'
 import { afterKey } from '../operations/row-pages.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
+import { unpackRows } from '../packed-rows.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
 
@@ -42,11 +43,13 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
   const { schema } = await call.describe(name)
   const key = primaryKeyOf(schema).name
   const matching = after === undefined ? { filter } : afterKey({ filter }, key, parseId(schema, after))
-  const rows = unpackRows(await rowOperations(call).query(name, {
-    ...(id === undefined ? matching : byIds(schema, [parseId(schema, id)])),
-    fields: selectFields(schema, query),
-    limit: limit + 1,
-  }))
+  const rows = unpackRows(
+    await rowOperations(call).query(name, {
+      ...(id === undefined ? matching : byIds(schema, [parseId(schema, id)])),
+      fields: selectFields(schema, query),
+      limit: limit + 1,
+    }),
+  )
   const next = rows.length > limit ? String(rows[limit - 1]?.[key] as Id) : null
   return { ...toTable(schema, rows.slice(0, limit)), next }
 }

@@ -1,6 +1,5 @@
 /** Searches a collection by text, by vector, or for the rows that are most similar to a stored one. */
 
-import { unpackRows } from '../packed-rows.ts'
 import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../collections/schema.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
 import { describedCollection } from '../../server/collections/service/call.ts'
@@ -10,6 +9,7 @@ import { byIds } from '../operations/read-options.ts'
 import { rowOperations } from '../operations/row-operations.ts'
 import { searchOperations } from '../operations/search-operations.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
+import { unpackRows } from '../packed-rows.ts'
 import { type Excerpt, findExcerpts } from './excerpts.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'

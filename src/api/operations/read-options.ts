@@ -1,11 +1,10 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
 
 import { Buffer } from 'node:buffer'
+import { isDate } from 'node:util/types'
 import type { Column } from '../../collections/column.ts'
 import { gatherColumn } from '../../collections/gather-rows.ts'
 import { pooledArray } from '../../collections/pooled-array.ts'
-import { compareKeys, lowestKeys } from '../../collections/view/key-order.ts'
-import { isDate } from 'node:util/types'
 import {
   type Filter as BoundFilter,
   checkValueName,
@@ -15,6 +14,7 @@ import {
 import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
+import { compareKeys, lowestKeys } from '../../collections/view/key-order.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'
@@ -82,7 +82,10 @@ export function sortedKeys(schema: Schema, ids: readonly Id[]): Column {
   const keys = primaryKeyOf(schema).type === DataType.int64 ? integerKeys(ids) : textKeys(ids)
   if (keys.length < 2) return keys
   const order = lowestKeys(keys, keys.length)
-  return gatherColumn(keys, order.filter((row, at) => at === 0 || compareKeys(keys, row, order[at - 1] as number) !== 0))
+  return gatherColumn(
+    keys,
+    order.filter((row, at) => at === 0 || compareKeys(keys, row, order[at - 1] as number) !== 0),
+  )
 }
 
 function integerKeys(ids: readonly Id[]): Column {

@@ -2,8 +2,7 @@
  * A retry may reach a node of another release, so both must derive the same tag from a write. The expected tags were computed
  * by release 0.4.0. They also prove that the columns are equal byte for byte.
  */
-import { type ResultRows, unpackRows } from '../packed-rows.ts'
-import { decodeValue, encodeValue } from '../wire/value-codec.ts'
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
@@ -13,6 +12,8 @@ import { makeDynamicField } from '../../collections/request/schema-rules.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
 import { encodeSchema } from '../../milvus/schema-codec.ts'
 import { CollectionWriter } from '../../server/collections/collection-writer.ts'
+import { type ResultRows, unpackRows } from '../packed-rows.ts'
+import { decodeValue, encodeValue } from '../wire/value-codec.ts'
 import { type Caller, createExecutor } from './executor.ts'
 import type { Operations } from './table.ts'
 
@@ -125,8 +126,14 @@ test('writes have the request tags of release 0.4.0, and every column type reads
   assert.deepEqual(tags, TAGS)
 
   const large = [{ id: 5, ...FULL, extra: 'é'.repeat(2_000) }]
-  await settle('write', execute('write', ['all', 'Upsert', large], { database: 'default', requestId: null, signal: undefined }))
+  await settle(
+    'write',
+    execute('write', ['all', 'Upsert', large], { database: 'default', requestId: null, signal: undefined }),
+  )
   const packed = await call('get', 'all', [5, 3, 2n, 3n, 1, 2.5, 2n ** 64n + 4n], {}, true)
   assert(!Array.isArray(packed))
-  assert.deepEqual(unpackRows(decodeValue(encodeValue(packed)) as ResultRows), await call('query', 'all', { filter: 'id in [1, 2, 3, 5]' }))
+  assert.deepEqual(
+    unpackRows(decodeValue(encodeValue(packed)) as ResultRows),
+    await call('query', 'all', { filter: 'id in [1, 2, 3, 5]' }),
+  )
 })

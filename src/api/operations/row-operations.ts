@@ -1,7 +1,5 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
-import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
-import { askForRows, partitionIdsOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { parseOrderBy } from '../../collections/request/order-by.ts'
 import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
@@ -12,8 +10,10 @@ import { objectsFromRows } from '../../collections/values/stored-values.ts'
 import type { Action, Call } from '../../server/collections/service/call.ts'
 import { PlanCache } from '../../server/collections/service/plan-cache.ts'
 import { queryRows, requireCursors } from '../../server/collections/service/query-rows.ts'
+import { askForRows, partitionIdsOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
+import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
 import { countBy, type GroupOptions } from './grouped-counts.ts'
@@ -63,7 +63,12 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
     },
     get(name, ids, options = {}, mayPack = false) {
       checkOptions('get()', options, ['fields'])
-      return caller.read('Query', name, (call, collection) => runGet(call, collection, ids, options, mayPack), ids)
+      return caller.read(
+        'Query',
+        name,
+        (call, collection) => runGet(call, collection, ids, options, mayPack),
+        ids,
+      )
     },
     page(name, options) {
       checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
@@ -97,17 +102,32 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
   }
 }
 
-async function runGet(call: Call, collection: Collection, ids: readonly Id[], options: QueryOptions, mayPack: boolean): Promise<ResultRows> {
+async function runGet(
+  call: Call,
+  collection: Collection,
+  ids: readonly Id[],
+  options: QueryOptions,
+  mayPack: boolean,
+): Promise<ResultRows> {
   const { output } = projectionOf(collection, options)
   // A key lookup can neither count nor omit the rows of released and dropped partitions.
   if (output === null || partitionIdsOf(collection, []) !== null)
     return runQuery(call, collection, { ...byIds(collection.schema, ids), ...options }, mayPack)
-  const request = { kind: 'keys', keys: sortedKeys(collection.schema, ids), fields: output.fields.map(({ id }) => id) } as const
+  const request = {
+    kind: 'keys',
+    keys: sortedKeys(collection.schema, ids),
+    fields: output.fields.map(({ id }) => id),
+  } as const
   requireLoaded(collection)
   return packRows(await askForRows(call, collection, request, true), output, mayPack)
 }
 
-async function runQuery(call: Call, collection: Collection, options: OrderedQuery, mayPack?: boolean): Promise<ResultRows> {
+async function runQuery(
+  call: Call,
+  collection: Collection,
+  options: OrderedQuery,
+  mayPack?: boolean,
+): Promise<ResultRows> {
   const plan = planQuery(collection, options)
   const rows = await queryRows(call, collection, plan)
   return plan.output === null ? [{ 'count(*)': rows.count }] : packRows(rows, plan.output, mayPack)

@@ -1,5 +1,5 @@
 /** Searches for the library: by dense vector, sparse vector or text, and several of these fused. */
-import { packRows } from '../packed-rows.ts'
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Collection } from '../../collections/catalog/collections.ts'
@@ -28,6 +28,7 @@ import type { Hits } from '../../server/collections/view-messages.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { FlatHits } from '../flat-hits.ts'
 import { HoldfastError } from '../holdfast-error.ts'
+import { packRows } from '../packed-rows.ts'
 import type { ExplainOptions } from '../schema-types.ts'
 import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../value-types.ts'
 import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
+import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { CollectionCatalog } from '../../server/collections/collection-catalog.ts'
 import { type Caller, createExecutor } from './executor.ts'
-import type { Operations } from './table.ts'
-import { test } from 'node:test'
 import { readWithNewFields } from './service-client.ts'
+import type { Operations } from './table.ts'
 
 test('a read is repeated only if a field was added while it ran', async () => {
   for (const [nextFieldId, expected] of [
@@ -30,7 +30,10 @@ test('a gateway that has not learnt of a new field returns its value in a row th
   const call = (name: keyof Operations, ...args: unknown[]): Promise<unknown> =>
     settle(name, execute(name, args, { database: 'default', requestId: null, signal: undefined }))
   await call('create', 'rows', { schema: { old: 'integer' } })
-  const stale = await settle('catalog', node.collections.run('Query', {}, ({ catalog }) => catalog.read(), {}))
+  const stale = await settle(
+    'catalog',
+    node.collections.run('Query', {}, ({ catalog }) => catalog.read(), {}),
+  )
   await call('create', 'rows', { schema: { old: 'integer', added: 'integer?' } })
   const rows = [{ id: 1, old: 1, added: 2 }]
   await call('write', 'rows', 'Insert', rows)

@@ -1,6 +1,5 @@
 /** Calls the collection service on behalf of one operation, with backpressure, and waits for collections that are loading. */
 
-import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
@@ -18,6 +17,7 @@ import type {
 import { collectionToRead } from '../../server/collections/service/read-rows.ts'
 import { newestVersion } from '../../server/collections/service/shard-draft.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
+import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
 import type { RequestWindow } from './request-window.ts'

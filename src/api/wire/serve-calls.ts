@@ -5,7 +5,7 @@
  */
 
 import { Buffer } from 'node:buffer'
-import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { commandKeys } from '../../kv/command-keys.ts'
 import { isError } from '../../kv/reply.ts'
@@ -29,7 +29,7 @@ import {
   type NativeCommand,
   type Outcome,
 } from './protocol.ts'
-import { decodeValue, encodeValue } from './value-codec.ts'
+import { decodeValue, withEncoding } from './value-codec.ts'
 
 /**
  * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
@@ -78,7 +78,7 @@ function decodeArguments(chunks: readonly ByteString[]): readonly unknown[] {
 }
 
 function encodeOutcome(outcome: Outcome): ByteString {
-  return bufferToBytes(encodeValue(outcome))
+  return withEncoding(outcome, (bytes, length) => bytes.latin1Slice(0, length))
 }
 
 function verdictOf(error: unknown): FailureVerdict {

@@ -5,9 +5,10 @@
  * Failure model: both directions throw `parameterInvalid` and nothing else. The decoder reads untrusted bytes: it checks
  * each length against the input before it allocates, bounds the depth and the number of values, and sets no prototype.
  */
-import { pooledArray } from '../../collections/pooled-array.ts'
+
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
+import { pooledArray } from '../../collections/pooled-array.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 
 const Tag = {
@@ -57,6 +58,7 @@ const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
 const INITIAL_BYTES = 2_048
+const SPARE_BYTES_MAX = 64 * 1024
 const KNOWN_STRING_BITS = 10
 /** Recently decoded short strings, by hash. Names repeat, and V8 must intern a new string before it can name a property. */
 const knownStrings = Array.from({ length: 1 << KNOWN_STRING_BITS }, () => '')
@@ -68,6 +70,20 @@ export function encodeValue(value: unknown): Buffer {
   const encoder = new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   encoder.value(value, 0)
   return encoder.bytes.subarray(0, encoder.at)
+}
+
+/** Null while it is in use, because a getter in a value may encode another. */
+let spareEncoder: Encoder | null = null
+
+/** Returns the result of `use`, which must not keep the buffer. Reusing it saves two allocations for most values. */
+export function withEncoding<Result>(value: unknown, use: (bytes: Buffer, length: number) => Result): Result {
+  const encoder = spareEncoder ?? new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
+  spareEncoder = null
+  encoder.at = 0
+  encoder.value(value, 0)
+  const result = use(encoder.bytes, encoder.at)
+  if (encoder.bytes.length <= SPARE_BYTES_MAX) spareEncoder = encoder
+  return result
 }
 
 /** `budget` bounds the memory of the result: one byte of input can describe an object. */
@@ -374,7 +390,9 @@ export class Decoder {
 }
 
 function bytesOf(array: NodeJS.TypedArray): Uint8Array {
-  return array instanceof Uint8Array ? array : new Uint8Array(array.buffer, array.byteOffset, array.byteLength)
+  return array instanceof Uint8Array
+    ? array
+    : new Uint8Array(array.buffer, array.byteOffset, array.byteLength)
 }
 
 function viewOf(bytes: Buffer): DataView {

@@ -7,9 +7,10 @@
  *
  * With a `VectorStorage`, each full block moves to a file (spilled-rows.ts). The same kernel scores rows from both places.
  */
-import { pooledArray } from '../pooled-array.ts'
+
 import assert from 'node:assert/strict'
 import { crc32 } from '../../base/checksum.ts'
+import { pooledArray } from '../pooled-array.ts'
 import { DataType, vectorBytes } from '../schema.ts'
 import { collectAllowed, hasBit, toWords } from './allowed-rows.ts'
 import { type Bounds, type Hits, isMetricOf, METRICS, type Metric } from './metric.ts'
@@ -240,12 +241,14 @@ export class VectorTable {
     bounds: Bounds | null = null,
   ): Hits {
     const kept = pooledArray(Uint32Array, rows.length)
-    let count = 0
+    let [count, isAscending] = [0, true]
     for (let at = 0; at < rows.length; at++) {
       const row = rows[at] as number
+      isAscending &&= at === 0 || row > (rows[at - 1] as number)
       if (allowed === null || hasBit(allowed, row)) kept[count++] = row
     }
-    const candidates = kept.subarray(0, count).sort()
+    const candidates = kept.subarray(0, count)
+    if (!isAscending) candidates.sort()
     const ranking = new Ranking(metric, limit, candidates.length, bounds, compareRows)
     ranking.offer(this.scores(metric, query, candidates), candidates.length, 0, candidates)
     return ranking.finish()

@@ -23,21 +23,21 @@ type Prepared = {
   readonly uses: ReadonlyMap<Syntax, string>
 }
 
-const filters = new Map<string, Prepared>()
+/** Only the text of a `where` may call internal functions, so it has its own cache. */
+const [writtenFilters, whereFilters] = [new Map<string, Prepared>(), new Map<string, Prepared>()]
 
 export function preparedSyntax(text: string, templates: ReadonlyMap<string, TemplateValue>): Syntax | null {
   if (templates.size === 0 || text.length > TEXT_CHARS_MAX || templates.has(TIME_ZONE_TEMPLATE))
     return parseSyntax(text, templates)
-  // Whether the text may call internal functions is part of the key.
-  const key = `${Number(templates.has(WHERE_TEMPLATE))}${text}`
-  const known = filters.get(key)
+  const filters = templates.has(WHERE_TEMPLATE) ? whereFilters : writtenFilters
+  const known = filters.get(text)
   const bound = known === undefined ? null : bind(known, templates)
   if (bound !== null) return bound
   const uses = new Map<Syntax, string>()
   const syntax = parseSyntax(text, templates, uses)
   if (syntax !== null && isReusable({ syntax, uses }) && bind({ syntax, uses }, templates) !== null) {
     if (filters.size === FILTERS_MAX) filters.clear()
-    filters.set(key, { syntax, uses })
+    filters.set(text, { syntax, uses })
   }
   return syntax
 }
@@ -64,12 +64,16 @@ function bind({ syntax, uses }: Prepared, templates: ReadonlyMap<string, Templat
     if (size > VALUES_SIZE_MAX) return null
     nodes.set(node, templateNode(name, value, node.at))
   }
-  return mapLeaves(syntax, (leaf) => nodes.get(leaf) ?? leaf)
+  return mapLeaves(syntax, (leaf) => leaf, nodes)
 }
 
-function mapLeaves(root: Syntax, replace: (leaf: Syntax) => Syntax): Syntax {
+/** `mapped` has the nodes whose replacement is already known. */
+function mapLeaves(
+  root: Syntax,
+  replace: (leaf: Syntax) => Syntax,
+  mapped = new Map<Syntax, Syntax>(),
+): Syntax {
   // The middle operand of `a < b < c` has two parents. Visiting it twice at each level of nesting would take exponential time.
-  const mapped = new Map<Syntax, Syntax>()
   const visit = (node: Syntax): Syntax => {
     const result = mapped.get(node) ?? withChildren(node, visit) ?? replace(node)
     mapped.set(node, result)

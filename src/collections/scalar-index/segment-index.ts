@@ -86,7 +86,8 @@ export class SegmentIndex {
     // Take both runs now, because another read may merge them between the steps.
     const runs = [this.#main, this.#recent]
     const parts: Uint32Array[] = []
-    for (const run of runs) if (run.length > 0) for (const part of yield* searchRun(this.columns, run, boxes)) parts.push(part)
+    for (const run of runs)
+      if (run.length > 0) for (const part of yield* searchRun(this.columns, run, boxes)) parts.push(part)
     return parts
   }
 

@@ -16,10 +16,7 @@ type Output = {
   readonly time?: { readonly zone: string | undefined }
 }
 
-export function objectsFromRows(
-  { count, columns }: Rows,
-  { fields, dynamicKeys, time }: Output,
-): Row[] {
+export function objectsFromRows({ count, columns }: Rows, { fields, dynamicKeys, time }: Output): Row[] {
   const columnOf = ({ id }: NamedField): Column =>
     columns.get(id) ?? assert.fail(`rows have no column of field ${id}`)
   const rows: Row[] = []

@@ -61,7 +61,8 @@ export class IndexCursor {
       } else if (group.state === 'withNulls') this.#splitNulls(group, level)
       else this.#splitValues(group, level, missing)
     }
-    return { spans, isTied: false }
+    // The rows of a batch often ascend with their keys, and then need no sort.
+    return { spans: this.#levels[0]?.key.isDescending === true ? spans.reverse() : spans, isTied: false }
   }
 
   #splitNulls({ spans, depth }: Group, level: Level): void {

@@ -2,9 +2,10 @@
  * The second stage of planning: locates an access path's entries in the indexes, and picks the smallest of its
  * alternatives. Binary searches give the exact number of entries, so the planner needs no statistics.
  */
-import { pooledArray } from '../pooled-array.ts'
+
 import assert from 'node:assert/strict'
 import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
+import { pooledArray } from '../pooled-array.ts'
 import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'
@@ -152,7 +153,8 @@ export function liveRowsOf(lookup: IndexLookup, snapshot: SegmentSnapshot): Uint
     return rowsOfBits(bitsOfRows(live, snapshot.count), snapshot.count)
   live.sort()
   let distinct = 1
-  for (let at = 1; at < count; at++) if (live[at] !== live[distinct - 1]) live[distinct++] = live[at] as number
+  for (let at = 1; at < count; at++)
+    if (live[at] !== live[distinct - 1]) live[distinct++] = live[at] as number
   return distinct === count ? live : live.subarray(0, distinct)
 }
 

@@ -67,7 +67,10 @@ export function* walkIndex(read: ShardRead, wanted: WantedRows, limits: WalkLimi
     const batch = cursor.take(Math.min(BLOCK_ROWS, Math.max(top.missing, examined >>> 1)))
     const lookup = lookupOf(batch.spans, [], isExact)
     const ties = batch.isTied ? Math.min(lookup.count, limits.matches) : 0
-    const first = ties <= FEW_TIES ? null : yield* walkTies(read, { ...wanted, limit: top.missing }, levels, batch.spans[0], ties)
+    const first =
+      ties <= FEW_TIES
+        ? null
+        : yield* walkTies(read, { ...wanted, limit: top.missing }, levels, batch.spans[0], ties)
     if (first !== null) top.merge(first)
     else if (lookup.count > limits.matches) return null
     else
@@ -115,15 +118,21 @@ function* cheapestWalk(read: ShardRead, wanted: WantedRows): Task<Walk | null> {
 function* planWalk(read: ShardRead, index: ScalarIndex, { order, prefix }: WantedRows): Task<Walk | null> {
   const { path, located } = read
   const tied = order.slice(0, prefix.length).map(({ column }) => column)
-  const isLocated = located !== null && tied.length === 0 && path?.kind === 'index' && path.index === index && path.isExact
+  const isLocated =
+    located !== null && tied.length === 0 && path?.kind === 'index' && path.index === index && path.isExact
   // The tied columns eliminate the boxes of other values.
-  const found = isLocated ? path : boxesOf(allOf([read.restriction, rowsAt(order, prefix)]), [...index.columns, ...tied])
+  const found = isLocated
+    ? path
+    : boxesOf(allOf([read.restriction, rowsAt(order, prefix)]), [...index.columns, ...tied])
   const boxes = found.boxes.map((box) => box.slice(0, index.columns.length))
   const levels = levelsOf(index, boxes, order.slice(prefix.length))
   if (levels.length === 0) return null
   const isUnfiltered = read.choice.filter === null
-  if (!isSearchable(found)) return { index, levels, spans: null, isExact: isUnfiltered, entryCount: read.rowCount }
-  const spans = isLocated ? (located.spans as readonly IndexSpan[]) : yield* searchIndex(index, boxes, read.snapshots)
+  if (!isSearchable(found))
+    return { index, levels, spans: null, isExact: isUnfiltered, entryCount: read.rowCount }
+  const spans = isLocated
+    ? (located.spans as readonly IndexSpan[])
+    : yield* searchIndex(index, boxes, read.snapshots)
   const isExact = isUnfiltered || isLocated || (tied.length === 0 && isSearchExact(found))
   return spans && { index, levels, spans, isExact, entryCount: entryCountOf(spans) }
 }

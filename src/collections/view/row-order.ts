@@ -66,7 +66,10 @@ export function withKeyOrder(keys: readonly OrderKey[], keyField: number): reado
 
 /** Negative if `left` comes first. JSON values of different types ascend from booleans over numbers to strings. */
 export function compareOrderValues(left: OrderValue, right: OrderValue, key: OrderKey): number {
-  if ((typeof left === 'number' && typeof right === 'number') || (typeof left === 'bigint' && typeof right === 'bigint'))
+  if (
+    (typeof left === 'number' && typeof right === 'number') ||
+    (typeof left === 'bigint' && typeof right === 'bigint')
+  )
     return left === right ? 0 : left < right === key.isDescending ? 1 : -1
   if (left === null || right === null)
     return (Number(left === null) - Number(right === null)) * (key.isNullFirst ? -1 : 1)

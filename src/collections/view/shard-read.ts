@@ -138,7 +138,9 @@ export class ShardRead {
   /** As `select`, but overwrites `rows`. */
   *#selectInSteps(number: number, rows: Uint32Array, isMatched: boolean): Task<Uint32Array> {
     const segment = this.segments[number] as Segment
-    const onDisk = (this.choice.filter?.fields ?? []).filter((id) => !isMatched && segment.longBytesOf(id) > 0)
+    const onDisk = (this.choice.filter?.fields ?? []).filter(
+      (id) => !isMatched && segment.longBytesOf(id) > 0,
+    )
     let count = 0
     let steps = 0
     for (const batch of segment.batchesOf(onDisk, rows)) {
@@ -154,8 +156,7 @@ export class ShardRead {
   select(number: number, rows: Uint32Array, isMatched: boolean): Uint32Array {
     const snapshot = this.snapshots[number] as SegmentSnapshot
     const { filter, partitions, sinceSeconds = 0 } = this.choice
-    if (rows.length === 0 || (isMatched && this.#isAllVisible(snapshot)))
-      return rows
+    if (rows.length === 0 || (isMatched && this.#isAllVisible(snapshot))) return rows
     return snapshot.segment.select(
       rows,
       { filter: isMatched ? null : filter, partitions, sinceSeconds },

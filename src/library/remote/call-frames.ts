@@ -2,7 +2,7 @@
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
-import { decodeValue, encodeValue } from '../../api/wire/value-codec.ts'
+import { decodeValue, withEncoding } from '../../api/wire/value-codec.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
@@ -21,14 +21,14 @@ export type EncodedCall = {
 }
 
 export function encodeCall(operation: string, database: ByteString, args: readonly unknown[]): EncodedCall {
-  const encoded = encodeValue(args)
-  const bytes = encoded.length
-  if (bytes > CALL_BYTES_MAX)
-    throw invalidArgument(`a call has at most ${CALL_BYTES_MAX} bytes, but this one has ${bytes}; split it`)
-  const chunks: ByteString[] = []
-  for (let at = 0; at < bytes; at += CHUNK_BYTES)
-    chunks.push(encoded.latin1Slice(at, Math.min(bytes, at + CHUNK_BYTES)))
-  return { operation, database, chunks, bytes }
+  return withEncoding(args, (encoded, bytes) => {
+    if (bytes > CALL_BYTES_MAX)
+      throw invalidArgument(`a call has at most ${CALL_BYTES_MAX} bytes, but this one has ${bytes}; split it`)
+    const chunks: ByteString[] = []
+    for (let at = 0; at < bytes; at += CHUNK_BYTES)
+      chunks.push(encoded.latin1Slice(at, Math.min(bytes, at + CHUNK_BYTES)))
+    return { operation, database, chunks, bytes }
+  })
 }
 
 /** A message without arguments, such as `ping`. */

@@ -6,12 +6,12 @@ import { resolve } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
 import type { Operations } from '../../api/operations/table.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import type { Reply } from '../../kv/reply.ts'
-import type { NodeThread } from '../node-thread.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEADLINE_MS_MAX, DEFAULT_POLICY } from '../../client/policy.ts'
 import { isDirectoryPath } from '../../env-node/object-store/object-url.ts'
+import type { Reply } from '../../kv/reply.ts'
 import { connectLocally } from '../../runtime/sharing/local-sockets.ts'
+import type { NodeThread } from '../node-thread.ts'
 import { RemoteTransport } from '../remote/remote-transport.ts'
 import { type Candidate, Election } from './election.ts'
 
@@ -69,7 +69,8 @@ export class SharedTransport extends RemoteTransport {
     const property = LOCATIONS[operation]
     if (property !== undefined) (args as unknown[])[0] = withAbsolutePath(args[0], property)
     const result =
-      this.#directThread()?.call<keyof Operations>(operation, ...args) ?? this.#track<unknown>(super.call(operation, ...args))
+      this.#directThread()?.call<keyof Operations>(operation, ...args) ??
+      this.#track<unknown>(super.call(operation, ...args))
     return result as ReturnType<Operations[Name]>
   }
 

@@ -29,13 +29,23 @@ export class LeasedReader implements Reader {
     return this.#reader.countDeleted(shard, first, next)
   }
 
-  ask(shard: ByteString, request: ViewRequest, isStrong: boolean, signal?: AbortSignal, early?: Promise<number>): Promise<ViewReply> {
-    return readLeased(this.#lease, {}, request, (one) => this.#reader.ask(shard, one, isStrong, signal, early)) as Promise<ViewReply>
+  ask(
+    shard: ByteString,
+    request: ViewRequest,
+    isStrong: boolean,
+    signal?: AbortSignal,
+    early?: Promise<number>,
+  ): Promise<ViewReply> {
+    return readLeased(this.#lease, {}, request, (one) =>
+      this.#reader.ask(shard, one, isStrong, signal, early),
+    ) as Promise<ViewReply>
   }
 
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
     const part = { shard }
     this.#attempts.push(part)
-    return readLeased(this.#lease, part, request, (one) => this.#reader.askAt(shard, one, next, signal)) as Promise<ViewReply>
+    return readLeased(this.#lease, part, request, (one) =>
+      this.#reader.askAt(shard, one, next, signal),
+    ) as Promise<ViewReply>
   }
 }

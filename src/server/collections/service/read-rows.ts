@@ -1,7 +1,7 @@
 /** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 
-import { storageError } from '../../../base/errors/errors.ts'
 import assert from 'node:assert/strict'
+import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
@@ -150,8 +150,16 @@ export async function askAll(
   earlySequences.discard()
   for (const reply of replies) {
     if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
-    if (detectsNewFields === true && 'rows' in reply && 'fields' in request && !request.fields.every((field) => reply.rows.columns.has(field)))
-      throw storageError('groupUnavailable', { message: 'a new field is not yet loaded on the replica that was read', hint: 'Try again.' })
+    if (
+      detectsNewFields === true &&
+      'rows' in reply &&
+      'fields' in request &&
+      !request.fields.every((field) => reply.rows.columns.has(field))
+    )
+      throw storageError('groupUnavailable', {
+        message: 'a new field is not yet loaded on the replica that was read',
+        hint: 'Try again.',
+      })
   }
   return replies
 }

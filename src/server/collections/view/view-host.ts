@@ -444,7 +444,8 @@ function* answer(
   prepared: Prepared | undefined,
 ): Task<ViewReply> {
   const { view, indexes } = hosted
-  if (view.lastFieldId >= (request.nextFieldId ?? Number.POSITIVE_INFINITY)) return { kind: 'refused', message: UNKNOWN_FIELD }
+  if (view.lastFieldId >= (request.nextFieldId ?? Number.POSITIVE_INFINITY))
+    return { kind: 'refused', message: UNKNOWN_FIELD }
   switch (request.kind) {
     case 'count':
       return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
