@@ -22,7 +22,7 @@ function createChannel(): Channel {
     for (const message of posted.splice(0, count)) listener(message)
   }
   const sender = new MessageSender(port)
-  receiveMessages(port, (message) => received.push(message))
+  receiveMessages(port, (message) => received.push(message), globalThis.setImmediate)
   deliver(1)
   return { sender, posted, received, deliver }
 }

@@ -10,7 +10,6 @@
  * Failure model: a frame is published only when it is complete, so a sender that dies leaves no partial message.
  */
 import { Buffer } from 'node:buffer'
-import { setImmediate } from 'node:timers'
 import { isSharedArrayBuffer } from 'node:util/types'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
 
@@ -23,6 +22,7 @@ const FRAME_HEADER_BYTES = 4
 /** After this many messages the receiver lets its event loop run, as a port does. */
 const TURN_MESSAGES_MAX = 1_000
 
+type NextTurn = (run: () => void) => void
 type Port = {
   postMessage(message: unknown): void
   on(event: 'message', listener: (message: unknown) => void): unknown
@@ -66,23 +66,29 @@ export class MessageSender<Message extends object> {
   }
 }
 
-/** Unlike a port, it runs no microtasks between messages that arrive together. Call `drain` when the sender has exited. */
+/**
+ * Unlike a port, it runs no microtasks between messages that arrive together. Call `drain` when the sender has exited.
+ * `nextTurn` lets the event loop run during a stream of messages. The application's thread omits it, because its timers may be fake.
+ */
 export function receiveMessages<Message extends object>(
   port: Port,
   onMessage: (message: Message) => void,
+  nextTurn: NextTurn = (run) => run(),
 ): { drain(): void } {
-  return new MessageReceiver(port, onMessage)
+  return new MessageReceiver(port, onMessage, nextTurn)
 }
 
 class MessageReceiver<Message extends object> {
   readonly #onMessage: (message: Message) => void
+  readonly #nextTurn: NextTurn
   #state: Int32Array = new Int32Array(3)
   #bytes: Buffer = Buffer.alloc(0)
   #decoder = new Decoder(this.#bytes)
   #clonedCount = 0
   #turnMessages = 0
 
-  constructor(port: Port, onMessage: (message: Message) => void) {
+  constructor(port: Port, onMessage: (message: Message) => void, nextTurn: NextTurn) {
+    this.#nextTurn = nextTurn
     this.#onMessage = onMessage
     port.on('message', (message) => {
       if (message === null) this.#wake()
@@ -126,7 +132,7 @@ class MessageReceiver<Message extends object> {
   #wake(): void {
     if (this.#turnMessages >= TURN_MESSAGES_MAX) {
       this.#turnMessages = 0
-      setImmediate(() => this.#wake())
+      this.#nextTurn(() => this.#wake())
       return
     }
     // Clear the flag before reading the write offset, so that any later frame sends another wake-up.

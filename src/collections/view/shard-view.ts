@@ -339,10 +339,8 @@ export class ShardView {
   }
 
   #applyPlain(batch: PlainBatch): void {
-    if (batch.kind === 'rows') {
-      for (const id of batch.rows.columns.keys()) this.#lastFieldId = Math.max(this.#lastFieldId, id)
-      this.#insert(batch.rows, batch.partition)
-    } else if (batch.kind === 'deletion') {
+    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)
+    else if (batch.kind === 'deletion') {
       this.#wasteCount += batch.rows.count
       this.#delete(batch.rows)
     } else if (batch.kind === 'droppedPartition') this.#dropPartition(batch.partition)
@@ -365,6 +363,7 @@ export class ShardView {
   }
 
   #insert(rows: Rows, partition: number): void {
+    for (const id of rows.columns.keys()) this.#lastFieldId = Math.max(this.#lastFieldId, id)
     if (rows.count === 0) return
     const keys = this.#keysOf(rows)
     const last = this.#segments.at(-1)

@@ -97,10 +97,12 @@ let isPaused = false
 /** The calls that have started since the last pause. */
 let started: 'none' | 'concurrent' | 'alone' = 'none'
 
-receiveMessages<ToWorker>(port, (request) => {
+receiveMessages(port, receive, setImmediate)
+
+function receive(request: ToWorker): void {
   delayed.push(request)
   resume()
-})
+}
 
 /** Row writes and schema changes take different numbers of microtasks to reach the WAL, so each starts alone. */
 function resume(): void {
