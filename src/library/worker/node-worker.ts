@@ -53,7 +53,8 @@ const lifecycle = {
       isTemporary: options.isTemporary === true,
     })
     const { node } = runtime
-    const origin = { protocol: 'milvus', address: '' } as const
+    // The audit log shows all processes of a shared database alike.
+    const origin = { protocol: options.shared === true ? 'redis' : 'milvus', address: '' } as const
     const caller = { node, toStoreUrl, principal: node.access.system, origin }
     executor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
     unorderedExecutor = createExecutor({ ...caller, keys: windowedKeys(node.openKeySession()) })
