@@ -223,7 +223,7 @@ export class Encoder {
     this.#header(Tag.typedArray, array.length, 1 + array.byteLength)
     this.bytes[this.at++] = type
     // `set` copies byte by byte into unaligned shared memory.
-    Buffer.prototype.copy.call(bytesOf(array), this.bytes, this.at)
+    Buffer.from(array.buffer, array.byteOffset, array.byteLength).copy(this.bytes, this.at)
     this.at += array.byteLength
   }
 }
@@ -387,12 +387,6 @@ export class Decoder {
     this.#bytes.copy(copy, 0, from, this.at)
     return Type === Uint8Array ? copy : new Type(copy.buffer, copy.byteOffset, length)
   }
-}
-
-function bytesOf(array: NodeJS.TypedArray): Uint8Array {
-  return array instanceof Uint8Array
-    ? array
-    : new Uint8Array(array.buffer, array.byteOffset, array.byteLength)
 }
 
 function viewOf(bytes: Buffer): DataView {
