@@ -1,7 +1,7 @@
 /** Resolves the row statements of a commit or transaction, and runs them on drafts (docs/internals/design/transactions.md). */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection, Collections } from '../../../collections/catalog/collections.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
@@ -68,10 +68,8 @@ export async function resolveStatements(
   const fences = new Map<string, Promise<Fenced | null>>()
   const nameOf = ({ db_name, collection_name }: RowRequest): string => `${db_name}.${collection_name}`
   type Found = Pick<Statement, 'call' | 'collection'> | null
-  let sharedRead: Promise<Collections> | undefined
   const find: Action<RowRequest, Found> = async (call, request) => {
-    // Unless the user is an administrator, each lookup has a catalog that checks its own privilege.
-    const catalog = await (call === outer ? (sharedRead ??= call.catalog.read()) : call.catalog.read())
+    const catalog = await call.catalog.read()
     const name = nameOf(request)
     versions.add(catalog.version)
     if (receipt !== null && !fences.has(name))
