@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { Column, Rows } from '../column.ts'
-import { decodeRecord, SECONDS_FIELD } from '../record-batch.ts'
+import { decodeStoredBatch, extractBatch, SECONDS_FIELD } from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
 import { batchKey, u64Bytes } from './shard-records.ts'
 
@@ -78,7 +78,8 @@ function cachedRowsOf(record: ByteString): WrittenRows {
 }
 
 function rowsOf(record: ByteString): WrittenRows {
-  const { batch } = decodeRecord(record)
+  // `decodeRecord` would make each cached record retain a whole slab of the buffer pool.
+  const { batch } = decodeStoredBatch(extractBatch(0, record))
   // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
   if (batch.kind === 'expiry') return []
   if (batch.kind === 'droppedPartition') return 'any'
