@@ -8,7 +8,7 @@ type Channel = {
   sender: MessageSender<object>
   posted: unknown[]
   received: object[]
-  deliver(count: number): void
+  deliver: (count: number) => void
 }
 
 function createChannel(): Channel {

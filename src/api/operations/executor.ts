@@ -46,7 +46,7 @@ export function createExecutor(caller: Caller): Executor {
     try {
       return Promise.resolve(execute(name, args, options))
     } catch (error) {
-      return Promise.reject(error)
+      return Promise.reject(error as Error)
     }
   }
 }
