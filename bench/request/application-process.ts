@@ -59,5 +59,5 @@ async function run(task: Task): Promise<Done> {
 
 process.on('disconnect', () => process.exit())
 const available = await start()
-process.on('message', (task: Task) => void run(task).then((done) => process.send?.(done)))
+process.on('message', (task: Task) => void run(task).then((result) => process.send?.(result)))
 process.send?.(Object.keys(available))
