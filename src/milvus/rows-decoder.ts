@@ -93,7 +93,7 @@ function decodeColumn(
   return validCount === count ? values : withNullRows(field, values, valid)
 }
 
-function decodeValues(source: ValueSource, message: FieldDataMessage): Column {
+export function decodeValues(source: ValueSource, message: FieldDataMessage): Column {
   const { field } = source
   const { scalars, vectors } = message
   if (isVector(field.type)) {

@@ -11,7 +11,9 @@ import { DataType, type Field, type Schema, vectorBytes } from '../collections/s
 import type { WriteRules } from '../collections/values/assemble-rows.ts'
 import { joinBytes } from '../collections/values/joined-bytes.ts'
 import { packValidity } from '../collections/values/spread-column.ts'
+import { objectsFromRows } from '../collections/values/stored-values.ts'
 import { MILVUS_TYPES } from './data-types.ts'
+import { rowsFromMessages } from './json/row-objects.ts'
 import type { FieldDataMessage, ScalarFieldMessage } from './messages.ts'
 import { packInts, packLongs, packNumbers } from './packed.ts'
 import { decodeRows } from './rows-decoder.ts'
@@ -149,6 +151,7 @@ test('rows of all types survive a round trip over the wire', () => {
       const decoded = decodeRows(schema, { fields_data, num_rows: rows.count }, RULES)
       for (const { id, type } of FIELDS)
         assert.deepEqual(valuesOf(decoded.columns.get(id)!), valuesOf(rows.columns.get(id)!), `type ${type}`)
+      assert.deepEqual(rowsFromMessages(fields_data), objectsFromRows(rows, output))
     }),
     { numRuns: 50 },
   )

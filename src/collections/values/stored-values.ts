@@ -112,7 +112,7 @@ export function parseStoredJson(text: string): unknown {
   )
 }
 
-export function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {
+function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {
   const view = new DataView(buffer, byteOffset, length)
   const weights: Record<number, number> = {}
   for (let at = 0; at < length; at += 8) weights[view.getUint32(at, true)] = view.getFloat32(at + 4, true)

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { type Column, kindOf, makeNumbers, type Rows } from '../column.ts'
-import { DataType, type Schema, vectorBytes } from '../schema.ts'
+import { DataType, type Field, type Schema, vectorBytes } from '../schema.ts'
 import { assembleRows, type WriteRules, withNullRows } from './assemble-rows.ts'
 import { joinBytes } from './joined-bytes.ts'
 import type { Scalar } from './scalar-values.ts'
@@ -21,20 +21,23 @@ export function rowsFromValues(
   return assembleRows(schema, given, count, rules, (field, all) => {
     const values = all.filter((value) => value !== null)
     const valid = new Uint8Array(values.length === count ? [] : all.map((value) => Number(value !== null)))
-    const column = columnOf(
-      { timeZone: rules.timeZone, ...makeSource(schema, field, valid) },
-      field.type,
-      values,
-    )
+    const column = checkedColumn({ timeZone: rules.timeZone, ...makeSource(schema, field, valid) }, values)
     return values.length === count ? column : withNullRows(field, column, valid)
   })
 }
 
-function columnOf(source: ValueSource, type: DataType, given: readonly Scalar[]): Column {
+/** Timestamps depend on the collection's time zone, and dynamic values on its field names. */
+function checkedColumn(source: ValueSource, given: readonly Scalar[]): Column {
+  const { field } = source
+  if (field.type === DataType.timestamptz) return decodeTimestamps(source, given as readonly Uint8Array[])
+  if (field.type === DataType.json) return decodeTexts(source, given as readonly Uint8Array[])
+  return columnOf(field, given)
+}
+
+/** A column without nulls. The values must be valid for the field. */
+export function columnOf(field: Field, given: readonly Scalar[], type: DataType = field.type): Column {
   const { length } = given
   const bytes = given as readonly Uint8Array[]
-  if (type === DataType.timestamptz) return decodeTimestamps(source, bytes)
-  if (type === DataType.json) return decodeTexts(source, bytes)
   const kind = kindOf(type)
   switch (kind) {
     case 'booleans':
@@ -49,12 +52,12 @@ function columnOf(source: ValueSource, type: DataType, given: readonly Scalar[])
     case 'texts':
       return { kind, length, validity: null, ...joinBytes(bytes) }
     case 'vectors':
-      return { kind, length, validity: null, width: vectorBytes(source.field), values: Buffer.concat(bytes) }
+      return { kind, length, validity: null, width: vectorBytes(field), values: Buffer.concat(bytes) }
     case 'lists': {
       const lists = given as readonly (readonly Scalar[])[]
       const offsets = new Int32Array(length + 1)
       for (const [row, list] of lists.entries()) offsets[row + 1] = (offsets[row] as number) + list.length
-      const items = columnOf(source, source.field.elementType as DataType, lists.flat())
+      const items = columnOf(field, lists.flat(), field.elementType as DataType)
       return { kind, length, validity: null, offsets, items }
     }
   }

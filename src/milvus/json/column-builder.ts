@@ -3,10 +3,10 @@ import { Buffer } from 'node:buffer'
 import { DataType, type Field, isVector } from '../../collections/schema.ts'
 import { BadValue } from '../../collections/values/bad-value.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
+import { columnOf } from '../../collections/values/value-columns.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
-import { SCALAR_KEYS, type ScalarType, VECTOR_KEYS, type VectorType } from '../data-types.ts'
-import type { CollectionSchemaMessage, FieldDataMessage, ScalarFieldMessage } from '../messages.ts'
-import { packInts, packLongs, packNumbers } from '../packed.ts'
+import type { CollectionSchemaMessage, FieldDataMessage } from '../messages.ts'
+import { encodeColumn } from '../rows-encoder.ts'
 import { decodeSchema } from '../schema-codec.ts'
 
 const NUMBER_BYTES = 8
@@ -84,45 +84,13 @@ function sizeOf(values: readonly (Scalar | null)[]): number {
 const EMPTY_OBJECT = Buffer.from('{}')
 
 export function columnMessage(field: Field, all: readonly (Scalar | null)[]): FieldDataMessage {
-  const { type, name, isDynamic } = field
+  const { type, isDynamic } = field
   const values = isDynamic ? all.map((value) => value ?? EMPTY_OBJECT) : all.filter((value) => value !== null)
   const valid_data = new Uint8Array(
     values.length === all.length ? [] : all.map((one) => Number(one !== null)),
   )
-  const column = { type, field_name: name, field_id: 0, is_dynamic: isDynamic, valid_data }
-  if (!isVector(type)) return { ...column, scalars: scalarsMessage(type, field.elementType, values) }
-  const contents = values as Uint8Array[]
-  if (type === DataType.sparseFloatVector)
-    return { ...column, vectors: { dim: 0, sparse_float_vector: { contents, dim: 0 } } }
-  const data = Buffer.concat(contents)
-  const packed = type === DataType.floatVector ? { data } : data
-  return { ...column, vectors: { dim: field.dimension, [VECTOR_KEYS[type as VectorType]]: packed } }
-}
-
-export function scalarsMessage(
-  type: DataType,
-  elementType: DataType | null,
-  values: readonly Scalar[],
-): ScalarFieldMessage {
-  const key = SCALAR_KEYS[type as ScalarType]
-  const column = (data: unknown): ScalarFieldMessage => ({ [key]: { data } })
-  switch (key) {
-    case 'bool_data':
-      return column(new Uint8Array(values as number[]))
-    case 'int_data':
-      return column(packInts(new Int32Array(values as number[])))
-    case 'long_data':
-      return column(packLongs(new BigInt64Array(values as bigint[])))
-    case 'float_data':
-      return column(packNumbers(new Float32Array(values as number[])))
-    case 'double_data':
-      return column(packNumbers(new Float64Array(values as number[])))
-    case 'array_data': {
-      const element_type = elementType as DataType
-      const data = values.map((items) => scalarsMessage(element_type, null, items as Scalar[]))
-      return { array_data: { data, element_type } }
-    }
-    default:
-      return column(values)
-  }
+  // Timestamps and base64 stay text, which the node converts.
+  const isText = type === DataType.timestamptz || type === DataType.bytes
+  const sent = { ...field, type: isText ? DataType.varChar : type, id: 0, isNullable: false }
+  return { ...encodeColumn(sent, columnOf(sent, values)), type, valid_data }
 }

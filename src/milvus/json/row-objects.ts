@@ -1,70 +1,49 @@
 /** Converts the columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
 import { Buffer } from 'node:buffer'
-import { type DataType, vectorBytes } from '../../collections/schema.ts'
+import type { Column } from '../../collections/column.ts'
+import { makeDynamicField } from '../../collections/request/schema-rules.ts'
+import { DataType, type Field } from '../../collections/schema.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
-import { decodeSparse, parseStoredJson } from '../../collections/values/stored-values.ts'
-import type { FieldDataMessage, IdsMessage, ScalarFieldMessage, VectorFieldMessage } from '../messages.ts'
-import { unpackBooleans, unpackDoubles, unpackFloats, unpackInts, unpackLongs } from '../packed.ts'
+import { spreadColumn } from '../../collections/values/spread-column.ts'
+import { objectsFromRows } from '../../collections/values/stored-values.ts'
+import { columnOf } from '../../collections/values/value-columns.ts'
+import { makeSource } from '../../collections/values/value-source.ts'
+import type { FieldDataMessage, IdsMessage } from '../messages.ts'
+import { unpackLongs } from '../packed.ts'
+import { decodeValues } from '../rows-decoder.ts'
 
-type Row = Record<string, unknown>
-type Id = string | number | bigint
-
-export function rowsFromMessages(messages: readonly FieldDataMessage[]): Row[] {
-  const columns = messages.map(decodeColumn)
-  return (columns[0] ?? []).map((_, row) => {
-    const declared: [string, unknown][] = []
-    let extra: unknown = null
-    for (let at = 0; at < messages.length; at++) {
-      const { is_dynamic, field_name } = messages[at] as FieldDataMessage
-      if (is_dynamic) extra = columns[at]?.[row]
-      else declared.push([field_name, columns[at]?.[row]])
-    }
-    const fields = Object.fromEntries(declared)
-    // A field that was added to the schema hides an older dynamic value of the same name.
-    return extra === null ? fields : { ...fields, ...(extra as Row), ...fields }
-  })
+export function rowsFromMessages(messages: readonly FieldDataMessage[]): Record<string, unknown>[] {
+  const fields = messages.map(fieldOf)
+  const columns = new Map(messages.map((message, id) => [id, decodeColumn(fields[id] as Field, message)]))
+  return objectsFromRows({ count: columns.get(0)?.length ?? 0, columns }, { fields, dynamicKeys: null })
 }
 
-export function idsFromMessage({ int_id, str_id }: IdsMessage): Id[] {
+export function idsFromMessage({ int_id, str_id }: IdsMessage): (string | number | bigint)[] {
   return int_id === undefined
-    ? (str_id?.data ?? []).map(textOf)
+    ? (str_id?.data ?? []).map((bytes) => Buffer.from(bytes).toString())
     : Array.from(unpackLongs(int_id.data), narrow)
 }
 
-/** Scalars have a value for every row; vectors only for the rows that are not null. */
-function decodeColumn({ type, scalars = {}, vectors, valid_data }: FieldDataMessage): unknown[] {
-  const values = vectors === undefined ? decodeScalars(scalars) : decodeVectors(type as DataType, vectors)
-  if (valid_data.length === 0) return values
-  let next = 0
-  return Array.from(valid_data, (isValid, row) =>
-    isValid === 0 ? null : values[vectors === undefined ? row : next++],
-  )
+/** A field without limits that describes the column. A reply has its timestamps as strings. */
+function fieldOf({ type, field_name, is_dynamic, scalars, vectors }: FieldDataMessage, id: number): Field {
+  return {
+    ...makeDynamicField(id),
+    name: field_name,
+    isDynamic: is_dynamic,
+    type: type === DataType.timestamptz ? DataType.varChar : (type as DataType),
+    elementType: (scalars?.array_data?.element_type ?? null) as DataType | null,
+    dimension: Number(vectors?.dim ?? 0),
+    maxCapacity: Number.POSITIVE_INFINITY,
+  }
 }
 
-function decodeScalars(message: ScalarFieldMessage): unknown[] {
-  if (message.bool_data) return Array.from(unpackBooleans(message.bool_data.data), Boolean)
-  if (message.int_data) return [...unpackInts(message.int_data.data)]
-  if (message.long_data) return Array.from(unpackLongs(message.long_data.data), narrow)
-  if (message.float_data) return [...unpackFloats(message.float_data.data)]
-  if (message.double_data) return [...unpackDoubles(message.double_data.data)]
-  if (message.array_data) return message.array_data.data.map(decodeScalars)
-  if (message.json_data) return message.json_data.data.map(textOf).map(parseStoredJson)
-  return ((message.string_data ?? message.geometry_wkt_data)?.data ?? []).map(textOf)
-}
-
-function decodeVectors(type: DataType, message: VectorFieldMessage): unknown[] {
-  if (message.sparse_float_vector) return message.sparse_float_vector.contents.map(decodeSparse)
-  const width = vectorBytes({ type, dimension: Number(message.dim) })
-  const split = (bytes: Uint8Array = new Uint8Array()): Uint8Array[] =>
-    Array.from(
-      { length: bytes.length / width },
-      (_, row) => new Uint8Array(bytes.subarray(row * width, (row + 1) * width)),
-    )
-  if (message.float_vector) return split(message.float_vector.data).map((bytes) => [...unpackFloats(bytes)])
-  if (message.int8_vector) return split(message.int8_vector).map((bytes) => [...new Int8Array(bytes)])
-  return split(message.binary_vector ?? message.float16_vector ?? message.bfloat16_vector)
-}
-
-function textOf({ buffer, byteOffset, length }: Uint8Array): string {
-  return Buffer.from(buffer, byteOffset, length).toString()
+function decodeColumn(field: Field, message: FieldDataMessage): Column {
+  const { scalars = {}, valid_data: valid } = message
+  // Stored JSON and geometries are not validated again: that is slow, and earlier releases had other rules.
+  const texts = scalars.string_data ?? scalars.json_data ?? scalars.geometry_wkt_data
+  const column =
+    texts === undefined
+      ? decodeValues(makeSource({ fields: [] }, field, valid), message)
+      : columnOf(field, texts.data)
+  return valid.includes(0) ? spreadColumn(field, column, valid) : column
 }

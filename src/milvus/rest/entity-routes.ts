@@ -1,10 +1,12 @@
 /** REST routes that write, delete, get and query rows. */
 import { z } from 'zod'
-import { DataType, type Field, primaryKeyOf } from '../../collections/schema.ts'
+import { type Field, primaryKeyOf } from '../../collections/schema.ts'
 import { BadValue } from '../../collections/values/bad-value.ts'
 import { isJsonObject } from '../../collections/values/exact-json.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
-import { ColumnBuilder, scalarsMessage } from '../json/column-builder.ts'
+import { columnOf } from '../../collections/values/value-columns.ts'
+import { encodeIds } from '../ids.ts'
+import { ColumnBuilder } from '../json/column-builder.ts'
 import type { FieldDataMessage, IdsMessage } from '../messages.ts'
 import { templateValues } from './filter-values.ts'
 import { responseIds, responseRows } from './response-rows.ts'
@@ -147,8 +149,7 @@ export function idsMessage(key: Field, ids: readonly unknown[]): IdsMessage {
       throw error instanceof BadValue ? invalid(`id ${at}: ${error.message}`) : error
     }
   })
-  const { long_data, string_data } = scalarsMessage(key.type, null, keys)
-  return (key.type === DataType.int64 ? { int_id: long_data } : { str_id: string_data }) as IdsMessage
+  return encodeIds(columnOf(key, keys))
 }
 
 function filterRequest(body: { readonly filter: string; readonly exprParams: Row }): object {
