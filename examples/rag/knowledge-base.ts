@@ -42,6 +42,7 @@ export const CHUNKS = {
 const originalKey = (document: string): string => `{rag}:original:${document}`
 
 const CHUNKS_MAX = 10_000
+const NAME_CHARS_MAX = 255
 /** Scoring a passage is more accurate than comparing vectors, but too slow for more than a few. */
 const CANDIDATES = 32
 /** After a crash, another worker takes over a job within this time. */
@@ -78,6 +79,7 @@ export class KnowledgeBase {
 
   /** Replaces the owner's document of this name, so an upload is safe to repeat. Resolves with the new document's ID. */
   async upload(owner: string, name: string, original: string): Promise<string> {
+    if (name.length > NAME_CHARS_MAX) throw new InvalidInput('The file name is too long.')
     const id = randomUUID()
     const rows = splitChunks(original).map((text, at) => ({ id: `${id}#${at}`, owner, name, text }))
     if (rows.length === 0) throw new InvalidInput('The file has no text.')

@@ -1,5 +1,4 @@
 /** The HTTP routes. Every call on the knowledge base takes its owner from the session, never from the request. */
-import { isUtf8 } from 'node:buffer'
 import { join } from 'node:path'
 import { serveStatic } from '@hono/node-server/serve-static'
 import { betterAuth } from 'better-auth'
@@ -12,6 +11,7 @@ import { InvalidInput, type KnowledgeBase } from './knowledge-base.ts'
 
 const FILE_MIB_MAX = 5
 const RESULTS = 3
+const NOT_TEXT = 'The file is not UTF-8 or UTF-16 text. Save it as plain text in UTF-8.'
 
 type Routes = Hono<{ Variables: { owner: string } }>
 
@@ -21,6 +21,7 @@ export function createRoutes(db: Database, base: KnowledgeBase, baseURL: string,
     emailAndPassword: { enabled: true },
     telemetry: { enabled: false },
     baseURL,
+    trustedOrigins: [baseURL.replace('//localhost:', '//127.0.0.1:')],
     secret,
   })
   const app: Routes = new Hono()
@@ -36,14 +37,15 @@ export function createRoutes(db: Database, base: KnowledgeBase, baseURL: string,
     const session = await auth.api.getSession({ headers: c.req.raw.headers })
     if (session === null) return c.json({ message: 'Sign in first.' }, 401)
     c.set('owner', session.user.id)
+    // The browser must not show a document from its cache after a sign-out.
+    c.header('Cache-Control', 'no-store')
     return next()
   })
 
   app.get('/api/documents', async (c) => c.json(await base.list(c.var.owner)))
   app.put('/api/documents/:name', async (c) => {
-    const bytes = Buffer.from(await c.req.arrayBuffer())
-    if (!isUtf8(bytes) || bytes.includes(0)) throw new InvalidInput('The file is not UTF-8 text.')
-    return c.json({ id: await base.upload(c.var.owner, c.req.param('name'), bytes.toString()) })
+    const text = decodeText(new Uint8Array(await c.req.arrayBuffer()))
+    return c.json({ id: await base.upload(c.var.owner, c.req.param('name'), text) })
   })
   app.get('/api/documents/:name', async (c) => {
     const text = await base.original(c.var.owner, c.req.param('name'))
@@ -66,4 +68,17 @@ export function createRoutes(db: Database, base: KnowledgeBase, baseURL: string,
     return c.json({ message: 'The request failed; see the server log.' }, 500)
   })
   return app
+}
+
+/** Windows programs save "Unicode" text as UTF-16 with a byte order mark. The decoder removes the mark. */
+function decodeText(bytes: Uint8Array): string {
+  const encoding = { '255,254': 'utf-16le', '254,255': 'utf-16be' }[bytes.subarray(0, 2).join()] ?? 'utf-8'
+  let text: string
+  try {
+    text = new TextDecoder(encoding, { fatal: true }).decode(bytes)
+  } catch (cause) {
+    throw new InvalidInput(NOT_TEXT, { cause })
+  }
+  if (text.includes('\0')) throw new InvalidInput(NOT_TEXT)
+  return text
 }

@@ -6,7 +6,7 @@ const RERANKER = 'cross-encoder/ms-marco-MiniLM-L6-v2'
 /** One thread leaves the other cores to an embedded database. */
 const OPTIONS = { dtype: 'fp32', session_options: { intraOpNumThreads: 1 } }
 
-console.error('Loading the models')
+console.error('Loading the models; the first run downloads 180 MB')
 const embedder = await pipeline('feature-extraction', EMBEDDER, OPTIONS)
 const tokenize = await AutoTokenizer.from_pretrained(RERANKER)
 const reranker = await AutoModelForSequenceClassification.from_pretrained(RERANKER, OPTIONS)

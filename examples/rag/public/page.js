@@ -14,9 +14,11 @@ class Refusal extends Error {}
 async function call(path, options) {
   const response = await fetch(path, options)
   if (response.status === 401 && !find('main').hidden) location.reload()
-  const body = await response.json()
-  if (response.ok) return body
-  throw response.status < 500 ? new Refusal(body.message) : new Error(body.message)
+  if (response.ok) return response.json()
+  // The error page of a reverse proxy is not JSON.
+  const body = await response.json().catch(() => null)
+  const message = body?.message ?? `The request failed with status ${response.status}.`
+  throw response.status < 500 ? new Refusal(message) : new Error(message)
 }
 
 function on(element, type, handle) {
@@ -37,9 +39,10 @@ async function changeSession(action, fields) {
 async function upload(file) {
   // The server may close the connection of a larger upload, which would look like an outage.
   if (file.size > FILE_MIB_MAX * 2 ** 20) throw new Refusal(`The file is larger than ${FILE_MIB_MAX} MiB.`)
+  const body = await file.arrayBuffer()
   for (let attempt = 1; ; attempt++) {
     try {
-      return await call(pathOf(file.name), { method: 'PUT', body: file })
+      return await call(pathOf(file.name), { method: 'PUT', body })
     } catch (error) {
       if (error instanceof Refusal || attempt === UPLOAD_ATTEMPTS) throw error
       await pause()
@@ -102,7 +105,7 @@ on(find('#search'), 'submit', async ({ target }) => {
     button.disabled = false
     results.replaceChildren()
   })
-  if (passages.length === 0) results.textContent = 'No passages found.'
+  results.textContent = passages.length === 0 ? 'No passages found.' : 'The closest passages, best first:'
   for (const { name, text } of passages)
     results.appendChild(createCard('#passage', name)).querySelector('p').textContent = text
 })

@@ -81,6 +81,25 @@ async function verify(page: Page, files: readonly Upload[]): Promise<void> {
   }
 }
 
+/** Uploads one text as Windows programs save it. Its markup must stay text. */
+async function checkEncodings(page: Page): Promise<void> {
+  const body = '<img src=x onerror=alert(1)> Crème brûlée'
+  const text = `\ufeff# Menu\r\n\r\n${body}\r\n`
+  const contents = [text, Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()]
+  await page.getByLabel('Upload').setInputFiles(contents.map((content, at) => fileOf(`${at}.html`, content)))
+  await page.getByRole('listitem').filter({ hasText: 'Ready' }).nth(2).waitFor()
+  // The second question has no keyword.
+  for (const question of ['brûlée', 'the "?']) {
+    await search(page, question)
+    assert.deepEqual(await page.locator('article p').allTextContents(), Array(3).fill(`Menu\n\n${body}`))
+  }
+  const headers = (await page.request.get(`${page.url()}api/documents/0.html`)).headers()
+  assert.match(
+    `${headers['content-type']}, ${headers['cache-control']}`,
+    /^text\/plain; ?charset=utf-8, no-store$/i,
+  )
+}
+
 async function screenshot(page: Page, name: string): Promise<void> {
   const directory = process.env['SCREENSHOTS']
   if (directory !== undefined) await page.screenshot({ path: join(directory, `example-${name}.png`) })
@@ -95,6 +114,8 @@ before(async () => {
     '-ec',
     /^npm install .*\ncp .*$/m.exec(guide)?.[0] ?? assert.fail('the guide has no installation'),
   )
+  // The download of the models can outlast the startup timeout.
+  await run(SHELL, 'node', 'rag/models/models.js')
 })
 after(() => rmSync(scratch, { recursive: true, force: true }))
 
@@ -102,9 +123,11 @@ test('a user uploads through kill -9, loses nothing, and alone finds the answers
   const first = await startApplication(t, '--port', '0')
   const { page, violations } = await openPage(t, first.origin, {})
   await page.goto(first.origin)
+  await page.getByLabel('Email').waitFor()
+  await screenshot(page, 'sign-in')
   await enter(page, 'Sign up', 'sales@example.com')
   const ledger = Array.from({ length: 150 }, (_, at) => `## Invoice ${at}\n\nPaid in full.\n`).join('\n')
-  const long = fileOf('<b>ledger 100% ü?.md', ledger)
+  const long = fileOf('<b>ledger 100% %20ü?#.md', ledger)
   await page.getByLabel('Upload').setInputFiles(long)
   await shows(page.getByRole('listitem'), /Embedded [1-9]\d* of 150/)
 
@@ -142,6 +165,7 @@ test('a user uploads through kill -9, loses nothing, and alone finds the answers
       fileOf('huge.md', 'x'.repeat(6 << 20)),
     ])
   await shows(page.getByRole('alert'), /has no text.*not UTF-8.*larger than 5 MiB/s)
+  await checkEncodings(page)
   assert.deepEqual(violations, [])
   second.kill('SIGTERM')
   assert.equal((await second.exited).code, 0, second.err())
@@ -151,7 +175,8 @@ test('the same application runs on three nodes, through the loss of their leader
   const cluster = await startCluster({ nodes: 3 })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
-  const { origin } = await startApplication(t, '--port', '0', '--url', url)
+  const application = await startApplication(t, '--port', '0', '--url', url)
+  const origin = application.origin.replace('localhost', '127.0.0.1')
   const { page, violations } = await openPage(t, origin, {
     viewport: { width: 390, height: 1_200 },
     colorScheme: 'dark',
