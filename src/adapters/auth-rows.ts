@@ -33,6 +33,10 @@ export class AuthRows {
     this.#tx = tx
   }
 
+  where(name: string, clauses?: readonly CleanedWhere[]): Where {
+    return toWhere(this.#table(name), clauses)
+  }
+
   async insert(name: string, data: Row): Promise<Row | undefined> {
     const isSerial = this.#table(name).options.id === 'auto'
     const id = data['id'] as Id | undefined
@@ -111,7 +115,7 @@ export class AuthRows {
     clauses: readonly CleanedWhere[],
     write: (rows: AuthRows, where: Where) => Promise<Row[]>,
   ): Promise<Row | null> {
-    const where = toWhere(clauses)
+    const where = this.where(name, clauses)
     if (isSingleRow(this.#table(name), clauses)) return (await write(this, where))[0] ?? null
     return this.#atomically(async (rows) => {
       const [first] = await rows.find(name, { where, limit: 1, fields: ['id'] })

@@ -69,9 +69,15 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
 }
 
 /** A row must satisfy every AND clause and, if there are OR clauses, one of those. */
-export function toWhere(clauses: readonly CleanedWhere[] = []): Where {
+export function toWhere({ options }: AuthTable, clauses: readonly CleanedWhere[] = []): Where {
   if (clauses.length === 0) return { id: { ne: null } }
-  const { AND = [], OR } = Object.groupBy(clauses, ({ connector = 'AND' }) => connector)
+  // The filters of the admin plugin arrive as text from a query string, such as 2026-01-31.
+  const typed = clauses.map((clause) => {
+    if (options.schema?.[clause.field] !== 'date?' || typeof clause.value !== 'string') return clause
+    // oxlint-disable-next-line no-restricted-globals -- Parses a date, and reads no clock.
+    return { ...clause, value: new Date(clause.value) }
+  })
+  const { AND = [], OR } = Object.groupBy(typed, ({ connector = 'AND' }) => connector)
   return { and: AND.map(toCondition), ...(OR && { or: OR.map(toCondition) }) }
 }
 

@@ -7,7 +7,7 @@ import { tryGetCurrentAuthEndpointContext } from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
-import { type AuthContext, describeTables, toWhere } from './auth-tables.ts'
+import { type AuthContext, describeTables } from './auth-tables.ts'
 import { createOnce } from './create-once.ts'
 
 export type HoldfastAdapterOptions = {
@@ -73,7 +73,7 @@ function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter
   const findMany: CustomAdapter['findMany'] = ({ model, modelKey, where, limit, offset, select, sortBy }) => {
     const nameOf = (field: string): string => getFieldName({ model: modelKey ?? model, field })
     return rows.find(model, {
-      where: toWhere(where),
+      where: rows.where(model, where),
       limit,
       offset: offset ?? 0,
       ...(sortBy && { orderBy: { [nameOf(sortBy.field)]: sortBy.direction } }),
@@ -83,18 +83,18 @@ function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter
   return {
     findMany,
     findOne: async (query) => (await findMany<never>({ ...query, limit: 1 }))[0] ?? null,
-    count: ({ model, where }) => rows.count(model, toWhere(where)),
+    count: ({ model, where }) => rows.count(model, rows.where(model, where)),
     create: ({ model, data }) => rows.insert(model, data) as Promise<never>,
     update: ({ model, where, update }) => rows.updateOne(model, where, update as Row) as Promise<never>,
-    updateMany: ({ model, where, update }) => rows.updateMany(model, toWhere(where), update),
+    updateMany: ({ model, where, update }) => rows.updateMany(model, rows.where(model, where), update),
     incrementOne: ({ model, where, increment: deltas, set }) => {
       const increments = Object.entries(deltas).map(([field, delta]) => [field, increment(delta)] as const)
       return rows.updateOne(model, where, { ...set, ...Object.fromEntries(increments) }) as Promise<never>
     },
     delete: async ({ model, where }) => {
-      if (where.length > 0) await rows.deleteMany(model, toWhere(where))
+      if (where.length > 0) await rows.deleteMany(model, rows.where(model, where))
     },
-    deleteMany: ({ model, where }) => rows.deleteMany(model, toWhere(where)),
+    deleteMany: ({ model, where }) => rows.deleteMany(model, rows.where(model, where)),
     consumeOne: ({ model, where }) => rows.deleteOne(model, where) as Promise<never>,
   }
 }

@@ -108,6 +108,17 @@ test('plugins extend existing collections, and deleting a user deletes the rows 
   expect(await owned()).toEqual([0, 0, 0, 0])
 })
 
+test('an administrator filters users by a date without a time', async () => {
+  const signedUp = await instances[0].api.signUpEmail(request('admin@example.com'))
+  const { user } = await signedUp.json()
+  await db.collections.get('user').update([user.id], { createdAt: new Date('2019-12-31') })
+  const { users } = await authOn(db, [admin({ adminUserIds: [user.id] })]).api.listUsers({
+    headers: { cookie: signedUp.headers.get('set-cookie').split(';')[0] },
+    query: { filterField: 'createdAt', filterOperator: 'lt', filterValue: '2020-01-01' },
+  })
+  expect(users.map(({ id }) => id)).toEqual([user.id])
+})
+
 test('lists page beyond the window of one query', async () => {
   await adapter.count({ model: 'user' })
   const emails = Array.from({ length: 17_000 }, (_, at) => `${99_999 - at}@example.org`)
