@@ -8,6 +8,7 @@ import type { ShardExecutor } from '../base/shard.ts'
 import { ABSENT_REVISION, type AtomicOutcome, outcomeOfReply } from './atomic-outcome.ts'
 import type { AtomicCommand, DedupTag, ShardStep, WatchedKey } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
+import { MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { PART_ELEMENTS } from './parts.ts'
 import { shardPrefix } from './record-keys.ts'
@@ -203,3 +204,22 @@ test('the encoding of a commit is stable', () => {
   )
   assert.deepEqual(decodeCommand(new ByteReader(writer.view())), command)
 })
+
+test('a duplicate is not executed after the checked keys have exceeded a memory limit', () =>
+  eachCache((client) => {
+    const checks = ['a', 'b'].map((key) => {
+      client.call('set', key, 'x'.repeat(100_000))
+      const [revision] = client.call('holdfast.revisions', key) as [number]
+      return { key, revision }
+    })
+    const command = commandOf({ checks, commands: [['incr', 'key']], session: TAG })
+    const { atomic: _atomic, ...transaction } = { ...command, session: { ...TAG, sequence: 2 } }
+    const context = { timeMs: client.timeMs, seed: 1, machineVersion: KV_MACHINE_VERSION, scope: '' }
+    for (const one of [command, transaction])
+      for (const memoryBytesMax of [150_000, undefined])
+        assert.deepEqual(
+          client.host.execute(one, { ...context, memoryBytesMax }).reply,
+          MEMORY_LIMIT_EXCEEDED,
+        )
+    assert.equal(client.call('get', 'key'), null)
+  }))

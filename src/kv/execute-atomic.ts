@@ -7,7 +7,14 @@ import type { ShardExecutor } from '../base/shard.ts'
 import { ABSENT_REVISION, type AtomicOutcome, replyOfOutcome } from './atomic-outcome.ts'
 import type { AtomicCommand, WatchedKey } from './command.ts'
 import type { KvLimits } from './command-limits.ts'
-import { commandListOf, finish, isUntouched, joinNeeds, runCommands } from './execute-transaction.ts'
+import {
+  commandListOf,
+  finish,
+  isUntouched,
+  joinNeeds,
+  refuseWatches,
+  runCommands,
+} from './execute-transaction.ts'
 import { type ErrorReply, isError, type Reply } from './reply.ts'
 import { beginDedupSession, finishDedupSession } from './session.ts'
 import { executeShardSteps } from './shards.ts'
@@ -30,7 +37,7 @@ export function* executeAtomic(
     if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
     const failedChecks = findFailedChecks(outer, command.watches)
     const tooMuch = outer.accept(undefined)
-    if (tooMuch !== undefined && !outer.isWaiting) return finish(outer, tooMuch, null)
+    if (tooMuch !== undefined && !outer.isWaiting) return refuseWatches(outer, verdict, tooMuch)
     const lastRevision = outer.lastRevision()
     if (lastRevision !== undefined) run.staged.beginVersionsAfter(lastRevision)
     // Shards and keys share no records, so the shard steps can run on the original view instead of the staged view.

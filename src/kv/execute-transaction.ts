@@ -43,7 +43,7 @@ export function* executeStaged(
     if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
     const mayRun = command.kind === 'client' || areUntouched(outer, command.watches)
     const tooMuch = outer.accept(undefined)
-    if (tooMuch !== undefined && !outer.isWaiting) return finish(outer, tooMuch, null)
+    if (tooMuch !== undefined && !outer.isWaiting) return refuseWatches(outer, verdict, tooMuch)
     const lastRevision = outer.lastRevision()
     if (lastRevision !== undefined) run.staged.beginVersionsAfter(lastRevision)
     if (outer.isWaiting) {
@@ -94,6 +94,18 @@ export function* runCommands(run: StagedRun, command: StagedCommand): Steps<Repl
     yield null
   }
   return replies
+}
+
+/** Ends a command whose watched keys exceed a read limit. */
+export function refuseWatches(
+  outer: KvTransaction,
+  verdict: DedupVerdict | undefined,
+  reply: Reply,
+): Done<Reply> {
+  // The memory limit differs between entries, so a delayed duplicate could otherwise be executed after the refusal.
+  if (reply === MEMORY_LIMIT_EXCEEDED && verdict?.kind === 'execute')
+    finishDedupSession(outer, verdict.session, reply)
+  return finish(outer, reply, null)
 }
 
 export function finish(outer: KvTransaction, reply: Reply, run: StagedRun | null): Done<Reply> {
