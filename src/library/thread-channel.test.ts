@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { EventEmitter } from 'node:events'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { createSimRandom } from '../../sim/world/random.ts'
@@ -16,7 +17,7 @@ function createChannel(): Channel {
   let listener: (message: unknown) => void
   const port = {
     postMessage: (message: unknown) => posted.push(structuredClone(message)),
-    on: (_event: string, given: typeof listener) => (listener = given),
+    on: (event: string, given: typeof listener) => event === 'message' && (listener = given),
   }
   const deliver = (count: number): void => {
     for (const message of posted.splice(0, count)) listener(message)
@@ -61,4 +62,21 @@ test('small messages share a wake-up and are copied when sent; a refused or nest
   })
   deliver(2)
   assert.deepEqual(received, [{ vector: Float32Array.of(1) }, { vector }, { inner: 1 }, { outer: 2 }])
+})
+
+test('a message that the receiver cannot deserialize is reported, and blocks no later one', () => {
+  const events = new EventEmitter()
+  const port = {
+    on: events.on.bind(events),
+    postMessage: (message: unknown) =>
+      (message as { id?: number } | null)?.id === 2
+        ? events.emit('messageerror', new RangeError('too deep'))
+        : events.emit('message', message),
+  }
+  const seen: unknown[] = []
+  const receiver = receiveMessages<{ id: number }>(port, ({ id }) => seen.push(id))
+  receiver.onUnreadable = (id, { message }) => seen.push(`${id}: ${message}`)
+  const sender = new MessageSender(port)
+  for (const id of [1, 2, 3, 4, 5]) sender.send({ id, value: id % 2 === 0 ? new Map() : null })
+  assert.deepEqual(seen, [1, '2: too deep', 3, 4, 5])
 })

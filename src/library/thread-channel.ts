@@ -3,11 +3,12 @@
  * port only wakes the receiver, once for all that it has not read. Structured cloning and an event for each message took a fifth
  * of the CPU time of small reads. Any other message, or one that finds the ring full, is cloned through the port.
  *
- *   port     the sender's ring buffer; then null to wake the receiver, or a cloned message
+ *   port     the sender's ring buffer; then null to wake the receiver, or a cloned message, which follows its `id` if it has one
  *   ring     i32 × 3: write offset, read offset, wake-up flag; frames
  *   frame    i32: the number of messages that were cloned before it; a value (api/wire/value-codec.ts)
  *
  * Failure model: a frame is published only when it is complete, so a sender that dies leaves no partial message.
+ * A cloned message that is nested too deeply for the receiver's stack is lost, and its `id` is reported.
  */
 import { Buffer } from 'node:buffer'
 import { isSharedArrayBuffer } from 'node:util/types'
@@ -23,9 +24,14 @@ const FRAME_HEADER_BYTES = 4
 const TURN_MESSAGES_MAX = 1_000
 
 type NextTurn = (run: () => void) => void
+type Receiver = {
+  /** Call when the sender has exited. */
+  drain(): void
+  onUnreadable: (id: number, error: Error) => void
+}
 type Port = {
   postMessage(message: unknown): void
-  on(event: 'message', listener: (message: unknown) => void): unknown
+  on(event: 'message' | 'messageerror', listener: (message: unknown) => void): unknown
 }
 
 export class MessageSender<Message extends object> {
@@ -47,6 +53,7 @@ export class MessageSender<Message extends object> {
   /** Copies the message before it returns. Throws if it cannot be cloned. */
   send(message: Message): void {
     if (!this.#append(message)) {
+      if ('id' in message) this.#port.postMessage(Number(message.id))
       this.#port.postMessage(message)
       this.#clonedCount = (this.#clonedCount + 1) | 0
     } else if (Atomics.exchange(this.#state, IS_WAKING, 1) === 0) this.#port.postMessage(null)
@@ -67,24 +74,26 @@ export class MessageSender<Message extends object> {
 }
 
 /**
- * Unlike a port, it runs no microtasks between messages that arrive together. Call `drain` when the sender has exited.
+ * Unlike a port, it runs no microtasks between messages that arrive together.
  * `nextTurn` lets the event loop run during a stream of messages. The application's thread omits it, because its timers may be fake.
  */
 export function receiveMessages<Message extends object>(
   port: Port,
   onMessage: (message: Message) => void,
   nextTurn: NextTurn = (run) => run(),
-): { drain(): void } {
+): Receiver {
   return new MessageReceiver(port, onMessage, nextTurn)
 }
 
 class MessageReceiver<Message extends object> {
+  onUnreadable: Receiver['onUnreadable'] = () => {}
   readonly #onMessage: (message: Message) => void
   readonly #nextTurn: NextTurn
   #state: Int32Array = new Int32Array(3)
   #bytes: Buffer = Buffer.alloc(0)
   #decoder = new Decoder(this.#bytes)
   #clonedCount = 0
+  #nextClonedId: number | null = null
   #turnMessages = 0
 
   constructor(port: Port, onMessage: (message: Message) => void, nextTurn: NextTurn) {
@@ -92,17 +101,26 @@ class MessageReceiver<Message extends object> {
     this.#onMessage = onMessage
     port.on('message', (message) => {
       if (message === null) this.#wake()
+      else if (typeof message === 'number') this.#nextClonedId = message
       else if (isSharedArrayBuffer(message)) {
         this.#state = new Int32Array(message, 0, 3)
         this.#bytes = Buffer.from(message, STATE_BYTES)
         this.#decoder = new Decoder(this.#bytes)
-      } else {
-        this.drain()
-        this.#clonedCount = (this.#clonedCount + 1) | 0
-        this.#deliver(message as Message)
-        this.drain()
-      }
+      } else this.#receiveCloned(() => this.#deliver(message as Message))
     })
+    port.on('messageerror', (error) =>
+      this.#receiveCloned(() => {
+        if (this.#nextClonedId !== null) this.onUnreadable(this.#nextClonedId, error as Error)
+      }),
+    )
+  }
+
+  #receiveCloned(handle: () => void): void {
+    this.drain()
+    this.#clonedCount = (this.#clonedCount + 1) | 0
+    handle()
+    this.#nextClonedId = null
+    this.drain()
   }
 
   /** Delivers the frames that precede the next cloned message. */
