@@ -24,6 +24,7 @@ type Held = {
 }
 
 const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', 'wait', 'revision'])
+const ROW_WRITES: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change'])
 /** A smaller group saves too little to delay other calls. Up to this many concurrent commits never wait for each other. */
 const GROUP_COMMITS_MIN = 3
 /** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
@@ -38,6 +39,7 @@ export function orderCommits(transport: Transport): Transport {
   const call = (operation: string, ...args: unknown[]): Promise<unknown> => {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     if (KEY_OPERATIONS.has(operation)) return order.run('ordered', () => send(operation, ...args))
+    if (ROW_WRITES.has(operation)) order.flush()
     if (operation !== 'commit') return send(operation, ...args)
     if (transport.isOrderEnforced === false)
       return order.run('unorderedCommit', () => send(operation, ...args))
@@ -104,6 +106,11 @@ class CommitOrder {
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
     this.#isScheduled = true
     return this.#hold('ordered', call, member)
+  }
+
+  /** Sends the commits that wait only for the next microtask, so that a row write does not overtake them. */
+  flush(): void {
+    if (this.#isScheduled) this.#advance()
   }
 
   #hold(kind: Kind, given: Held['call'], member: Held['member']): Promise<unknown> {

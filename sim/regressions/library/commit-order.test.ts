@@ -2,6 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createExecutor } from '../../../src/api/operations/executor.ts'
+import type { Operations } from '../../../src/api/operations/table.ts'
+import { orderCommits } from '../../../src/library/commit-order.ts'
+import type { Transport } from '../../../src/library/transport.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -86,4 +89,37 @@ test('while the WAL refuses writes, reads between commits succeed, and the commi
       )
       assert.deepEqual(results, [true, 'v', revision, true, 'v', revision], calls.name)
     }
+  }))
+
+test('batching does not reorder a row write and a commit of the same row', () =>
+  runConnected({ seed: 'batching', nodes: 1 }, async ({ cluster, connect }) => {
+    const rows = await (await connect()).collections.create('rows', ROWS)
+    const node = cluster.nodes[0]?.running ?? assert.fail()
+    const execute = createExecutor({
+      node,
+      toStoreUrl: String,
+      principal: node.access.system,
+      origin: { protocol: 'milvus', address: '' },
+      keys: node.openKeySession(),
+    })
+    // As in the thread of open(), each call starts after the microtasks of the previous one.
+    let turn = Promise.resolve()
+    const call = (operation: keyof Operations, ...args: unknown[]): Promise<unknown> => {
+      turn = turn.then(() => new Promise((resolve) => process.nextTick(resolve)))
+      return turn.then(() =>
+        execute(operation, args, { database: 'default', requestId: null, signal: undefined }),
+      )
+    }
+    const transport = orderCommits({ call } as Transport)
+    const row = { id: 1, vector: [1, 1], version: 1 }
+    await Promise.all([
+      transport.call('write', 'rows', 'Upsert', [row]),
+      transport.call('commit', [], [], [['Delete', 'rows', [1]]]),
+    ])
+    assert.deepEqual(await rows.get([1]), [])
+    await Promise.all([
+      transport.call('commit', [], [], [['Upsert', 'rows', [row]]]),
+      transport.call('delete', 'rows', [1]),
+    ])
+    assert.deepEqual(await rows.get([1]), [])
   }))

@@ -68,6 +68,10 @@ export class CollectionWriter {
     return this.#shards.conflicts
   }
 
+  flushBefore(writes: readonly ShardWrite[]): void {
+    this.#shards.flushBefore(writes)
+  }
+
   /** Makes one attempt. */
   propose(write: ShardWrite): ReturnType<ShardWriter['propose']> {
     return this.#shards.propose(write)

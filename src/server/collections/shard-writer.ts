@@ -72,7 +72,7 @@ export class ShardWriter {
     const { router, supportsCommits } = this.#sources
     if (writes.length < 2 || !supportsCommits() || encodedBytes(writes) > TOGETHER_BYTES_MAX) return null
     if (new Set(writes.map(({ shard }) => router.groupOf(shard))).size > 1) return null
-    for (const { shard } of writes) this.#batcher.flush(shard)
+    this.flushBefore(writes)
     return this.conflicts.run<readonly ShardResult[] | null>(async (guards) => {
       const shards = writes.map((write) => guardedStep(write, guards))
       const outcome = await sendCommit(router, { checks: [], shards, commands: [], tag: null })
@@ -82,6 +82,11 @@ export class ShardWriter {
       if (refusal?.kind === 'reserved') return { refusal: refusal.kind, shard: '' }
       return { result: refusal?.kind === 'dropped' ? [refusal] : null }
     })
+  }
+
+  /** Proposes the batched writes to the same shards, so that `writes` do not overtake them. */
+  flushBefore(writes: readonly ShardWrite[]): void {
+    for (const { shard } of writes) this.#batcher.flush(shard)
   }
 
   propose({ shard, batches, guards }: ShardWrite, more?: Partial<WriteGuards>): Promise<GuardedOutcome> {

@@ -208,6 +208,7 @@ class Committer {
     if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : commands.length) === 0)
       return { result: { outcome: NOTHING, note } }
     requireWithinLimit(request, shards)
+    call.writer.flushBefore(writes)
     const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits, isGroup })
     if (isPipelined) position?.release()
     const outcome = await sent
