@@ -53,6 +53,19 @@ describe('faultOf', () => {
     assert.deepEqual([fault.kind, fault.errno], ['io', null])
   })
 
+  it('finds the errno in the messages of musl and Windows', () => {
+    const errnoOf = (text: string) => faultOf('g', rocksError(`While open: 000036.sst: ${text}`)).errno
+    assert.equal(errnoOf('No file descriptors available'), 'EMFILE')
+    assert.equal(errnoOf('Quota exceeded'), 'EDQUOT')
+    assert.equal(errnoOf('Access is denied.\r\n'), 'EACCES')
+  })
+
+  it('does not take a directory name on Windows for a report of corruption', () => {
+    const file = 'C:\\missing pets\\engines\\g/000009.sst'
+    assert.equal(faultOf('g', rocksError(`Failed to open: ${file}: Zugriff verweigert`)).kind, 'io')
+    assert.equal(faultOf('g', rocksError(`${file} has a checksum mismatch, see ${file}`)).kind, 'corruption')
+  })
+
   it('returns an EngineFault unchanged, and rethrows programming errors', () => {
     const fault = new EngineFault('closed', 'g', 'x')
     assert.equal(faultOf('g', fault), fault)

@@ -28,9 +28,19 @@ const ERRNO_OF_TEXT: readonly (readonly [string, string])[] = [
   ['Is a directory', 'EISDIR'],
   ['Not a directory', 'ENOTDIR'],
   ['No such file or directory', 'ENOENT'],
+  // musl
+  ['Quota exceeded', 'EDQUOT'],
+  ['I/O error', 'EIO'],
+  ['No file descriptors available', 'EMFILE'],
+  ['Out of memory', 'ENOMEM'],
+  // Windows, in English
+  ['Access is denied.', 'EACCES'],
+  ['being used by another process.', 'EBUSY'],
 ]
 const CORRUPTION_PATTERN =
   /corrupt|checksum|mismatch|bad (table|block|magic|entry|record)|truncated|malformed|too short|existing log file|not an sstable|unknown (record|tag)|missing/i
+/** Windows has no pinned paths, so its messages contain the user's directory names, which can match the pattern above. */
+const WINDOWS_DIRECTORIES = /\\[^:]*\\/g
 const FILE = /([\w.-]+\.(?:sst|log|blob)|MANIFEST-\d+|CURRENT)/
 
 /** Rethrows programming errors, such as a failed assertion or a `TypeError`. */
@@ -51,7 +61,7 @@ export function faultOf(name: string, error: unknown): EngineFault {
   }
   if (code !== null && code !== 'EIO')
     return new EngineFault('io', path, message, { errno: code, cause: error })
-  const kind = CORRUPTION_PATTERN.test(message) ? 'corruption' : 'io'
+  const kind = CORRUPTION_PATTERN.test(message.replaceAll(WINDOWS_DIRECTORIES, '')) ? 'corruption' : 'io'
   return new EngineFault(kind, path, message, { cause: error })
 }
 
