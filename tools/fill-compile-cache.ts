@@ -61,6 +61,8 @@ async function startAndStop(directory: string): Promise<void> {
     await ended
   } finally {
     if (node.exitCode === null) node.kill('SIGKILL')
+    // Windows cannot remove the directory until the process has ended.
+    await ended
   }
 }
 

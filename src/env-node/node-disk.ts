@@ -2,8 +2,9 @@
  * The real file system, under one data directory.
  *
  * Ordinary I/O runs on the libuv thread pool; files opened with `dedicated` write and sync in the WAL I/O
- * thread (`log-lane.ts`). Nothing is retried or cached. An operating system error reaches the caller as a
- * `DiskFault` with the errno's name. An error without an errno is a bug and passes through unchanged.
+ * thread (`log-lane.ts`). Nothing is cached, and only a busy path on Windows is retried (`busy-files.ts`).
+ * An operating system error reaches the caller as a `DiskFault` with the errno's name. An error without an errno
+ * is a bug and passes through unchanged.
  */
 
 import assert from 'node:assert/strict'
@@ -19,6 +20,7 @@ import {
   type FreeSpace,
   type OpenOptions,
 } from '../env/disk.ts'
+import { retryWhileBusy } from './busy-files.ts'
 import type { DirectoryFence } from './directory-fence.ts'
 import { type PinnedDirectory, pinDirectory } from './file-identity.ts'
 import { tryLockFile } from './file-lock.ts'
@@ -161,10 +163,12 @@ class DirectoryDisk implements NodeDisk {
   }
 
   #attempt<T>(operation: DiskOperation, path: string, act: () => Promise<T>): Promise<T> {
-    const access = attempt(operation, path, async () => {
-      await this.#fence?.verify()
-      return act()
-    })
+    const access = attempt(operation, path, () =>
+      retryWhileBusy(async () => {
+        await this.#fence?.verify()
+        return act()
+      }),
+    )
     this.#accesses.add(access)
     return access.finally(() => this.#accesses.delete(access))
   }

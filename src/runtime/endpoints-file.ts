@@ -3,10 +3,11 @@
  * node serves, so callers can wait for it to detect startup. A killed node leaves it behind, which is why it
  * includes the PID.
  */
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isNodeId, type NodeId } from '../base/ids.ts'
 import type { Address } from '../env/network.ts'
+import { rename } from '../env-node/busy-files.ts'
 
 export const ENDPOINTS_FILE = 'endpoints.json'
 

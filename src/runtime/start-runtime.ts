@@ -10,6 +10,7 @@ import { servePage } from '../api/browse/serve-page.ts'
 import { serveCalls } from '../api/wire/serve-calls.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
+import { waitForFileCalls } from '../env-node/busy-files.ts'
 import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
@@ -174,6 +175,8 @@ async function lockDirectory(
   const { lock } = await acquireDataDirectory(directory, processId, isEmbedded).catch((thrown: unknown) => {
     throw explainDirectory(thrown, resolved)
   })
+  // The polls of the fence and the owner record can outlast the lock, and an embedded node's thread exits next.
+  if (isEmbedded) defer(waitForFileCalls)
   defer(() => lock.release())
   let timer: NodeJS.Timeout | null = setTimeout(
     () => void lock.fence.check().then(() => timer?.refresh()),

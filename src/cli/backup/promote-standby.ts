@@ -1,10 +1,11 @@
 /** `backup promote`: signals a running standby, or restores into the directory of a stopped one, whatever its release. */
 import { existsSync } from 'node:fs'
-import { rename, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Disk } from '../../env/disk.ts'
+import { rename } from '../../env-node/busy-files.ts'
 import { createNodeDisk } from '../../env-node/node-disk.ts'
 import { acquireDataDirectory } from '../../runtime/data-directory.ts'
 import { showDuration } from '../../runtime/options/quantities.ts'

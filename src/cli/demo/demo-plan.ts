@@ -3,9 +3,10 @@
  * directory, because the other nodes know it by its peer address. The first node takes the default client ports that are
  * free, so that clients connect without configuration.
  */
-import { readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
+import { rename } from '../../env-node/busy-files.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { OPTIONS } from '../../runtime/options/option-table.ts'

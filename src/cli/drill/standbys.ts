@@ -10,9 +10,10 @@
  * failure detection.
  */
 import assert from 'node:assert/strict'
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { rename } from '../../env-node/busy-files.ts'
 import type { DrillCluster, DrillNode } from './drill-cluster.ts'
 import type { DrillPlan, Phases, Round, Standby, Traffic } from './drill-plan.ts'
 import type { Workload, Written } from './workload.ts'

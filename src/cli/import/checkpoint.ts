@@ -5,10 +5,11 @@
  * an upsert whose keys were saved before it was sent.
  */
 import { createHash } from 'node:crypto'
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
+import { rename } from '../../env-node/busy-files.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import type { CommandContext } from '../command-context.ts'

@@ -12,11 +12,12 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { open, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { EngineFault } from '../../env/engine.ts'
+import { rename, retryWhileBusy } from '../busy-files.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { checkLogBytes } from './log-check.ts'
 
@@ -154,7 +155,7 @@ export async function removeLeftovers(folder: string): Promise<void> {
 
 export async function sizeOf(path: string): Promise<number> {
   try {
-    return (await stat(path)).size
+    return (await retryWhileBusy(() => stat(path))).size
   } catch (error) {
     if ((error as { code?: unknown }).code === 'ENOENT') return 0
     throw error

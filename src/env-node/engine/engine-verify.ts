@@ -9,6 +9,7 @@ import { type FileHandle, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { VerifyPace } from '../../env/engine.ts'
+import { retryWhileBusy } from '../busy-files.ts'
 import {
   corruption,
   listFiles,
@@ -170,7 +171,7 @@ async function readChunks(
 ): Promise<number | null> {
   let handle: FileHandle
   try {
-    handle = await open(join(folder, file), 'r')
+    handle = await retryWhileBusy(() => open(join(folder, file), 'r'))
   } catch (error) {
     if ((error as { code?: unknown }).code === 'ENOENT') return null
     throw error

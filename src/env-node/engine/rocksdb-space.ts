@@ -11,6 +11,7 @@ import type RocksDB from 'rocksdb-native'
 import type { FreeSpace } from '../../env/disk.ts'
 import { EngineFault } from '../../env/engine.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
+import { retryWhileBusy } from '../busy-files.ts'
 import { readFreeSpace } from '../free-space.ts'
 import type { EngineFolder } from './engine-verify.ts'
 import { readRange } from './rocksdb-reader.ts'
@@ -58,8 +59,10 @@ export async function releasePreallocation(folder: string, names: RegExp): Promi
   for (const file of (await readdir(folder)).filter((name) => names.test(name))) {
     const path = join(folder, file)
     try {
-      const { size, blocks } = await stat(path)
-      if (blocks * STAT_BLOCK_BYTES > size + MIB) await truncate(path, size)
+      await retryWhileBusy(async () => {
+        const { size, blocks } = await stat(path)
+        if (blocks * STAT_BLOCK_BYTES > size + MIB) await truncate(path, size)
+      })
     } catch (error) {
       // A flush deletes the previous WAL.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
@@ -204,7 +207,7 @@ async function listTables(database: RocksDB): Promise<Table[]> {
 /** Includes preallocated blocks. Zero for a file that RocksDB has just removed. */
 async function allocatedBytes(path: string): Promise<number> {
   try {
-    return (await stat(path)).blocks * STAT_BLOCK_BYTES
+    return (await retryWhileBusy(() => stat(path))).blocks * STAT_BLOCK_BYTES
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0
     throw error

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { execFile } from 'node:child_process'
-import { mkdir, mkdtemp, readdir, rm, utimes, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, open, readdir, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { describeObjectStore, named } from '../../../test/support/conformance/object-store-suite.ts'
 import { createDirectoryStore, INCOMING_FOLDER } from './directory-store.ts'
@@ -77,6 +78,19 @@ describe('a directory as an object store', () => {
       )
       await Promise.all(runs)
       assert.equal((await store.get('count')).toString(), '75')
+      await store.close()
+    }))
+
+  test('an object is replaced although a reader has it open, which on Windows delays the write', () =>
+    withFolder(async (directory) => {
+      const store = createDirectoryStore(directory)
+      await store.put('name', Buffer.from('old'))
+      const reader = await open(join(directory, 'name'))
+      const replacing = store.put('name', Buffer.from('new'))
+      await Promise.race([Promise.allSettled([replacing]), delay(200)])
+      await reader.close()
+      await replacing
+      assert.equal((await store.get('name')).toString(), 'new')
       await store.close()
     }))
 

@@ -8,11 +8,11 @@
  *   act under a lock (`folder-lock.ts`).
  * - The directory must exist. Creating it could write into the empty mount point of an unmounted disk.
  *
- * Nothing is retried, because local file system errors are rarely transient.
+ * Only a busy path on Windows is retried (`../busy-files.ts`); other local file system errors are rarely transient.
  */
 import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
-import type { BigIntStats } from 'node:fs'
+import { type BigIntStats, statSync } from 'node:fs'
 import * as fs from 'node:fs/promises'
 import { dirname, join, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -28,6 +28,7 @@ import {
   type ObjectStoreAbilities,
   type PutCondition,
 } from '../../env/object-store.ts'
+import { retryWhileBusy } from '../busy-files.ts'
 import type { DirectoryFence } from '../directory-fence.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { foldersIn, walkFiles } from './directory-walk.ts'
@@ -86,7 +87,7 @@ class DirectoryStore implements ObjectStore {
     assertObjectName(name)
     if (range !== undefined) assertRange(range)
     return this.#run('get', name, async () => {
-      const handle = await this.#orMissing(fs.open(this.#path(name), 'r'))
+      const handle = await this.#orMissing(() => fs.open(this.#path(name), 'r'))
       if (handle === null) throw storageError('objectMissing', this.#about(name))
       try {
         const stats = await handle.stat()
@@ -133,7 +134,7 @@ class DirectoryStore implements ObjectStore {
       await this.#prepareIncoming()
       for (const name of names) {
         await this.#fence?.verify()
-        await this.#lock.hold(() => this.#orMissing(fs.unlink(this.#path(name))))
+        await this.#lock.hold(() => this.#orMissing(() => fs.unlink(this.#path(name))))
         await this.#removeEmptyFolders(dirname(this.#path(name)))
       }
     })
@@ -212,7 +213,7 @@ class DirectoryStore implements ObjectStore {
     await this.#lock.hold(async () => {
       if (condition !== null && (await this.#inspect(name))?.version !== condition.version)
         throw storageError('objectChanged', this.#about(name))
-      await this.#inFolder(target, () => fs.rename(temporary, target))
+      await this.#inFolder(target, () => replace(temporary, target))
     })
     await this.#syncFolders(dirname(target))
   }
@@ -221,11 +222,11 @@ class DirectoryStore implements ObjectStore {
   async #inFolder<Result>(target: string, act: () => Promise<Result>): Promise<Result> {
     for (let tries = 1; ; tries++) {
       try {
-        return await act()
+        return await retryWhileBusy(act)
       } catch (error) {
         if (errnoOf(error) !== 'ENOENT' || tries === FOLDER_TRIES_MAX) throw error
         await this.#assertStoreExists()
-        await fs.mkdir(dirname(target), { recursive: true, mode: 0o700 })
+        await retryWhileBusy(() => fs.mkdir(dirname(target), { recursive: true, mode: 0o700 }))
       }
     }
   }
@@ -234,7 +235,7 @@ class DirectoryStore implements ObjectStore {
   async #syncFolders(lowest: string): Promise<void> {
     for (let folder = lowest; folder.length >= this.#directory.length; folder = dirname(folder)) {
       // The directory is missing if the object was deleted meanwhile.
-      await this.#orMissing(syncFolder(folder))
+      await this.#orMissing(() => syncFolder(folder))
       if (folder === this.#directory) return
     }
   }
@@ -242,22 +243,23 @@ class DirectoryStore implements ObjectStore {
   async #removeEmptyFolders(lowest: string): Promise<void> {
     let folder = lowest
     try {
-      for (; folder !== this.#directory; folder = dirname(folder)) await fs.rmdir(folder)
+      for (; folder !== this.#directory; folder = dirname(folder))
+        await retryWhileBusy(() => fs.rmdir(folder))
     } catch (error) {
       if (!['ENOTEMPTY', 'EEXIST', 'ENOENT', 'ENOTDIR'].includes(errnoOf(error))) throw error
     }
-    await this.#orMissing(syncFolder(folder))
+    await this.#orMissing(() => syncFolder(folder))
   }
 
   async #inspect(name: string): Promise<ObjectInfo | null> {
-    const stats = await this.#orMissing(fs.stat(this.#path(name), { bigint: true }))
+    const stats = await this.#orMissing(() => fs.stat(this.#path(name), { bigint: true }))
     return stats?.isFile() === true ? describe(name, stats) : null
   }
 
   /** Returns null if the object is missing, and throws if the store's directory is. */
-  async #orMissing<Result>(promise: Promise<Result>): Promise<Result | null> {
+  async #orMissing<Result>(act: () => Promise<Result>): Promise<Result | null> {
     try {
-      return await promise
+      return await retryWhileBusy(act)
     } catch (error) {
       if (!['ENOENT', 'ENOTDIR'].includes(errnoOf(error))) throw error
       await this.#assertStoreExists()
@@ -298,7 +300,7 @@ class DirectoryStore implements ObjectStore {
     for (const file of await fs.readdir(this.#incoming)) {
       if (file === LOCK_FILE) continue
       const path = join(this.#incoming, file)
-      const stats = await this.#orMissing(fs.stat(path))
+      const stats = await this.#orMissing(() => fs.stat(path))
       if (stats !== null && stats.mtimeMs < Date.now() - LEFTOVER_MS) await fs.rm(path, { force: true })
     }
   }
@@ -318,6 +320,17 @@ function describe(name: string, stats: BigIntStats): ObjectInfo {
     sizeBytes: Number(stats.size),
     version: [stats.mtimeNs, stats.ino, stats.size].map((part) => part.toString(36)).join('-'),
     modifiedMs: Number(stats.mtimeMs),
+  }
+}
+
+/** Windows reports a directory at `to` as EPERM instead of EISDIR. */
+async function replace(from: string, to: string): Promise<void> {
+  try {
+    await fs.rename(from, to)
+  } catch (cause) {
+    if (errnoOf(cause) !== 'EPERM' || statSync(to, { throwIfNoEntry: false })?.isDirectory() !== true)
+      throw cause
+    throw storageError('fileConflict', { message: `${to} is a directory`, cause })
   }
 }
 

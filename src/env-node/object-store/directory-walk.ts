@@ -5,6 +5,7 @@
 import type { Dirent } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { retryWhileBusy } from '../busy-files.ts'
 
 /** Valid parts of object names. Other files in the directory are ignored. */
 const OBJECT_NAME_PART = /^[A-Za-z0-9._=-]+$/
@@ -54,7 +55,7 @@ async function readKeys(directory: string, folder: string): Promise<readonly str
 
 async function readFolder(path: string, isTop: boolean): Promise<readonly Dirent[]> {
   try {
-    return await readdir(path, { withFileTypes: true })
+    return await retryWhileBusy(() => readdir(path, { withFileTypes: true }))
   } catch (error) {
     if (!isTop && (error as { code?: unknown }).code === 'ENOENT') return []
     throw error

@@ -4,6 +4,7 @@
  */
 import { relative } from 'node:path'
 import type * as Usearch from 'usearch'
+import { storageError } from '../../base/errors/errors.ts'
 import { nativeCall } from '../exit-gate.ts'
 import { loadAddon } from '../load-addon.js'
 
@@ -40,11 +41,11 @@ export class Index {
   }
 
   save(file: string): void {
-    nativeCall(() => this.#native.save(nativePath(file)))
+    withNativePath(file, (path) => this.#native.save(path))
   }
 
   load(file: string): void {
-    nativeCall(() => this.#native.load(nativePath(file)))
+    withNativePath(file, (path) => this.#native.load(path))
   }
 
   /** Windows cannot replace or delete a file that usearch has mapped, so there the graph is read into memory. */
@@ -55,6 +56,17 @@ export class Index {
 }
 
 /** On Windows, usearch opens only ASCII paths. A relative path omits the usual other characters: those of the user's name. */
-function nativePath(file: string): string {
-  return process.platform === 'win32' && /\P{ASCII}/u.test(file) ? relative('.', file) : file
+function withNativePath(file: string, call: (path: string) => void): void {
+  const isUnsupported = (path: string): boolean => process.platform === 'win32' && /\P{ASCII}/u.test(path)
+  const path = isUnsupported(file) ? relative('.', file) : file
+  try {
+    nativeCall(() => call(path))
+  } catch (cause) {
+    if (!isUnsupported(path)) throw cause
+    throw storageError('invalidConfiguration', {
+      message: `usearch cannot open ${file}: on Windows, the path must be ASCII`,
+      hint: 'Choose a data directory whose path, relative to the working directory, has only ASCII characters.',
+      cause,
+    })
+  }
 }

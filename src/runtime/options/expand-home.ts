@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { homedir } from 'node:os'
-import { join } from 'node:path'
+import { join, sep } from 'node:path'
 
 /**
  * Expands a leading `~`, because the shell does not expand it in a file or after `--flag=`. A path that already holds data
@@ -8,7 +8,7 @@ import { join } from 'node:path'
  * directory.
  */
 export function expandHome(path: string, environment: Readonly<Record<string, string | undefined>>): string {
-  if (!/^~(\/|$)/.test(path) || holdsData(path)) return path
+  if (!/^~(\/|$)/.test(path.replace(sep, '/')) || holdsData(path)) return path
   return join(environment['HOME'] || homedir(), path.slice(1))
 }
 

@@ -5,12 +5,13 @@
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
 import { once } from 'node:events'
-import { rename, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
+import { rename } from '../../env-node/busy-files.ts'
 import type { DirectoryFence } from '../../env-node/directory-fence.ts'
 import { HTTP_LIMITS, listenHttp } from '../../env-node/http-server.ts'
 import { createNodeNetwork } from '../../env-node/node-network.ts'
