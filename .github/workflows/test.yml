@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, windows-2025]
         node: [22, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
@@ -43,5 +43,10 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: npm ci
-      - run: node --test test/faults/platforms/platform.test.ts
-      - run: node --test src/env-node/engine/rocksdb-engine.test.ts src/env-node/vector-index/usearch-index.test.ts
+      - run: >-
+          node --test --test-concurrency=1
+          test/faults/platforms/platform.test.ts
+          src/env-node/busy-files.test.ts
+          src/env-node/engine/rocksdb-engine.test.ts
+          src/env-node/vector-index/usearch-index.test.ts
+          src/env-node/object-store/directory-store.test.ts

@@ -5,6 +5,3 @@ export function packageRequire(): NodeJS.Require
 
 /** Returns the exports of the package. Supplies the libraries in native/ if the host needs them. */
 export function loadAddon(name: 'rocksdb-native' | 'fs-native-extensions' | 'usearch'): unknown
-
-/** Whether this process runs on musl for x64. */
-export function usesMusl(): boolean

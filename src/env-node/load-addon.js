@@ -24,7 +24,7 @@ export function loadAddon(name) {
 }
 
 /** A glibc system can have musl installed too. */
-export function usesMusl() {
+function usesMusl() {
   const maps = '/proc/self/maps'
   if (!fs.existsSync('/lib/ld-musl-x86_64.so.1') || !fs.existsSync(maps)) return false
   return /\/ld-musl-x86_64|musl\/libc\.so/.test(fs.readFileSync(maps, 'latin1'))

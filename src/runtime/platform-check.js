@@ -4,9 +4,9 @@
  * This file is plain JavaScript in the syntax of Node.js 12, because it must load on the versions that it rejects.
  * Callers run it before they import the rest of the program.
  */
-import { loadAddon, packageRequire, usesMusl } from '../env-node/load-addon.js'
+import { loadAddon, packageRequire } from '../env-node/load-addon.js'
 
-const PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-x64', 'darwin-arm64']
+const PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-x64', 'darwin-arm64', 'win32-x64']
 /** The optional dependencies that every node needs. */
 const ADDONS = ['rocksdb-native', 'fs-native-extensions', 'usearch']
 
@@ -62,9 +62,8 @@ function isInstalled(host, name) {
 }
 
 function findSystemProblem({ platform, arch }) {
-  if (usesMusl()) return 'Holdfast needs glibc 2.34 or later, but this system uses musl.'
   if (PLATFORMS.includes(`${platform}-${arch}`)) return null
-  if (platform === 'win32') return 'Holdfast needs Linux or macOS; on Windows, run it inside WSL 2.'
+  if (platform === 'win32') return `Holdfast does not run on Windows on ${arch}; run it inside WSL 2.`
   return `Holdfast needs Linux or macOS on x64 or arm64, but this is ${platform} on ${arch}.`
 }
 

@@ -34,7 +34,7 @@ test('Node.js 22.15, 24 and later are accepted', () => {
 })
 
 test('an unsupported operating system or architecture is reported in the message', () => {
-  assert.match(problemOf('', { platform: 'win32' }), /WSL 2/)
+  assert.match(problemOf('', { platform: 'win32', arch: 'arm64' }), /WSL 2/)
   assert.match(problemOf('', { arch: 'arm' }), /this is linux on arm/)
 })
 

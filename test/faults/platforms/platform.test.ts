@@ -8,13 +8,15 @@ import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { after, type TestContext, test } from 'node:test'
 import { promisify } from 'node:util'
-import { type Database, type OpenOptions, open } from 'holdfast'
+import { connect, type Database, type OpenOptions, open } from 'holdfast'
 import type RocksDatabase from 'rocksdb-native'
 import { loadAddon } from '../../../src/env-node/load-addon.js'
+import { readEndpoints } from '../../../src/runtime/endpoints-file.ts'
 import { waitFor } from '../../compatibility/fixtures/wait-for.ts'
 import { runSuite } from '../../integration/api/suite.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
+const CLI = join(ROOT, 'dist/cli/main.js')
 const KILLS = 5
 
 // A project in a home directory, whose name need not be ASCII.
@@ -22,15 +24,19 @@ const project = mkdtempSync(join(tmpdir(), 'holdfast é中-'))
 process.chdir(project)
 after(() => {
   process.chdir(ROOT)
-  rmSync(project, { recursive: true, maxRetries: 3 })
+  try {
+    rmSync(project, { recursive: true, maxRetries: 3 })
+  } catch (cause) {
+    // Under Wine, a leaked handle keeps a deleted file in its directory.
+    throw new Error(`not removed: ${readdirSync(project, { recursive: true }).join(', ')}`, { cause })
+  }
 })
 
 async function node(...args: readonly string[]): Promise<string> {
   return (await promisify(execFile)(process.execPath, args)).stdout
 }
 
-const holdfast = (...args: readonly string[]): Promise<string> =>
-  node(join(ROOT, 'dist/cli/main.js'), ...args)
+const holdfast = (...args: readonly string[]): Promise<string> => node(CLI, ...args)
 
 async function openDuring(t: TestContext, options: OpenOptions): Promise<Database> {
   const db = await open(options)
@@ -91,6 +97,28 @@ test('a shared directory survives the kill of its owner, and serves the CLI and 
   await db.backup({ to: resolve('backups') })
   await holdfast('backup', 'restore', '--from', resolve('backups'), '--data-dir=restored')
   await checkRounds(await openDuring(t, { dataDir: 'restored' }), acknowledged)
+})
+
+test('a killed server keeps the write of a remote client', async (t) => {
+  const ports = ['redis', 'milvus', 'http', 'peer'].map((name) => `--${name}-port=0`)
+  const server = spawn(
+    process.execPath,
+    [CLI, 'start', '--data-dir=server', '--log-level=warning', ...ports],
+    {
+      stdio: ['ignore', 'ignore', 'inherit'],
+    },
+  )
+  t.after(() => server.kill('SIGKILL'))
+  const closed = once(server, 'close')
+  await waitFor('the server', () => server.exitCode !== null || existsSync('server/endpoints.json'))
+  const { redis } = (await readEndpoints('server')) ?? assert.fail('the server exited')
+  const remote = await connect(`holdfast://${redis.host}:${redis.port}`)
+  t.after(() => remote.close())
+  await remote.keys.set('key', 'value')
+  await remote.close()
+  server.kill('SIGKILL')
+  await closed
+  assert.equal(await (await openDuring(t, { dataDir: 'server' })).keys.get('key'), 'value')
 })
 
 test('a node acknowledges no write after another has replaced its owner record', async () => {

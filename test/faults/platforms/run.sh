@@ -1,12 +1,20 @@
 #!/usr/bin/env bash
-# Runs platform.test.ts on stand-ins for other platforms. Needs Debian 12 on x64, user namespaces and `npm run build`.
+# Runs the platform tests on stand-ins for other platforms. Needs Debian 12 on x64, user namespaces and `npm run build`.
 #
-#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default, those that open() accepts
+#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default, all
+#
+# ONLY=REGEXP selects tests by name, and FILES='FILE...' by file.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
 NODES=$PWD/.programs/platforms/node_modules
-TEST=(--no-warnings --test-reporter=spec --test-name-pattern="${ONLY:-.}" test/faults/platforms/platform.test.ts)
+# The GitHub workflow has the same list.
+FILES=${FILES:-test/faults/platforms/platform.test.ts
+  src/env-node/busy-files.test.ts
+  src/env-node/engine/rocksdb-engine.test.ts
+  src/env-node/vector-index/usearch-index.test.ts
+  src/env-node/object-store/directory-store.test.ts}
+TEST=(--no-warnings --test --test-concurrency=1 --test-reporter=spec --test-name-pattern="${ONLY:-.}" $FILES)
 
 # Like a slim image, but with only the libraries that Node.js itself needs.
 on_slim() {
@@ -50,7 +58,7 @@ fi
 
 bash test/faults/platforms/setup.sh
 bash tools/build-native.sh --check
-[ $# -gt 0 ] || set -- slim-22 slim-24
+[ $# -gt 0 ] || set -- slim-22 slim-24 musl windows
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 for platform in "$@"; do
