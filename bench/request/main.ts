@@ -33,7 +33,7 @@ type Measurement = {
   readonly cell: Cell
 }
 
-const COUNTED_CALLS = 256
+const COUNTED_CALLS = 128
 
 const { values } = parseArgs({
   options: {
@@ -59,7 +59,7 @@ const names = chosen('--only', values.only, SUBJECTS)
 const loads = chosen('--loads', values.loads, LOADS)
 const rounds = numberOption('--rounds', values.rounds ?? (values.quick ? '1' : '3'))
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
-const warmUpCalls = numberOption('--warm-up', values['warm-up'] ?? (values.quick ? '500' : '6000'))
+const warmUpCalls = numberOption('--warm-up', values['warm-up'] ?? (values.quick ? '500' : '12000'))
 const top = numberOption('--top', values.top ?? '25')
 const callers = values.callers === undefined ? undefined : numberOption('--callers', values.callers)
 assert((callers ?? 1) <= CALLERS, `--callers is at most ${CALLERS}`)
@@ -75,7 +75,7 @@ async function prepare(name: SubjectName, label: string, root: string, results: 
   let isWarm = false
   for (const load of loads.filter((each) => subject.calls.includes(LOADS[each].call))) {
     // A turn warms up all four calls.
-    await subject.run({ ...taskOf(load), calls: isWarm ? warmUpCalls / 20 : warmUpCalls })
+    await subject.run({ ...taskOf(load), calls: isWarm ? warmUpCalls / 50 : warmUpCalls })
     isWarm ||= LOADS[load].call === 'turn'
     const cell: Cell = { perSecond: [], cpuUs: [] }
     results[`${name}/${load}`] = cell
@@ -99,6 +99,7 @@ async function profile({ label, subject, load }: Measurement, directory: string)
 }
 
 async function count({ label, subject, load, cell }: Measurement): Promise<void> {
+  console.error(`${label}: counting function calls`)
   const calls = await countCalls(subject.probed, () => subject.run({ ...taskOf(load), calls: COUNTED_CALLS }))
   cell.functionCalls = totalOf(calls) / COUNTED_CALLS
   if (values.top !== undefined)
