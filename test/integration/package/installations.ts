@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { readManualProgram } from '../library-manual.ts'
 import { createProject, HOSTS, ROOT, run, type Shell } from './consumer-project.ts'
@@ -50,6 +50,7 @@ function installHosts(): Promise<unknown> {
 
 /** Only Node.js is on the PATH, so a build script that needs a POSIX utility fails, as it would on Windows. */
 export async function pack(): Promise<string> {
+  if (process.env['TARBALL'] !== undefined) return resolve(process.env['TARBALL'])
   const npm = (await run(CHECKOUT, 'sh', '-c', 'command -v npm')).stdout.trim()
   const variables = { PATH: join(scratch, 'bin'), npm_config_script_shell: '/bin/sh' }
   mkdirSync(variables.PATH)
