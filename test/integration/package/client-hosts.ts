@@ -45,7 +45,9 @@ function checkOutput(
 }
 
 export async function checkWithoutAddons(t: TestContext, shell: Shell, url: string): Promise<void> {
-  assert.equal((await run(shell, 'find', '.', '-name', '*.node')).stdout, '')
+  // The shims in native/ are part of the package itself.
+  const addons = await run(shell, 'find', '.', '-name', '*.node', '-not', '-path', '*/holdfast/native/*')
+  assert.equal(addons.stdout, '')
   const bytes = Number.parseInt((await run(shell, 'du', '-sB1', 'node_modules')).stdout, 10)
   t.diagnostic(`a client-only installation takes ${(bytes / 1e6).toFixed(1)} MB of disk`)
   assert(bytes <= CLIENT_BYTES_MAX, `${bytes} bytes`)
