@@ -10,9 +10,8 @@
 import { readFileSync } from 'node:fs'
 import { freemem, totalmem } from 'node:os'
 import { join } from 'node:path'
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import type { Memory, ProcessMemory } from '../env/memory.ts'
+import { collectGarbage } from './collect-garbage.ts'
 import { isOutOfDescriptors } from './limits/open-files.ts'
 
 const CGROUP_V1 = {
@@ -33,7 +32,6 @@ export type MemoryHost = {
 }
 
 let latest: Memory | null = null
-let collect: (() => unknown) | undefined = globalThis.gc
 
 export const nodeMemory: ProcessMemory = {
   measure() {
@@ -45,15 +43,7 @@ export const nodeMemory: ProcessMemory = {
     }
     return latest
   },
-  collectGarbage() {
-    if (collect === undefined) {
-      // The flag affects only new contexts. Another thread may reset it in between; the next call then tries again.
-      setFlagsFromString('--expose-gc')
-      collect = runInNewContext('globalThis.gc') as typeof collect
-      setFlagsFromString('--no-expose-gc')
-    }
-    collect?.()
-  },
+  collectGarbage,
 }
 
 export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, read }: MemoryHost): Memory {

@@ -22,5 +22,7 @@ export type FromWorker =
       readonly payload: ByteString
     }
   | { readonly kind: 'log'; readonly entry: LogEntry }
+  /** Memory is short, and the results of earlier calls may be garbage in the application's heap. */
+  | { readonly kind: 'collect' }
   /** The node cannot continue. */
   | { readonly kind: 'failed'; readonly error: ErrorFields }

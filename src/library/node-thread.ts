@@ -12,6 +12,7 @@ import { invalidArgument } from '../api/arguments.ts'
 import { type ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
+import { collectGarbage } from '../env-node/collect-garbage.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
@@ -175,6 +176,8 @@ export class NodeThread implements Transport {
         return this.#subscriptions.get(message.id)?.onMessage(message.channel, message.payload)
       case 'log':
         return this.#onLog(message.entry)
+      case 'collect':
+        return collectGarbage()
       case 'failed':
         // A node that fails while it stops still answers that request.
         if (!this.#isStopping) this.#rejectPending(message.error)

@@ -17,6 +17,8 @@ import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { ReplyParser } from '../../client/resp-parser.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
+import { nodeMemory } from '../../env-node/available-memory.ts'
+import { onGarbageCollected } from '../../env-node/collect-garbage.ts'
 import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
@@ -28,6 +30,8 @@ import { MessageSender, receiveMessages } from '../thread-channel.ts'
 import { isUnordered, messageOf } from '../transport.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
 
+/** With more available memory, the node does not pause the application for a garbage collection. */
+const SHORTAGE_BYTES = 128 * 1024 * 1024
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
@@ -40,6 +44,10 @@ let stopping: Promise<void> | undefined
 let executor: Executor = () => assert.fail('the node has not started')
 /** Has a key session of its own, in which no ordered call waits. */
 let unorderedExecutor = executor
+
+onGarbageCollected(() => {
+  if (nodeMemory.measure().availableBytes < SHORTAGE_BYTES) post({ kind: 'collect' })
+})
 
 const lifecycle = {
   async start(options: NodeOptions): Promise<Endpoints> {

@@ -37,7 +37,12 @@ async function runApplication(directory: string): Promise<void> {
   for (const [name, [min, max, call]] of Object.entries(CASES)) {
     if (!name.startsWith('library') || !new RegExp(values.only).test(name)) continue
     console.log(`${Math.round(performance.now() / 1_000)} s, ${name}`)
-    await runCase(usedBytes, callers, [min, LARGE_ARGUMENTS.test(name) ? min : max, call])
+    await runCase(usedBytes, callers, [min, LARGE_ARGUMENTS.test(name) ? min : max, call]).catch(
+      (error: unknown) => {
+        console.log(`FAILED: ${String(error)}`)
+        process.exitCode = 1
+      },
+    )
   }
   await db.close()
 }
