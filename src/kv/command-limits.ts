@@ -19,8 +19,10 @@ export type KvLimits = {
   readonly memory?: MemoryLimits
 }
 
-const READ_COST = 1.5
+const READ_COST = 2
 const WRITE_COST = 5
+/** A reply counts twice towards the write limit: a session stores it, and the gateway sends it. */
+export const REPLY_WEIGHT = 2
 /** What a written record counts beyond its key and value. */
 const RECORD_OVERHEAD_BYTES = 48
 /** A command may always read one value of any size and this much more, so that every key can be deleted. */
@@ -36,7 +38,6 @@ export const MEMORY_LIMIT_EXCEEDED: ErrorReply = error(
   ),
 )
 
-/** `writeBytesMax` also limits the reply, which a session stores. */
 export type MemoryLimits = { readonly readBytesMax: number; readonly writeBytesMax: number }
 
 export function memoryLimits(memoryBytesMax: number): MemoryLimits {
@@ -61,7 +62,10 @@ export class MemoryMeter {
   }
 
   refuses(writtenBytes: number, records: number, reply: Reply | undefined): boolean {
-    return reply !== undefined && exceedsWriteLimit(this.#limits, writtenBytes + replyBytes(reply), records)
+    return (
+      reply !== undefined &&
+      exceedsWriteLimit(this.#limits, writtenBytes + REPLY_WEIGHT * replyBytes(reply), records)
+    )
   }
 
   /** `totalBytes` includes the value. Report only the reads before a cache miss: the later ones depend on the replica's cache. */

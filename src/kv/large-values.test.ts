@@ -71,17 +71,17 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       const keys = fill(client, 4, 60_000)
       for (let at = 0; at < 8; at++) client.call('rpush', 'list', 'x'.repeat(10_000))
       const before = client.host.records()
-      // 140,000 bytes may be read, and 42,000 written.
-      client.memoryBytesMax = 210_000
+      // 125,000 bytes may be read, and 50,000 written.
+      client.memoryBytesMax = 250_000
       for (const args of [
         ['del', ...keys.slice(1)],
         ['del', ...keys, ...Array.from({ length: 1_000 }, (_, at) => String(at))],
         ['copy', 'key:0', 'copy'],
         ['getdel', 'key:0'],
-        ['lpop', 'list', '5'],
-        ['setrange', 'new', '42000', 'x'],
-        ['setbit', 'new', '336000', '1'],
-        ['bitfield', 'new', 'set', 'u8', '336000', '1'],
+        ['lpop', 'list', '3'],
+        ['setrange', 'new', '50000', 'x'],
+        ['setbit', 'new', '400000', '1'],
+        ['bitfield', 'new', 'set', 'u8', '400000', '1'],
         ['restore', 'new', '0', client.call('dump', 'key:0') as string],
       ]) {
         assert.equal(client.call(...args), MEMORY_LIMIT_EXCEEDED, String(args[0]))
@@ -89,11 +89,11 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       }
       assert.equal(client.transact(keys.map((key) => ['del', key])), MEMORY_LIMIT_EXCEEDED)
       assert.equal(
-        client.transact(keys.map((key) => ['setrange', `new:${key}`, '11000', 'x'])),
+        client.transact(keys.map((key) => ['setrange', `new:${key}`, '13000', 'x'])),
         MEMORY_LIMIT_EXCEEDED,
       )
       assert.deepEqual(client.host.records(), before)
-      assert.equal(client.call('setrange', 'new', '41000', 'x'), 41_001)
+      assert.equal(client.call('setrange', 'new', '49000', 'x'), 49_001)
       assert.equal(client.call('del', 'key:0', 'key:1'), 2)
       client.memoryBytesMax = 5_000
       assert.equal(client.call('del', 'key:2'), 1)

@@ -14,7 +14,7 @@ import {
   type Need,
   type Steps,
 } from '../base/machine.ts'
-import { exceedsWriteLimit, type KvLimits, MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
+import { exceedsWriteLimit, type KvLimits, MEMORY_LIMIT_EXCEEDED, REPLY_WEIGHT } from './command-limits.ts'
 import { kvCommands } from './command-table.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { findCommand } from './find-command.ts'
@@ -106,7 +106,8 @@ export class StagedRun {
 
   /** The error if the staged writes are too large, or null. A memory limit also covers the replies. */
   writeExcess({ bytes, records }: StagedView, repliedBytes = 0): ErrorReply | null {
-    if (exceedsWriteLimit(this.#limits.memory, bytes + repliedBytes, records)) return MEMORY_LIMIT_EXCEEDED
+    if (exceedsWriteLimit(this.#limits.memory, bytes + REPLY_WEIGHT * repliedBytes, records))
+      return MEMORY_LIMIT_EXCEEDED
     return bytes > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
   }
 
@@ -140,7 +141,7 @@ export class StagedRun {
     }
     if (isError(next.value)) return next.value
     const { memory } = this.#limits
-    if (memory !== undefined && exceedsWriteLimit(memory, replyBytes(next.value)))
+    if (memory !== undefined && exceedsWriteLimit(memory, REPLY_WEIGHT * replyBytes(next.value)))
       return MEMORY_LIMIT_EXCEEDED
     for (const writes of chunksOf(layer.staged.writes)) {
       this.staged.stage(writes, false)

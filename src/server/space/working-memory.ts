@@ -121,7 +121,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     }
   }
 
-  /** Call periodically, so that `entryBytesMax` need not measure. */
+  /** Call periodically, so that `entryBytesMax` need not measure while memory is ample. */
   measure(): Memory {
     this.#sample = this.#sources.memory.measure()
     this.#sampledMs = this.#sources.clock.monotonicMs()
@@ -130,7 +130,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   entryBytesMax(): number {
-    if (this.#unsampledBytes > roomOf(this.#sample) / 16) this.measure()
+    const isOld =
+      roomOf(this.#sample) < AMPLE_BYTES && this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
+    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 16) this.measure()
     // The measurement covers the allocated part of the leases, which is taken to be half.
     const bytes = roomOf(this.#sample) - this.#heldBytes / 2
     if (bytes >= AMPLE_BYTES) return Number.POSITIVE_INFINITY
