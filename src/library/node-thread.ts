@@ -49,6 +49,11 @@ export class NodeThread implements Transport {
     })
     this.#sender = new MessageSender(this.#worker)
     const receiver = receiveMessages<FromWorker>(this.#worker, (message) => this.#receive(message))
+    receiver.onUnreadable = (id, { message }) =>
+      this.#pending.get(id)?.reject({
+        code: 'internalError',
+        message: `the call was executed, but its result cannot be deserialized: ${message}`,
+      })
     this.#worker.on('error', (error: Error) => {
       this.#hasThrown = true
       const hint = 'No acknowledged write is lost. Close the database and open it again.'
