@@ -26,7 +26,8 @@ import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
  * writes and replies of a transaction.
  */
 const REUSED_BYTES_MAX = 32 * 1024 * 1024
-const REPLY_COPIES = 2
+/** With the read cost of an entry, this gives the measured peak of about 4.5 times the value. */
+const REPLY_COPIES = 1.25
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
 
