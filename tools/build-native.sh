@@ -10,6 +10,8 @@ trap 'rm -r "$built"' EXIT
 flags=(-shared -fPIC -Os -s -nostdlib -fno-ident -Wall -Wextra -Werror -Wl,--build-id=none,-z,nodelete,-z,norelro,-z,noseparate-code)
 x86_64-linux-gnu-gcc "${flags[@]}" -Wl,-soname,libatomic.so.1 libatomic.c -o "$built/libatomic-x64.node"
 aarch64-linux-gnu-gcc "${flags[@]}" -Wl,-soname,libatomic.so.1 libatomic.c -o "$built/libatomic-arm64.node"
+x86_64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-x64.node"
+aarch64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-arm64.node"
 
 # musl ignores a SONAME: it recognises a loaded library only by the file name under which it has searched for it. The shim
 # therefore depends on stubs of the two libraries that RocksDB names. A real libatomic in /usr/lib takes precedence.

@@ -37,7 +37,7 @@ export class AtomicBuilder implements AtomicOperation {
   readonly #continuations = new Set<number>()
   readonly #changes: RowChange[] = []
   readonly #leases = new Set<Lease>()
-  /** An invalid TTL rejects `commit()`, as does any command that fails. */
+  /** An invalid TTL or a lack of memory rejects `commit()`, as does any command that fails. */
   #refusal: HoldfastError | null = null
 
   constructor(transport: Pick<Transport, 'call'>) {
@@ -72,12 +72,20 @@ export class AtomicBuilder implements AtomicOperation {
 
   insertRows(collection: Named, rows: readonly object[], options: InsertOptions = {}): this {
     checkOptions('insertRows()', options, ['onConflict'])
-    this.#changes.push(changesTo(collection).put('Insert', rows, options))
-    return this
+    return this.#put(collection, 'Insert', rows, options)
   }
 
   upsertRows(collection: Named, rows: readonly object[]): this {
-    this.#changes.push(changesTo(collection).put('Upsert', rows))
+    return this.#put(collection, 'Upsert', rows)
+  }
+
+  #put(collection: Named, ...args: Parameters<RowChanges['put']>): this {
+    try {
+      this.#changes.push(changesTo(collection).put(...args))
+    } catch (error) {
+      if (!(error instanceof HoldfastError) || error.code !== 'memoryExhausted') throw error
+      this.#refusal ??= error
+    }
     return this
   }
 

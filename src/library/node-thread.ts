@@ -10,11 +10,14 @@ import { Worker } from 'node:worker_threads'
 import type { LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
 import { type ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
+import { sizeOf } from '../api/operations/value-size.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
+import { nodeMemory } from '../env-node/available-memory.ts'
 import { collectGarbage } from '../env-node/collect-garbage.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
+import { admitCopy, limitCopies } from './copy-admission.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
 import { MessageSender, receiveMessages } from './thread-channel.ts'
 import { CLOSED, type SubscriptionRequest, type Transport } from './transport.ts'
@@ -31,6 +34,8 @@ export class NodeThread implements Transport {
   readonly #subscriptions = new Map<number, SubscriptionRequest>()
   readonly #failed = Promise.withResolvers<ErrorFields>()
   #lastId = 0
+  /** The size of the pending calls that were too large for the ring buffer. */
+  #clonedBytes = 0
   #failure: ErrorFields | null = null
   /** The thread has thrown. It sends no more replies, but exits only once its pending native calls have finished. */
   #hasThrown = false
@@ -40,6 +45,7 @@ export class NodeThread implements Transport {
 
   constructor(source: URL, onLog: (entry: LogEntry) => void) {
     this.#onLog = onLog
+    limitCopies(nodeMemory)
     // The application's flags, such as --input-type and --import, are not meant for this thread.
     this.#worker = new Worker(source, {
       name: 'holdfast-node',
@@ -150,15 +156,22 @@ export class NodeThread implements Transport {
     signal?: AbortSignal,
   ): Promise<unknown> {
     const id = ++this.#lastId
+    let bytes = 0
     try {
       this.#sender.send(
         signal === undefined ? { id, operation, args } : { id, operation, args, isAbortable: true },
+        () => {
+          bytes = sizeOf(args)
+          admitCopy(bytes, this.#clonedBytes)
+        },
       )
     } catch (error) {
+      if (error instanceof HoldfastError) throw error
       throw invalidArgument(`arguments must be plain data: ${(error as Error).message}`)
     }
     const pending = Promise.withResolvers<unknown>()
     this.#pending.set(id, pending)
+    this.#clonedBytes += bytes
     try {
       return await (signal === undefined
         ? pending.promise
@@ -168,6 +181,7 @@ export class NodeThread implements Transport {
       throw new HoldfastError(fields as ErrorFields)
     } finally {
       this.#pending.delete(id)
+      this.#clonedBytes -= bytes
     }
   }
 

@@ -6,19 +6,27 @@ import { isDate, isTypedArray } from 'node:util/types'
 import type { Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { SchemaField } from '../api/field-types.ts'
+import { sizeOf } from '../api/operations/value-size.ts'
 import { DataType } from '../collections/schema.ts'
 import { narrow } from '../collections/values/exact-json.ts'
 import { parseTimestamp } from '../collections/values/timestamps.ts'
+import { admitCopy, CHECKED_BYTES_MIN } from './copy-admission.ts'
 
-/** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field. */
+/** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field, and may copy it. */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {
   if (!Array.isArray(rows)) throw invalidArgument('rows must be an array of objects')
+  let [bytes, admittedBytes] = [0, 0]
   return Array.from(rows, (given: unknown, at) => {
     const row = toPlainData(given, `row ${at}`)
     if (!isPlainObject(row)) throw invalidArgument(`row ${at} is not an object`)
     for (const field of fields)
       if (Object.hasOwn(row, field.name) && !readsBack(field, row[field.name]))
         throw invalidArgument(`field '${field.name}' of row ${at} must be ${field.expected}`)
+    if (convert !== trim) bytes += sizeOf(row)
+    if (bytes - admittedBytes >= CHECKED_BYTES_MIN) {
+      admitCopy(bytes)
+      admittedBytes = bytes
+    }
     for (const name of Object.keys(row)) row[name] = convert(row[name])
     return row
   })

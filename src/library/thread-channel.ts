@@ -50,9 +50,10 @@ export class MessageSender<Message extends object> {
     port.postMessage(ring)
   }
 
-  /** Copies the message before it returns. Throws if it cannot be cloned. */
-  send(message: Message): void {
+  /** Copies the message before it returns. Throws if it cannot be cloned, or if `beforeClone` does. */
+  send(message: Message, beforeClone?: () => void): void {
     if (!this.#append(message)) {
+      beforeClone?.()
       if ('id' in message) this.#port.postMessage(Number(message.id))
       this.#port.postMessage(message)
       this.#clonedCount = (this.#clonedCount + 1) | 0

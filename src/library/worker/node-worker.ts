@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parentPort } from 'node:worker_threads'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
 import { fieldsOf } from '../../api/operations/error-fields.ts'
@@ -20,10 +21,12 @@ import type { LogFields, Logger } from '../../env/logger.ts'
 import { nodeMemory } from '../../env-node/available-memory.ts'
 import { onGarbageCollected } from '../../env-node/collect-garbage.ts'
 import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
+import { tuneAllocator } from '../../env-node/load-addon.js'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
+import { CHECKED_BYTES_MIN } from '../copy-admission.ts'
 import type { FromWorker, ToWorker } from '../messages.ts'
 import { comparable, type NodeOptions } from '../open-options.ts'
 import { MessageSender, receiveMessages } from '../thread-channel.ts'
@@ -32,10 +35,14 @@ import { resolveEmbeddedOptions } from './embedded-options.ts'
 
 /** With more available memory, the node does not pause the application for a garbage collection. */
 const SHORTAGE_BYTES = 128 * 1024 * 1024
+/** The copies of a result: the message, its deserialized form and the decoded text. */
+const DELIVERY_COST = 4
+const DELIVERY_MS = 50
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
 exitWithAncestors()
+tuneAllocator()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const sender = new MessageSender<FromWorker>(port)
 const post = (message: FromWorker): void => sender.send(message)
@@ -149,12 +156,32 @@ async function execute(request: ToWorker): Promise<void> {
       isPaused = true
       await wait.finally(() => setImmediate(unpause))
     }
-    post({ kind: 'result', id, value: await run(request, lease) })
+    const bytes = postResult(id, await run(request, lease))
+    if (bytes >= CHECKED_BYTES_MIN) await awaitDelivery(lease, bytes * DELIVERY_COST)
   } catch (error) {
     post({ kind: 'error', id, error: fieldsOf(error) })
   } finally {
     lease.release()
   }
+}
+
+/** Returns the size of the value, or 0 if it is small. */
+function postResult(id: number, value: unknown): number {
+  let bytes = 0
+  sender.send({ kind: 'result', id, value }, () => {
+    bytes = sizeOf(value)
+  })
+  return bytes
+}
+
+/** While memory is short, delays other large calls until the application has decoded a result and collected its copies. */
+async function awaitDelivery(lease: MemoryLease, bytes: number): Promise<void> {
+  if (nodeMemory.measure().availableBytes - bytes >= SHORTAGE_BYTES) return
+  // The result has been sent, so a refusal has no effect. A waiting lease delays later calls too.
+  void Promise.allSettled([lease.hold('delivery', bytes)])
+  await sleep(DELIVERY_MS)
+  post({ kind: 'collect' })
+  await sleep(DELIVERY_MS)
 }
 
 function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {

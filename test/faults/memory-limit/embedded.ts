@@ -18,6 +18,8 @@ import { runCase } from './run-case.ts'
 
 /** The application itself has no memory for eight of the largest arguments of these cases. */
 const LARGE_ARGUMENTS = /small rows|by IDs|of keys|SET$/
+/** A server's budget exceeds that of an embedded node, which therefore may refuse even one more loaded row. */
+const ADDS_ROWS = /update|transaction/
 
 const { values } = parseArgs({
   options: {
@@ -37,12 +39,15 @@ async function runApplication(directory: string): Promise<void> {
   for (const [name, [min, max, call]] of Object.entries(CASES)) {
     if (!name.startsWith('library') || !new RegExp(values.only).test(name)) continue
     console.log(`${Math.round(performance.now() / 1_000)} s, ${name}`)
-    await runCase(usedBytes, callers, [min, LARGE_ARGUMENTS.test(name) ? min : max, call]).catch(
-      (error: unknown) => {
-        console.log(`FAILED: ${String(error)}`)
-        process.exitCode = 1
-      },
-    )
+    await runCase(
+      usedBytes,
+      callers,
+      [min, LARGE_ARGUMENTS.test(name) ? min : max, call],
+      !ADDS_ROWS.test(name),
+    ).catch((error: unknown) => {
+      console.log(`FAILED: ${String(error)}`)
+      process.exitCode = 1
+    })
   }
   await db.close()
 }

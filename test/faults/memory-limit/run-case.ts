@@ -19,6 +19,7 @@ export async function runCase(
   usedBytes: () => number,
   callers: readonly Caller[],
   [min, max, call]: Case,
+  mustAnswerMin = true,
 ): Promise<void> {
   const usedMib = (): number => Math.round(usedBytes() / MIB)
   const send = async (count: number, size: number): Promise<number> => {
@@ -29,7 +30,9 @@ export async function runCase(
     }, 10).unref()
     process.stdout.write(`  ${count} × ${size}: `)
     const calls = callers.slice(0, count).map((caller) => call(caller, size))
-    const outcomes = calls.map((one) => (size === min ? one.then(() => true) : isAnswered(one)))
+    const outcomes = calls.map((one) =>
+      size === min && mustAnswerMin ? one.then(() => true) : isAnswered(one),
+    )
     const answered = await Promise.all(outcomes).finally(() => clearInterval(sampler))
     const { length } = answered.filter(Boolean)
     console.log(`${length} answered, ${before} to ${peak} MiB`)

@@ -167,6 +167,8 @@ await db.keys.set('key', 'value')`
 test('a library from native/ is loaded only where the host needs it', async (t) => {
   await openDuring(t, { dataDir: ':memory:' })
   const { sharedObjects } = process.report.getReport() as { sharedObjects: string[] }
-  const loaded = sharedObjects.flatMap((path) => /\/native\/([^/]+\.node)$/.exec(path)?.[1] ?? [])
+  const loaded = sharedObjects.flatMap(
+    (path) => /\/native\/(?!allocator)([^/]+\.node)$/.exec(path)?.[1] ?? [],
+  )
   assert.equal(loaded.join(), process.env['EXPECTED_LIBRARY'] ?? '')
 })

@@ -1,0 +1,36 @@
+/**
+ * Refuses a call whose arguments the application's thread cannot copy. An embedded node shares the application's memory, and admits a
+ * call only after those copies are made.
+ */
+import { HoldfastError } from '../api/holdfast-error.ts'
+import { TOO_LARGE } from '../base/memory-lease.ts'
+import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
+
+/** The node's reserve covers smaller arguments. */
+export const CHECKED_BYTES_MIN: number = 1024 * 1024
+/** The serialized message, which doubles as it grows, and the objects in the node's thread. */
+const COPY_COST = 3
+
+let processMemory: ProcessMemory | null = null
+
+/** Call when the process starts a node. Until then, every copy is admitted. */
+export function limitCopies(memory: ProcessMemory | null): void {
+  processMemory = memory
+}
+
+/** Throws `memoryExhausted`. `pendingBytes` is the size of the calls that the node may not have received yet. */
+export function admitCopy(bytes: number, pendingBytes = 0): void {
+  if (processMemory === null || bytes < CHECKED_BYTES_MIN) return
+  const fits = (memory: Memory): boolean =>
+    COPY_COST * bytes + pendingBytes <= memory.availableBytes - reserveBytesFor('write', memory) / 2
+  if (fits(processMemory.measure())) return
+  processMemory.collectGarbage()
+  const memory = processMemory.measure()
+  if (fits(memory)) return
+  throw new HoldfastError({
+    code: 'memoryExhausted',
+    message:
+      pendingBytes > 0 ? 'no memory to copy the arguments at present' : `the arguments are ${TOO_LARGE}`,
+    hint: `Write fewer rows or keys at a time, or ${memoryAdvice(memory)}.`,
+  })
+}
