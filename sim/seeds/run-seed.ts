@@ -66,7 +66,7 @@ import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { describeNode } from './describe-node.ts'
 import { runFullDiskSeed } from './full-disk-seed.ts'
 import { NodeTimelines } from './node-timelines.ts'
-import { diskLatencyMs, drawSeedPlan, type PlanLimits, type SeedPlan } from './seed-plan.ts'
+import { diskLatencyMs, drawSeedPlan, memoryOptions, type PlanLimits, type SeedPlan } from './seed-plan.ts'
 import { MOVES_MS, pollUntil, SETTLE_MS, settle } from './settle.ts'
 
 export type SeedResult = {
@@ -168,6 +168,7 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
       dataGroups: plan.dataGroups,
       ...(plan.balancing === null ? {} : { balance: plan.balancing.options }),
       snapshots: SIM_SNAPSHOTS,
+      ...memoryOptions(seed),
       ...(archive !== null && { backup: archive.options }),
       logSegmentBytes: plan.logSegmentBytes,
       groupOptions: plan.groupOptions,

@@ -1,5 +1,6 @@
 /** Everything a seed decides before the first event: cluster, limits, timeouts, workload, faults. */
 import type { DiskOperation } from '../../src/env/disk.ts'
+import type { ProcessMemory } from '../../src/env/memory.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/group-options.ts'
 import type { MachineClock } from '../cluster/sim-node.ts'
 import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
@@ -167,6 +168,12 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     },
     faults: { ...faults, faultsMax: limits.strikes ?? faults.faultsMax },
   }
+}
+
+/** Every seventh seed has so little memory that log entries carry a memory limit, and reads and apply fetch in steps. */
+export function memoryOptions(seed: number): { readonly memory?: ProcessMemory } {
+  const memory = { limitBytes: 2 ** 30, availableBytes: 2 ** 29, isCgroup: true }
+  return seed % 7 === 0 ? { memory: { measure: () => memory, collectGarbage: () => {} } } : {}
 }
 
 export function diskLatencyMs(
