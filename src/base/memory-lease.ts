@@ -13,7 +13,7 @@ export const MEMORY_COSTS: Readonly<
   Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys' | 'keyNames' | 'load', MemoryCosts>
 > = {
   redis: { request: 12, result: 8 },
-  embedded: { request: 10, result: 8 },
+  embedded: { request: 10, result: 12 },
   grpc: { request: 12, result: 5 },
   rest: { request: 20, result: 36 },
   keys: { request: 0, result: 5, isNested: true },

@@ -27,12 +27,13 @@ export function tuneAllocator() {
   const isConfigured = Object.keys(process.env).some((name) =>
     /^(MALLOC_(MMAP|TRIM)_THRESHOLD_|GLIBC_TUNABLES)$/.test(name),
   )
-  if (process.platform !== 'linux' || isConfigured || usesMusl()) return
+  if (process.platform !== 'linux' || isConfigured || usesMusl()) return null
   try {
-    packageRequire()(`../../native/allocator-${process.arch}.node`)
+    return packageRequire()(`../../native/allocator-${process.arch}.node`)
   } catch (error) {
     // A deployment that copies only some directories of the package still works, and uses more memory.
     if (error.code !== 'MODULE_NOT_FOUND') throw error
+    return null
   }
 }
 

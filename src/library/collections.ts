@@ -79,17 +79,16 @@ export function createCollection(
       rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
     async page(options = {}) {
       const page = await abortable(thread, options).call('page', name, sent(options))
-      for (const row of page.rows) decode?.(row, options.fields)
-      return page
+      return { rows: await rows(Promise.resolve(page.rows), options), next: page.next }
     },
     async *scan(options = {}) {
       let cursor: Page['next'] = null
       const signal = signalOf(options)
-      const readPage = (): Promise<Page> =>
-        abortable(thread, options).call('scan', name, sent(options), cursor)
+      const readPage = (): Promise<Page<ResultRows>> =>
+        abortable(thread, options).call('scan', name, sent(options), cursor, MAY_PACK)
       do {
         const page = await trace('collection.scan', name, readPage)
-        for (const row of page.rows) {
+        for (const row of unpackRows(page.rows)) {
           signal?.throwIfAborted()
           yield decode?.(row, options.fields) ?? row
         }

@@ -3,7 +3,7 @@
  * call only after those copies are made.
  */
 import { HoldfastError } from '../api/holdfast-error.ts'
-import { TOO_LARGE } from '../base/memory-lease.ts'
+import { MEMORY_COSTS, TOO_LARGE } from '../base/memory-lease.ts'
 import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
 
 /** The node's reserve covers smaller arguments. */
@@ -12,6 +12,7 @@ export const CHECKED_BYTES_MIN: number = 1024 * 1024
 const COPY_COST = 3
 
 let processMemory: ProcessMemory | null = null
+let cleanup: NodeJS.Immediate | null = null
 
 /** Call when the process starts a node. Until then, every copy is admitted. */
 export function limitCopies(memory: ProcessMemory | null): void {
@@ -21,12 +22,19 @@ export function limitCopies(memory: ProcessMemory | null): void {
 /** Throws `memoryExhausted`. `pendingBytes` is the size of the calls that the node may not have received yet. */
 export function admitCopy(bytes: number, pendingBytes = 0): void {
   if (processMemory === null || bytes < CHECKED_BYTES_MIN) return
+  // The node may have admitted a pending call without having allocated its working memory yet.
+  const owedBytes = pendingBytes + MEMORY_COSTS.embedded.request * Math.min(pendingBytes, bytes)
   const fits = (memory: Memory): boolean =>
-    COPY_COST * bytes + pendingBytes <= memory.availableBytes - reserveBytesFor('write', memory) / 2
+    COPY_COST * bytes + owedBytes <= memory.availableBytes - reserveBytesFor('write', memory) / 2
   if (fits(processMemory.measure())) return
   processMemory.collectGarbage()
   const memory = processMemory.measure()
   if (fits(memory)) return
+  // The node never learns of this call, so it would not ask for the copies made so far to be collected.
+  cleanup ??= setImmediate(() => {
+    cleanup = null
+    processMemory?.collectGarbage()
+  })
   throw new HoldfastError({
     code: 'memoryExhausted',
     message:

@@ -23,6 +23,6 @@ export type FromWorker =
     }
   | { readonly kind: 'log'; readonly entry: LogEntry }
   /** Memory is short, and the results of earlier calls may be garbage in the application's heap. */
-  | { readonly kind: 'collect' }
+  | { readonly kind: 'collect'; readonly id?: number }
   /** The node cannot continue. */
   | { readonly kind: 'failed'; readonly error: ErrorFields }

@@ -14,7 +14,8 @@ import { sizeOf } from '../api/operations/value-size.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
-import { collectGarbage } from '../env-node/collect-garbage.ts'
+import { collectGarbage, SHRINK_BELOW_BYTES } from '../env-node/collect-garbage.ts'
+import { tuneAllocator } from '../env-node/load-addon.js'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
 import { admitCopy, limitCopies } from './copy-admission.ts'
@@ -45,7 +46,7 @@ export class NodeThread implements Transport {
 
   constructor(source: URL, onLog: (entry: LogEntry) => void) {
     this.#onLog = onLog
-    limitCopies(nodeMemory)
+    limitCopies({ ...nodeMemory, collectGarbage: releaseMemory })
     // The application's flags, such as --input-type and --import, are not meant for this thread.
     this.#worker = new Worker(source, {
       name: 'holdfast-node',
@@ -196,7 +197,9 @@ export class NodeThread implements Transport {
       case 'log':
         return this.#onLog(message.entry)
       case 'collect':
-        return collectGarbage()
+        releaseMemory()
+        // The node holds the memory of this call's result until the call is cancelled.
+        return message.id === undefined ? undefined : this.#cancel(message.id)
       case 'failed':
         // A node that fails while it stops still answers that request.
         if (!this.#isStopping) this.#rejectPending(message.error)
@@ -214,6 +217,13 @@ export class NodeThread implements Transport {
     for (const { reject } of this.#pending.values()) reject(error)
     for (const { onError } of this.#subscriptions.values()) onError(new HoldfastError(error))
   }
+}
+
+/** Returns the garbage of the application's thread, and the allocator's free pages, to the system. */
+function releaseMemory(): void {
+  collectGarbage(nodeMemory.measure().availableBytes < SHRINK_BELOW_BYTES)
+  const trimArenas = tuneAllocator()
+  trimArenas?.()
 }
 
 /** The environment variables of an embedded node's thread, which the threads that it starts inherit. */

@@ -1,12 +1,12 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
 import type { Collection } from '../../collections/catalog/collections.ts'
+import { sliceRows } from '../../collections/gather-rows.ts'
 import { parseOrderBy } from '../../collections/request/order-by.ts'
 import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
-import { objectsFromRows } from '../../collections/values/stored-values.ts'
 import type { Action, Call } from '../../server/collections/service/call.ts'
 import { PlanCache } from '../../server/collections/service/plan-cache.ts'
 import { queryRows, requireCursors } from '../../server/collections/service/query-rows.ts'
@@ -34,11 +34,18 @@ import type { ServiceClient } from './service-client.ts'
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
+type ResultPage = { readonly rows: ResultRows; readonly next: RowPage<Row>['next'] }
+
 export type RowOperations = {
   get(name: string, ids: readonly Id[], options?: QueryOptions, mayPack?: boolean): Promise<ResultRows>
   query(name: string, options: OrderedQuery, mayPack?: boolean): Promise<ResultRows>
-  page(name: string, options: OrderedQuery): Promise<RowPage<Row>>
-  scan(name: string, options: QueryOptions, cursor: Cursor | null): Promise<Page>
+  page(name: string, options: OrderedQuery): Promise<ResultPage>
+  scan(
+    name: string,
+    options: QueryOptions,
+    cursor: Cursor | null,
+    mayPack?: boolean,
+  ): Promise<Page<ResultRows>>
   count(name: string, options: Filter): Promise<number>
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
 }
@@ -74,11 +81,11 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
       checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
       return caller.read('Query', name, (call, collection) => runPage(call, collection, options), options)
     },
-    scan(name, options, cursor) {
+    scan(name, options, cursor, mayPack) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
-      const read: Action<Collection, Page> = (call, collection) =>
+      const read: Action<Collection, Page<ResultRows>> = (call, collection) =>
         readPage(
-          (page) => runQuery(call, collection, page).then(unpackRows),
+          (page) => runQuery(call, collection, page, mayPack),
           primaryKeyOf(collection.schema).name,
           options,
           cursor,
@@ -133,7 +140,7 @@ async function runQuery(
   return plan.output === null ? [{ 'count(*)': rows.count }] : packRows(rows, plan.output, mayPack)
 }
 
-async function runPage(call: Call, collection: Collection, options: OrderedQuery): Promise<RowPage<Row>> {
+async function runPage(call: Call, collection: Collection, options: OrderedQuery): Promise<ResultPage> {
   requireCursors(call)
   const limit = countOption('limit', options.limit, 1) ?? DEFAULT_PAGE_ROWS
   const plan = planQuery(collection, { ...options, limit })
@@ -141,7 +148,7 @@ async function runPage(call: Call, collection: Collection, options: OrderedQuery
   // One more row shows whether another page follows.
   const rows = await queryRows(call, collection, { ...plan, limit: limit + 1 })
   return {
-    rows: objectsFromRows(rows, plan.output).slice(0, limit),
+    rows: packRows(sliceRows(rows, 0, Math.min(limit, rows.count)), plan.output, true),
     next: rows.count > limit ? cursorAt(collection, plan.orderBy, rows, limit - 1) : null,
   }
 }

@@ -7,6 +7,7 @@ import { parentPort } from 'node:worker_threads'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
 import { fieldsOf } from '../../api/operations/error-fields.ts'
 import { createExecutor, type Executor } from '../../api/operations/executor.ts'
+import { resolveCommand } from '../../api/operations/key-operations.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
@@ -37,7 +38,8 @@ import { resolveEmbeddedOptions } from './embedded-options.ts'
 const SHORTAGE_BYTES = 128 * 1024 * 1024
 /** The copies of a result: the message, its deserialized form and the decoded text. */
 const DELIVERY_COST = 4
-const DELIVERY_MS = 50
+const DECODING_MS = 20
+const COLLECTION_TIMEOUT_MS = 1_000
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
@@ -156,13 +158,25 @@ async function execute(request: ToWorker): Promise<void> {
       isPaused = true
       await wait.finally(() => setImmediate(unpause))
     }
-    const bytes = postResult(id, await run(request, lease))
-    if (bytes >= CHECKED_BYTES_MIN) await awaitDelivery(lease, bytes * DELIVERY_COST)
+    const value = await run(request, lease)
+    const readBytes = largeKeyReadBytes(request, value)
+    if (readBytes > 0) await lease.hold('delivery', readBytes * DELIVERY_COST)
+    const bytes = postResult(id, value)
+    if (bytes >= CHECKED_BYTES_MIN) await awaitDelivery(id, lease, bytes * DELIVERY_COST)
   } catch (error) {
     post({ kind: 'error', id, error: fieldsOf(error) })
   } finally {
     lease.release()
   }
+}
+
+/** The size of a large result that may still be refused, or 0. Unlike a row read, a key read has released its own lease by now. */
+function largeKeyReadBytes({ operation, args }: ToWorker, value: unknown): number {
+  if (operation !== 'command' && operation !== 'transaction') return 0
+  const bytes = sizeOf(value)
+  if (bytes < CHECKED_BYTES_MIN) return 0
+  const commands = (operation === 'command' ? [args[0]] : args[0]) as ByteString[][]
+  return commands.map(resolveCommand).every((entry) => entry.kind !== 'error' && entry.isRead) ? bytes : 0
 }
 
 /** Returns the size of the value, or 0 if it is small. */
@@ -175,13 +189,16 @@ function postResult(id: number, value: unknown): number {
 }
 
 /** While memory is short, delays other large calls until the application has decoded a result and collected its copies. */
-async function awaitDelivery(lease: MemoryLease, bytes: number): Promise<void> {
+async function awaitDelivery(id: number, lease: MemoryLease, bytes: number): Promise<void> {
   if (nodeMemory.measure().availableBytes - bytes >= SHORTAGE_BYTES) return
   // The result has been sent, so a refusal has no effect. A waiting lease delays later calls too.
   void Promise.allSettled([lease.hold('delivery', bytes)])
-  await sleep(DELIVERY_MS)
-  post({ kind: 'collect' })
-  await sleep(DELIVERY_MS)
+  await sleep(DECODING_MS)
+  const collected = new AbortController()
+  cancellable.set(id, collected)
+  post({ kind: 'collect', id })
+  await Promise.allSettled([sleep(COLLECTION_TIMEOUT_MS, null, { signal: collected.signal })])
+  cancellable.delete(id)
 }
 
 function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {

@@ -3,14 +3,16 @@ import type { Caller, Case } from './call-cases.ts'
 import { MIB } from './limited-cluster.ts'
 
 const REFUSAL = /memoryExhausted|parameterTooLarge|result size limit/
+/** `open()` copies arguments at once, so it cannot make concurrent calls wait as a socket does. */
+const COPY_REFUSAL = /no memory to copy the arguments at present/
 
-export async function isAnswered(call: Promise<unknown>): Promise<boolean> {
+export async function isAnswered(call: Promise<unknown>, refusal: RegExp = REFUSAL): Promise<boolean> {
   try {
     await call
     return true
   } catch (error) {
     const { code, message } = error as Error & { readonly code?: string }
-    if (REFUSAL.test(`${code} ${message}`)) return false
+    if (refusal.test(`${code} ${message}`)) return false
     throw error
   }
 }
@@ -31,7 +33,7 @@ export async function runCase(
     process.stdout.write(`  ${count} × ${size}: `)
     const calls = callers.slice(0, count).map((caller) => call(caller, size))
     const outcomes = calls.map((one) =>
-      size === min && mustAnswerMin ? one.then(() => true) : isAnswered(one),
+      size === min && mustAnswerMin ? isAnswered(one, COPY_REFUSAL) : isAnswered(one),
     )
     const answered = await Promise.all(outcomes).finally(() => clearInterval(sampler))
     const { length } = answered.filter(Boolean)
