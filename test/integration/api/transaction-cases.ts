@@ -28,7 +28,8 @@ export const TRANSACTION_CASES: Cases = {
       )
       assert.deepEqual(
         await own.get([id, two, one], { fields: ['at'] }),
-        [one, id].map((each) => ({ id: each, at: new Date(7) })),
+        // Each node generates IDs from its own block, so a later ID can be lower.
+        [one, id].sort((left, right) => left - right).map((each) => ({ id: each, at: new Date(7) })),
       )
       assert.deepEqual(
         await Promise.all([
