@@ -22,7 +22,11 @@ import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/collections/collection-views.ts'
 import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
 import type { ShardSelection, ShardStatus } from '../server/collections/view/view-host.ts'
-import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
+import {
+  type MemoryPressure,
+  NO_VIEW_MEMORY,
+  type ViewMemory,
+} from '../server/collections/view/view-memory.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
 import { ReadSlots } from './read-slots.ts'
@@ -151,7 +155,7 @@ export class ThreadViews implements CollectionViews {
   }
 
   async measureMemory(pressure: MemoryPressure): Promise<ViewMemory> {
-    if (this.#worker === null) return { heldBytes: 0, reservedBytes: 0, buildingBytes: null }
+    if (this.#worker === null) return NO_VIEW_MEMORY
     const number = ++this.#last
     return this.#ask(number, { call: 'measureMemory', number, pressure })
   }

@@ -49,6 +49,11 @@ export class SegmentCompactor {
     return this.#due.size > 0
   }
 
+  /** Whether any compaction is running or queued. */
+  get isActive(): boolean {
+    return this.#started.size > 0
+  }
+
   /** Whether the segment's compaction is running or queued. */
   isCompacting(number: number): boolean {
     return this.#started.has(number)

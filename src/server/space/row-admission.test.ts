@@ -17,6 +17,7 @@ function createWorld() {
     unloaded: 0,
     backlog: 0,
     isCgroup: true,
+    isCompacting: false,
   }
   const feed = { shard: 'loaded', shortage: null, unloadedBytes: 0 }
   const admission = new RowAdmission({
@@ -36,6 +37,7 @@ function createWorld() {
         heldBytes: now.held * MIB,
         reservedBytes: now.reserved * MIB,
         buildingBytes: null,
+        isCompacting: now.isCompacting,
       }),
     },
     feeds: { unloaded: [feed], feedOf: (shard) => (shard === feed.shard ? feed : null) },
@@ -69,6 +71,15 @@ test('rows are refused when they and their indexes reach the budget, until rows 
   assert.equal(await insert({ held: 130 }), 'delayed')
   assert.match(await insert({ ms: 6_000 }), /no memory/)
   assert.equal(await insert({ limit: 1_024, available: 682 }), 'admitted')
+})
+
+test('an insert after a large delete waits for the compaction, but not indefinitely', async () => {
+  const { insert } = createWorld()
+  assert.equal(await insert({ held: 166, available: 50, isCompacting: true }), 'delayed')
+  assert.equal(await insert({ ms: 10_000 }), 'delayed')
+  assert.equal(await insert({ held: 10, available: 250 }), 'admitted')
+  assert.equal(await insert({ held: 166, available: 50 }), 'delayed')
+  assert.match(await insert({ ms: 40_000 }), /166 MiB of a budget of 160 MiB/)
 })
 
 test('a node that has loaded more than the planned budget accepts writes while memory is free', async () => {

@@ -13,7 +13,7 @@ import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '
 import type { Refusal } from '../../replica/space-gate.ts'
 import type { CollectionViews } from '../collections/collection-views.ts'
 import type { ShardFeed } from '../collections/shard-feed.ts'
-import type { ViewMemory } from '../collections/view/view-memory.ts'
+import { NO_VIEW_MEMORY, type ViewMemory } from '../collections/view/view-memory.ts'
 import { formatMib } from './disk-budget.ts'
 
 const MIB = 1024 * 1024
@@ -33,8 +33,8 @@ const SMALL_WRITE_BYTES = 64 * 1024
 const RESUME_SHARE = 1 / 64
 /** Low available memory is often garbage or a burst of requests, so it first only delays inserts. */
 const LOW_MEMORY_GRACE_MS = 3_000
-/** The same during an index build, whose thread frees its memory when it ends. */
-const BUILD_GRACE_MS = 30_000
+/** The same during an index build or a compaction, which frees memory when it ends. */
+const MAINTENANCE_GRACE_MS = 30_000
 
 type Feed = Pick<ShardFeed, 'shard' | 'shortage' | 'unloadedBytes'>
 
@@ -57,7 +57,7 @@ export type RowAdmissionSources = {
 export class RowAdmission {
   readonly #sources: RowAdmissionSources
   #memory: Memory
-  #views: ViewMemory = { heldBytes: 0, reservedBytes: 0, buildingBytes: null }
+  #views: ViewMemory = NO_VIEW_MEMORY
   #unloadedBytes = 0
   /** The size of the admitted records that the latest measurement may not cover. */
   #unmeasuredBytes = 0
@@ -182,11 +182,11 @@ export class RowAdmission {
       this.#collectedMs = nowMs
       memory.collectGarbage()
     }
-    const graceMs =
-      this.#views.buildingBytes !== null && this.#shortage === null ? BUILD_GRACE_MS : LOW_MEMORY_GRACE_MS
+    // The budget already reserves a build's memory, so only a compaction can bring the views back within it.
+    const mayRecover = this.#views.isCompacting || (!isOverBudget && this.#views.buildingBytes !== null)
+    const graceMs = mayRecover && this.#shortage === null ? MAINTENANCE_GRACE_MS : LOW_MEMORY_GRACE_MS
     let found: StorageError | null = null
-    if (isOverBudget && lowMs >= LOW_MEMORY_GRACE_MS) found = this.#overBudget()
-    else if (lowMs >= graceMs) found = this.#lowMemory(marginBytes)
+    if (lowMs >= graceMs) found = isOverBudget ? this.#overBudget() : this.#lowMemory(marginBytes)
     if (found !== null && this.#shortage === null) logger.error('rejecting new rows', { error: found })
     if (found === null && this.#shortage !== null)
       logger.warning('the memory shortage has ended; accepting new rows')

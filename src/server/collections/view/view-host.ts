@@ -219,7 +219,8 @@ export class ViewHost {
       hosted.footprint = hosted.view.texts.pendingRows > 0 ? null : footprint
       return footprint
     })
-    return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null)
+    const isCompacting = this.#shards.values().some(({ view }) => view.compactor.isActive)
+    return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null, isCompacting)
   }
 
   /** The memory allocated for vectors, including free blocks. */

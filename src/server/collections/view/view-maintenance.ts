@@ -61,8 +61,7 @@ export class ViewMaintenance {
     if (view === undefined) return false
     this.#analyzing.delete(view)
     // A compaction may have passed the rows that would be analyzed now.
-    const isCompacting = view.segments.some((_, number) => view.compactor.isCompacting(number))
-    const isUnfinished = isCompacting || view.unlessCorrupt(() => view.texts.step()) === true
+    const isUnfinished = view.compactor.isActive || view.unlessCorrupt(() => view.texts.step()) === true
     if (isUnfinished) this.#analyzing.add(view)
     if (!isUnfinished || view.texts.processedRows >= (this.#loaded.get(view)?.rows ?? 0)) this.#release(view)
     return true

@@ -17,6 +17,15 @@ export type ViewMemory = {
   readonly reservedBytes: number
   /** The part of `reservedBytes` that a running build has allocated. Null if none is running. */
   readonly buildingBytes: number | null
+  /** A compaction is running or queued, so `heldBytes` is about to fall. */
+  readonly isCompacting: boolean
+}
+
+export const NO_VIEW_MEMORY: ViewMemory = {
+  heldBytes: 0,
+  reservedBytes: 0,
+  buildingBytes: null,
+  isCompacting: false,
 }
 
 export type MemoryPressure = {
@@ -69,7 +78,11 @@ export function footprintOf(
 }
 
 /** A node runs one index build and one copy at a time, so only the largest of each counts. */
-export function sumFootprints(footprints: Iterable<Footprint>, buildingBytes: number | null): ViewMemory {
+export function sumFootprints(
+  footprints: Iterable<Footprint>,
+  buildingBytes: number | null,
+  isCompacting: boolean,
+): ViewMemory {
   let { heldBytes, unbuiltBytes, buildBytes, copyBytes } = NOTHING
   for (const one of footprints) {
     heldBytes += one.heldBytes
@@ -78,5 +91,10 @@ export function sumFootprints(footprints: Iterable<Footprint>, buildingBytes: nu
     copyBytes = Math.max(copyBytes, one.copyBytes)
   }
   const reservedBytes = unbuiltBytes + buildBytes + copyBytes
-  return { heldBytes, reservedBytes, buildingBytes: buildingBytes && Math.min(buildingBytes, buildBytes) }
+  return {
+    heldBytes,
+    reservedBytes,
+    buildingBytes: buildingBytes && Math.min(buildingBytes, buildBytes),
+    isCompacting,
+  }
 }
