@@ -47,16 +47,16 @@ export interface MemoryLease {
 
 export interface MemoryLeases {
   open(costs: MemoryCosts): MemoryLease
+  /** Reports memory that was allocated without a lease and will soon be garbage. */
+  charge(bytes: number): void
 }
 
 /** The memory for replicating and applying log entries. They cannot wait for a lease, because the calls with leases wait for them. */
-export interface ReplicationMemory {
+export interface ReplicationMemory extends Pick<MemoryLeases, 'charge'> {
   /** The memory that a log entry may use now. Infinite if the largest command fits. Cheap enough to call for every entry. */
   entryBytesMax(): number
   /** Returns why a write that needs this much cannot be logged even after the running calls, or null. */
   admitEntry(bytes: number): StorageError | null
-  /** Reports memory that was allocated without a lease and will soon be garbage. */
-  charge(bytes: number): void
   /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a short timeout. */
   untilAvailable(bytes: number): Promise<void> | null
 }

@@ -176,6 +176,7 @@ class Connection implements RedisConnection {
     this.#readMs = server.monotonicMs()
     this.session.lastActiveAtMs = this.#readMs
     server.counters.inputBytes += chunk.length
+    this.#admission.received(chunk.length)
     this.#parser.append(chunk)
     this.#proceed()
   }

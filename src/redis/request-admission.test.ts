@@ -22,7 +22,11 @@ test('a refused request is discarded wherever its chunks end, and the next one i
   const input = Buffer.from(requests.map(encode).join(''))
   for (const chunkBytes of [1_021, 4_096, 65_536]) {
     let openLeases = 0
+    let chargedBytes = 0
     const leases: MemoryLeases = {
+      charge(bytes) {
+        chargedBytes += bytes
+      },
       open(costs) {
         openLeases += 1
         return {
@@ -37,6 +41,7 @@ test('a refused request is discarded wherever its chunks end, and the next one i
     const admission = new RequestAdmission(leases, parser, { isOpen: false, heldBytes: 0 }, () => {})
     const outcomes: unknown[] = []
     for (let at = 0; at < input.length; at += chunkBytes) {
+      admission.received(chunkBytes)
       parser.append(input.subarray(at, at + chunkBytes))
       for (let words = parser.next(); words !== null; words = parser.next()) {
         outcomes.push(admission.start(0, words[0] as string, false) === null ? words : `${words[0]} refused`)
@@ -47,6 +52,7 @@ test('a refused request is discarded wherever its chunks end, and the next one i
       assert(parser.heldBytes <= 128 * KIB)
     }
     assert.deepEqual(outcomes, ['set refused', fitting, 'sadd refused', ['ping']])
+    assert(chargedBytes > input.length / 2, 'the discarded input counts as garbage')
     assert.equal(openLeases, 0)
   }
 })

@@ -40,6 +40,11 @@ export class RequestAdmission {
     return this.#isWaiting
   }
 
+  /** Call for each chunk of input. No lease covers the chunks of a refused request. */
+  received(bytes: number): void {
+    if (this.#refusal !== null) this.#leases.charge(bytes)
+  }
+
   /** Call when the parser needs more input. */
   update(): void {
     const queuedBytes = this.#transaction.isOpen ? this.#transaction.heldBytes : 0

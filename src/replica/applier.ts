@@ -264,7 +264,7 @@ export class Applier<Command, Reply> {
       }
       this.#announce(outcome, work)
       work.nextOrdinal += 1
-      if (!this.#store.pauseEntry(work.nextOrdinal)) {
+      if (!this.#store.pauseEntry(work.nextOrdinal, this.#memory.needsFlush)) {
         if (this.#store.failure !== null) throw this.#store.failure
         return false
       }

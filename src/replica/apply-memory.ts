@@ -14,6 +14,8 @@ export class ApplyMemory {
   #fetchedBytes = 0
   /** The estimated memory of the next command. */
   #nextBytes = 0
+  /** The writes of the last command should reach the engine before further ones join them. */
+  needsFlush = false
 
   constructor(memory: ReplicationMemory) {
     this.#memory = memory
@@ -44,5 +46,9 @@ export class ApplyMemory {
     this.#nextBytes = this.#fetchedBytes + writtenBytes * ENTRY_COST
     this.#fetchedBytes = 0
     if (this.#nextBytes >= PACED_BYTES_MIN) this.#memory.charge(this.#nextBytes)
+    this.needsFlush =
+      writtenBytes >= PACED_BYTES_MIN && writtenBytes * ENTRY_COST > this.#memory.entryBytesMax() / 4
+    // No measurement covers that flush yet.
+    if (this.needsFlush) this.#nextBytes += writtenBytes * ENTRY_COST
   }
 }

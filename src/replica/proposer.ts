@@ -62,6 +62,9 @@ type Inflight<Command, Reply> = {
   readonly commands: readonly Pending<Command, Reply>[]
 }
 
+/** The time that the replicas get to flush a large entry and collect its copies, if the next one does not fit beside them. */
+const LARGE_ENTRY_SETTLE_MS = 400
+
 export class Proposer<Command, Reply> {
   readonly #raft: Raft
   readonly #machine: Machine<Command, Reply>
@@ -86,6 +89,7 @@ export class Proposer<Command, Reply> {
    */
   #displaced: Inflight<Command, Reply>[] = []
   #lastStampMs = 0
+  #largeEntryMs = Number.NEGATIVE_INFINITY
   /** Null if the state machine has no preparer, so its commands are logged unchanged. */
   readonly #preparationHost: PreparationHost<Command> | null
   /** The batch at the head of the queue, while it is prepared for the log. No other commands are proposed meanwhile. */
@@ -352,10 +356,12 @@ export class Proposer<Command, Reply> {
     const bytes = bytesOf(batch)
     if (bytes <= UNLEASED_BYTES_MAX || this.#raft.role !== 'leader') return true
     const { unappliedBytes } = this.#raft.status()
-    return (
-      unappliedBytes <= UNLEASED_BYTES_MAX ||
-      (unappliedBytes + bytes) * ENTRY_COST <= this.#memory.entryBytesMax() / 2
-    )
+    const nowMs = this.#clock.monotonicMs()
+    const isAlone =
+      unappliedBytes <= UNLEASED_BYTES_MAX && nowMs - this.#largeEntryMs >= LARGE_ENTRY_SETTLE_MS
+    if (!isAlone && (unappliedBytes + bytes) * ENTRY_COST > this.#memory.entryBytesMax() / 2) return false
+    this.#largeEntryMs = nowMs
+    return true
   }
 
   #entryStamp(batch: readonly Pending<Command, Reply>[]): EntryStamp {

@@ -73,6 +73,10 @@ export class StateMemory {
     this.#ranges.limit(bytes / RANGES_DIVISOR)
   }
 
+  evictLargeValues(): void {
+    this.#cache.evictLarge()
+  }
+
   get keys(): EngineKeys {
     return this.#keys
   }

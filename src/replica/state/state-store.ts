@@ -120,6 +120,10 @@ export class StateStore {
     this.#memory.limitCache(limits.cacheBytes)
   }
 
+  evictLargeValues(): void {
+    this.#memory.evictLargeValues()
+  }
+
   get applied(): AppliedRecord {
     return this.#applied
   }
@@ -346,10 +350,11 @@ export class StateStore {
 
   /**
    * Call between two commands of an entry, after `done` commands. Returns false if their writes fill the overlay, in
-   * which case the next command must wait for a flush.
+   * which case the next command must wait for a flush. With `isMemoryShort`, any writes fill it.
    */
-  pauseEntry(done: number): boolean {
-    if (this.#memory.activeBytes < this.#limits.overlayBytesMax) return true
+  pauseEntry(done: number, isMemoryShort = false): boolean {
+    const bytesMax = isMemoryShort && this.#failure === null ? 1 : this.#limits.overlayBytesMax
+    if (this.#memory.activeBytes < bytesMax) return true
     if (this.#failure !== null || this.#memory.isFlushing || this.#holds > 0) return false
     assert(this.#isMidEntry && !this.#isInstalling)
     const { epochs } = this.#memory.keys

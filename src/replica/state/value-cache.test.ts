@@ -170,3 +170,15 @@ test('the size follows the live values, however many were deleted, and none of t
       isKept(number) || number >= 19_500 ? valueOf(number) : undefined,
     )
 })
+
+test('evictLarge frees values from 1 MiB on, and keeps the others', () => {
+  const cache = new ValueCache(16 * KIB * KIB)
+  const sizes = [10, 100 * KIB, KIB * KIB, 2 * KIB * KIB]
+  for (const size of sizes) cache.set(`${size}`, 'v'.repeat(size))
+  cache.evictLarge()
+  assert.deepEqual(
+    sizes.map((size) => cache.get(`${size}`)?.length),
+    [10, 100 * KIB, undefined, undefined],
+  )
+  assert(cache.bytes < KIB * KIB)
+})

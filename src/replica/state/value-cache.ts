@@ -42,6 +42,7 @@ const KEPT_DIVISOR = 4
 const RELEASE_BYTES_MAX = 2 * SEGMENT_BYTES_MAX
 /** A segment is reused once this share of it is dead. Its live records then fit into the half that recycling keeps. */
 const DEAD_SHARE_MIN = 5 / 8
+const LARGE_BYTES_MIN = 1024 * 1024
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
 const LENGTH_MASK = 0x7fff_ffff
@@ -144,6 +145,12 @@ export class ValueCache {
     if (location === NO_LOCATION) return
     this.#index.remove(hash, key)
     this.#drop(location)
+  }
+
+  /** Frees the values whose memory the next garbage collection returns to the operating system. */
+  evictLarge(): void {
+    for (const segment of this.#order)
+      if (segment.kind === 'long' && segment.bytes >= LARGE_BYTES_MIN) this.delete(segment.key)
   }
 
   clear(): void {

@@ -9,7 +9,7 @@ const MIB = 2 ** 20
 
 /** Sizes are in MiB. Calls may use 100. */
 function createWorld() {
-  const now = { ms: 0, available: 132, garbage: 0 }
+  const now = { ms: 0, available: 132, garbage: 0, cached: 0 }
   const timers = new Set<() => void>()
   const setTimer = (_: number, run: () => void): Timer => {
     timers.add(run)
@@ -17,10 +17,11 @@ function createWorld() {
   }
   const leases = new WorkingMemory({
     clock: { monotonicMs: () => now.ms, setTimer },
+    shrinkCaches: () => Object.assign(now, { garbage: now.garbage + now.cached, cached: 0 }),
     memory: {
       measure: () => ({
         limitBytes: 512 * MIB,
-        availableBytes: (now.available - now.garbage) * MIB,
+        availableBytes: (now.available - now.garbage - now.cached) * MIB,
         isCgroup: true,
       }),
       collectGarbage: () => Object.assign(now, { garbage: 0 }),
@@ -63,6 +64,27 @@ test('a call is refused only if it does not fit alone and after a garbage collec
   await pass()
   assert.match(large.state, /memoryExhausted: the call is too large.*101 MiB.*100 MiB/)
   assert.equal(fitting.state, 'running')
+})
+
+test('cached values are evicted for a call that needs their memory', async () => {
+  const { now, start, pass } = createWorld()
+  now.cached = 50
+  start(10).lease.release()
+  await pass()
+  assert.equal(now.cached, 50)
+  const call = start(100)
+  await pass()
+  assert.deepEqual([call.state, now.cached], ['running', 0])
+})
+
+test('the garbage of replication is collected within the turn that causes it', () => {
+  const { now, leases } = createWorld()
+  leases.measure()
+  for (let frame = 0; frame < 50; frame++) {
+    now.garbage += 4
+    leases.charge(4 * MIB)
+    assert(now.garbage < 40)
+  }
 })
 
 test('within the reserve a small call runs, and one of ordinary size may retry', async () => {

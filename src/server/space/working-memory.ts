@@ -41,10 +41,14 @@ const AMPLE_BYTES = 640 * 1024 * 1024
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
 const APPLY_WAIT_MS_MAX = 600
 const APPLY_POLL_MS = 20
+/** The least garbage between two collections within one turn. */
+const CHARGED_BYTES_MIN = 8 * 1024 * 1024
 
 export type WorkingMemorySources = {
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
   readonly memory: ProcessMemory
+  /** Evicts large cached values, so that they do not cause the refusal of a call. */
+  readonly shrinkCaches?: () => void
 }
 
 type Account = {
@@ -89,7 +93,13 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   constructor(sources: WorkingMemorySources) {
     this.#sources = sources
-    this.#garbage = new GarbageMeter(sources.memory)
+    this.#garbage = new GarbageMeter({
+      measure: () => sources.memory.measure(),
+      collectGarbage: () => {
+        if (roomOf(this.#sample) < AMPLE_BYTES) sources.shrinkCaches?.()
+        sources.memory.collectGarbage()
+      },
+    })
   }
 
   open(costs: MemoryCosts): MemoryLease {
@@ -146,7 +156,11 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   charge(bytes: number): void {
-    if (roomOf(this.#sample) - bytes < AMPLE_BYTES) this.#addGarbage(bytes)
+    if (roomOf(this.#sample) - bytes >= AMPLE_BYTES) return
+    this.#addGarbage(bytes)
+    // One turn of the event loop can copy several large entries, so the scheduled collection may come too late.
+    if (this.#unsampledBytes < Math.max(CHARGED_BYTES_MIN, roomOf(this.#sample) / 8)) return
+    if (this.#garbageBytes > roomOf(this.measure()) / 4) this.#collect()
   }
 
   untilAvailable(bytes: number): Promise<void> | null {

@@ -77,8 +77,13 @@ export class NodeContext {
     this.identity = identity
     this.log = log
     const { memory } = options
+    const shrinkCaches = (): void => {
+      for (const { store } of this.host?.groups.values() ?? []) store.evictLargeValues()
+    }
     this.workingMemory =
-      memory === undefined ? UNLIMITED_LEASES : new WorkingMemory({ clock: world.clock, memory })
+      memory === undefined
+        ? UNLIMITED_LEASES
+        : new WorkingMemory({ clock: world.clock, memory, shrinkCaches })
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()
     this.machines = (world.makeMachines ?? makeMachines)(
