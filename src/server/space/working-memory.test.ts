@@ -87,6 +87,24 @@ test('the garbage of replication is collected within the turn that causes it', (
   }
 })
 
+test('a call waits up to ten seconds for the memory that replicated writes use', async () => {
+  for (const [seconds, expected] of [
+    [5, /running/],
+    [12, /at present/],
+  ] as const) {
+    const { now, leases, start, pass } = createWorld()
+    now.available = 60
+    const call = start(45)
+    for (let step = 0; step < 2 * seconds; step++) {
+      leases.charge(4 * MIB)
+      await pass(500)
+    }
+    now.available = 132
+    await pass()
+    assert.match(call.state, expected)
+  }
+})
+
 test('within the reserve a small call runs, and one of ordinary size may retry', async () => {
   const { now, start, pass } = createWorld()
   now.available = 20

@@ -67,6 +67,7 @@ type Wait = PromiseWithResolvers<void> & {
   readonly account: Account
   readonly part: unknown
   readonly bytes: number
+  readonly sinceMs: number
   /** Garbage was collected for this wait after the last call had settled. */
   hasCollected?: boolean
 }
@@ -87,6 +88,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #unsampledBytes = 0
   #garbageBytes = 0
   #releasedMs = Number.NEGATIVE_INFINITY
+  #chargedMs = Number.NEGATIVE_INFINITY
   #collectedMs = Number.NEGATIVE_INFINITY
   #timer: Timer | null = null
   #isDue = false
@@ -157,6 +159,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   charge(bytes: number): void {
     if (roomOf(this.#sample) - bytes >= AMPLE_BYTES) return
+    this.#chargedMs = this.#sources.clock.monotonicMs()
     this.#addGarbage(bytes)
     // One turn of the event loop can copy several large entries, so the scheduled collection may come too late.
     if (this.#unsampledBytes < Math.max(CHARGED_BYTES_MIN, roomOf(this.#sample) / 8)) return
@@ -193,7 +196,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       this.#set(account, part, bytes)
       return null
     }
-    const wait = { account, part, bytes, ...Promise.withResolvers<void>() }
+    const sinceMs = this.#sources.clock.monotonicMs()
+    const wait = { account, part, bytes, sinceMs, ...Promise.withResolvers<void>() }
     account.waitCount += 1
     this.#waits.splice(this.#waits.findLastIndex((one) => one.account.number <= account.number) + 1, 0, wait)
     this.#schedule(0)
@@ -292,13 +296,18 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const canFit = neededBytes < this.#sample.limitBytes
     const mayFitLater = neededBytes <= roomOf(this.#sample) + runningBytes + stoppedBytes
     if (canFit && mayFitLater && runningBytes > 0) return false
+    // The writes of other gateways have no lease here, but they end too.
+    const isReplicating = nowMs - this.#chargedMs < SETTLE_MS && nowMs - wait.sinceMs < STALLED_MS
+    const isSettled =
+      nowMs - this.#releasedMs >= SETTLE_MS &&
+      !(isReplicating && neededBytes <= 2 * healthyRoomOf(this.#sample))
     if (canFit && !wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
       this.#garbage.collect()
       this.#collectedMs = this.#sources.clock.monotonicMs()
-      wait.hasCollected = nowMs - this.#releasedMs >= SETTLE_MS
+      wait.hasCollected = isSettled
       return false
     }
-    if (canFit && nowMs - this.#releasedMs < SETTLE_MS) return false
+    if (canFit && !isSettled) return false
     account.wasRefused = true
     wait.reject(refusal(neededBytes, stoppedBytes, this.#sample))
     return true
@@ -311,11 +320,15 @@ function roomOf(memory: Memory): number {
   return Math.min(bytes, Number.MAX_SAFE_INTEGER)
 }
 
+/** The least room of a node that accepts rows. */
+function healthyRoomOf(memory: Memory): number {
+  return reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
+}
+
 /** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage has room for it. */
 function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): StorageError {
-  const healthyBytes = reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
   const isTooLarge =
-    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, roomOf(memory) + stoppedBytes))
+    neededBytes > Math.min(memory.limitBytes, Math.max(healthyRoomOf(memory), roomOf(memory) + stoppedBytes))
   const sizes = `it needs at least ${formatMib(neededBytes)} MiB of working memory, and ${formatMib(roomOf(memory))} MiB are available`
   return storageError('memoryExhausted', {
     message: `${isTooLarge ? `the call is ${TOO_LARGE}` : 'no memory for the call at present'}: ${sizes}`,
