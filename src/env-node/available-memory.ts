@@ -43,7 +43,7 @@ export const nodeMemory: ProcessMemory = {
     }
     return latest
   },
-  collectGarbage,
+  collectGarbage: () => collectGarbage(nodeMemory.measure().availableBytes),
 }
 
 export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, read }: MemoryHost): Memory {

@@ -3,21 +3,28 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
 /** With less available memory, shrinking a heap is worth a longer pause. */
-export const SHRINK_BELOW_BYTES: number = 96 * 1024 * 1024
+const SHRINK_BELOW_BYTES = 96 * 1024 * 1024
+const SHRINK_INTERVAL_MS = 200
 
 let collect: NodeJS.GCFunction | undefined = globalThis.gc
+let shrunkMs = Number.NEGATIVE_INFINITY
 let listener: (() => void) | undefined
 
-/** `shrinksHeap` also returns the young generation's spare pages. That takes several collections. */
-export function collectGarbage(shrinksHeap = false): void {
+/**
+ * V8 keeps freed pages in a pool for several seconds. With few `availableBytes`, this returns them and the young generation's spare
+ * pages at once, which takes about four times as long.
+ */
+export function collectGarbage(availableBytes: number): void {
   if (collect === undefined) {
     // The flag affects only new contexts. Another thread may reset it in between; the next call then tries again.
     setFlagsFromString('--expose-gc')
     collect = runInNewContext('globalThis.gc') as typeof collect
     setFlagsFromString('--no-expose-gc')
   }
-  if (shrinksHeap) collect?.({ type: 'major', flavor: 'last-resort' })
-  else collect?.()
+  if (availableBytes < SHRINK_BELOW_BYTES && performance.now() - shrunkMs >= SHRINK_INTERVAL_MS) {
+    collect?.({ type: 'major', flavor: 'last-resort' })
+    shrunkMs = performance.now()
+  } else collect?.()
   listener?.()
 }
 

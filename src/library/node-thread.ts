@@ -14,7 +14,6 @@ import { sizeOf } from '../api/operations/value-size.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
-import { collectGarbage, SHRINK_BELOW_BYTES } from '../env-node/collect-garbage.ts'
 import { tuneAllocator } from '../env-node/load-addon.js'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
@@ -221,7 +220,7 @@ export class NodeThread implements Transport {
 
 /** Returns the garbage of the application's thread, and the allocator's free pages, to the system. */
 function releaseMemory(): void {
-  collectGarbage(nodeMemory.measure().availableBytes < SHRINK_BELOW_BYTES)
+  nodeMemory.collectGarbage()
   const trimArenas = tuneAllocator()
   trimArenas?.()
 }

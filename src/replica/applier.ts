@@ -273,7 +273,8 @@ export class Applier<Command, Reply> {
         return false
       }
     }
-    return true
+    // A script takes its memory limit once the log is applied, and should not pay for this entry's garbage.
+    return !this.#waitsForMemory()
   }
 
   /** Returns the command's outcome once it is written, or null if the time slice ended within the command. */

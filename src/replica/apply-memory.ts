@@ -8,6 +8,8 @@ import type { Guard } from './state/engine-fetch.ts'
 
 /** The reserve covers a command that uses less. */
 const PACED_BYTES_MIN = 1024 * 1024
+/** The engine's buffer and the string. */
+const FETCH_COST = 2
 
 export class ApplyMemory {
   readonly #memory: ReplicationMemory
@@ -43,7 +45,7 @@ export class ApplyMemory {
 
   /** Large commands tend to come together, so the next one waits until the memory of this one is available again. */
   afterCommand(writtenBytes: number): void {
-    this.#nextBytes = this.#fetchedBytes + writtenBytes * ENTRY_COST
+    this.#nextBytes = this.#fetchedBytes * FETCH_COST + writtenBytes * ENTRY_COST
     this.#fetchedBytes = 0
     if (this.#nextBytes >= PACED_BYTES_MIN) this.#memory.charge(this.#nextBytes)
     this.needsFlush =

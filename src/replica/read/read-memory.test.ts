@@ -23,6 +23,7 @@ function createWorld(values: readonly string[], hold: MemoryLease['hold'] = () =
       ).records,
   }
   const memory = new ReadMemory({
+    ...UNLIMITED_LEASES,
     open: (costs) => ({ ...UNLIMITED_LEASES.open(costs), offer: () => 0, hold }),
   })
   return { engine, fetched, keys: records.map(({ key }) => key), open: () => memory.open().guard(engine) }

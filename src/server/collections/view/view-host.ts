@@ -219,7 +219,7 @@ export class ViewHost {
       hosted.footprint = hosted.view.texts.pendingRows > 0 ? null : footprint
       return footprint
     })
-    const isCompacting = this.#shards.values().some(({ view }) => view.compactor.isActive)
+    const isCompacting = [...this.#shards.values()].some(({ view }) => view.compactor.isActive)
     return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null, isCompacting)
   }
 
