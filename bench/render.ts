@@ -10,6 +10,7 @@ import { type GeoRun, geoTargets, renderGeo } from './geo-report.ts'
 import { fillBlock } from './markdown.ts'
 import { type QueueRun, queueTargets, renderQueues } from './queues/report.ts'
 import { type KeyRun, renderKeySummary } from './report.ts'
+import { type RequestRun, renderRequest, requestTargets } from './request/report.ts'
 import { RESULTS, type RunRecord, readRuns } from './results.ts'
 import { Rounds } from './rounds.ts'
 import { keyTargets, targetTable } from './targets.ts'
@@ -25,6 +26,7 @@ const ROOT = join(import.meta.dirname, '..')
 const { values } = parseArgs({
   options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: ROOT } },
 })
+const request = readRuns<RequestRun>(values.results, 'request')
 const keys = readRuns<KeyRun>(values.results, 'keys')
 const types = readRuns<TypesRun>(values.results, 'types')
 const connect = readRuns<ConnectRun>(values.results, 'connect')
@@ -56,6 +58,7 @@ function write(file: string, text: string): void {
 }
 
 const runs = [
+  ...request,
   ...keys,
   ...types,
   ...connect,
@@ -68,6 +71,7 @@ const runs = [
 ]
 if (runs.length === 0) throw new Error(`${values.results} has no results; run a benchmark first`)
 const targets = targetTable([
+  ...request.flatMap(requestTargets),
   ...application.flatMap(applicationTargets),
   ...queues.flatMap(queueTargets),
   ...vectorTargets(vectors),
@@ -80,6 +84,7 @@ const targets = targetTable([
 ])
 fillPage('bench/targets.md', { targets })
 fillPage('docs/reference/performance.md', {
+  request: request.map((run) => renderRequest(run)).join(''),
   application: application.map(renderApplication).join(''),
   queues: queues.map(renderQueues).join(''),
   searches: renderConnectSearches(vectors),

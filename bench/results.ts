@@ -18,9 +18,12 @@ export type RunRecord = {
 
 export function startRun(covers: readonly string[]): RunRecord {
   const host = `${cpus().length} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB`
+  const isUnreleased = /^## Unreleased/m.test(
+    readFileSync(join(import.meta.dirname, '../CHANGELOG.md'), 'utf8'),
+  )
   return {
     startedAt: new Date().toISOString(),
-    environment: `Holdfast ${HOLDFAST_VERSION}, Node.js ${process.versions.node}, ${host}`,
+    environment: `Holdfast ${HOLDFAST_VERSION}${isUnreleased ? ' with the unreleased changes' : ''}, Node.js ${process.versions.node}, ${host}`,
     loadAverage: loadavg()[0] ?? 0,
     covers,
   }

@@ -52,16 +52,19 @@ export function typeTargets(run: TypesRun): readonly Target[] {
 }
 
 export function renderTypes(run: TypesRun): string {
-  const rows = Object.keys(run.loads).map((load) => [
-    load,
-    ...[
-      median(run, load, ({ holdfast }) => holdfast.perSecond),
-      rateAgainst(run, load, 'kvrocks'),
-      rateAgainst(run, load, 'redis'),
-      median(run, load, ({ holdfast }) => holdfast.cpuUs),
-      cpuAgainstSet(run, load),
-    ].map(short),
-  ])
+  // SET is only the baseline here. The key benchmark compares it with the other stores.
+  const rows = Object.keys(run.loads)
+    .filter((load) => !load.startsWith('SET'))
+    .map((load) => [
+      load,
+      ...[
+        median(run, load, ({ holdfast }) => holdfast.perSecond),
+        rateAgainst(run, load, 'kvrocks'),
+        rateAgainst(run, load, 'redis'),
+        median(run, load, ({ holdfast }) => holdfast.cpuUs),
+        cpuAgainstSet(run, load),
+      ].map(short),
+    ])
   const headings = ['Load', 'Per second', '÷ Kvrocks', '÷ Redis `always`', 'CPU time, µs', 'CPU time ÷ SET']
   const rounds = `${run.loads[JOBS]?.length} rounds of ${run.measureMs / 1_000} s`
   return `${table(headings, rows)}\nMeasured with ${rounds}, on a disk that sustained ${short(run.syncsPerSecond)} syncs/s.\n`
