@@ -63,6 +63,8 @@ export interface ReplicationMemory extends Pick<MemoryLeases, 'charge'> {
 
 /** The peak memory of a replica per byte of a log entry or of its writes: the WAL frame, the overlay, the engine's batch and memtable. */
 export const ENTRY_COST = 6
+/** The reserve covers a command that uses less. */
+export const PACED_BYTES_MIN: number = 1024 * 1024
 
 export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
   entryBytesMax: () => Number.POSITIVE_INFINITY,

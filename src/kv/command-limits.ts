@@ -19,7 +19,7 @@ export type KvLimits = {
   readonly memory?: MemoryLimits
 }
 
-const READ_COST = 2
+export const READ_COST = 2
 const WRITE_COST = 5
 /** A reply counts twice towards the write limit: a session stores it, and the gateway sends it. */
 export const REPLY_WEIGHT = 2

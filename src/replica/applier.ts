@@ -78,6 +78,8 @@ type Work<Command, Reply> = {
   readonly payload: EntryPayload<Command> | null
   readonly waiters: Waiters<Reply> | null
   nextOrdinal: number
+  /** The last command's writes are to be flushed once the running flush has ended. */
+  awaitsFlush: boolean
 }
 
 /** `payload` is set once look-ahead has decoded the entry. */
@@ -223,10 +225,10 @@ export class Applier<Command, Reply> {
         : (local?.payload ?? queued.payload ?? decodePayload(this.#machine, entry.payload))
     const waiters = local ?? this.#takeMarked(entry, payload)
     const nextOrdinal = this.#store.applied.commandsAhead
-    if (nextOrdinal === 0) return { entry, payload, waiters, nextOrdinal }
+    if (nextOrdinal === 0) return { entry, payload, waiters, nextOrdinal, awaitsFlush: false }
     // The recovered state or snapshot already contains part of this entry, so those replies are not available here.
     waiters?.onAbandoned(0)
-    return { entry, payload, waiters: null, nextOrdinal }
+    return { entry, payload, waiters: null, nextOrdinal, awaitsFlush: false }
   }
 
   #takeMarked(position: LogPosition, payload: EntryPayload<Command> | null): Waiters<Reply> | null {
@@ -240,6 +242,7 @@ export class Applier<Command, Reply> {
     const { commands, seed, memoryBytesMax } = work.payload
     const machineVersion = this.#store.applied.machineVersion
     const wantsEvents = this.#callbacks.wantsEvents?.() === true
+    if (work.awaitsFlush && !this.#pauseEntry(work)) return false
     while (work.nextOrdinal < commands.length) {
       if (this.#waitsForMemory()) return false
       const ordinal = work.nextOrdinal
@@ -264,10 +267,7 @@ export class Applier<Command, Reply> {
       }
       this.#announce(outcome, work)
       work.nextOrdinal += 1
-      if (!this.#store.pauseEntry(work.nextOrdinal, this.#memory.needsFlush)) {
-        if (this.#store.failure !== null) throw this.#store.failure
-        return false
-      }
+      if (!this.#pauseEntry(work)) return false
       if (mayHaveWaitingReads || this.#isSliceOver(sliceEndMs)) {
         this.#yieldLoop()
         return false
@@ -275,6 +275,15 @@ export class Applier<Command, Reply> {
     }
     // A script takes its memory limit once the log is applied, and should not pay for this entry's garbage.
     return !this.#waitsForMemory()
+  }
+
+  /** Returns false if the next command must wait for a flush. */
+  #pauseEntry(work: Work<Command, Reply>): boolean {
+    const { needsFlush } = this.#memory
+    const mayContinue = this.#store.pauseEntry(work.nextOrdinal, needsFlush)
+    if (!mayContinue && this.#store.failure !== null) throw this.#store.failure
+    work.awaitsFlush = needsFlush && !mayContinue
+    return mayContinue
   }
 
   /** Returns the command's outcome once it is written, or null if the time slice ended within the command. */

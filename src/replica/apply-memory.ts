@@ -2,12 +2,10 @@
  * Paces apply while memory is short (docs/internals/design/memory-admission.md). Pacing only delays a command, so it never changes
  * a result.
  */
-import { ENTRY_COST, type ReplicationMemory } from '../base/memory-lease.ts'
+import { ENTRY_COST, PACED_BYTES_MIN, type ReplicationMemory } from '../base/memory-lease.ts'
 import { inSmallSteps } from './read/read-memory.ts'
 import type { Guard } from './state/engine-fetch.ts'
 
-/** The reserve covers a command that uses less. */
-const PACED_BYTES_MIN = 1024 * 1024
 /** The engine's buffer and the string. */
 const FETCH_COST = 2
 

@@ -7,6 +7,7 @@
  */
 import type { StorageError } from '../base/errors/errors.ts'
 import type { Context } from '../base/machine.ts'
+import { PACED_BYTES_MIN, type ReplicationMemory } from '../base/memory-lease.ts'
 import type { Raft } from '../raft/raft.ts'
 import { commandSeed } from './entry-payload.ts'
 import type { StateStore } from './state/state-store.ts'
@@ -20,6 +21,8 @@ export type PreparationBatch<Command> = {
   readonly isCancelled: () => boolean
   /** Charges a write that adds data to the space budget, or returns why it is rejected. */
   readonly admitGrowth: (bytes: number) => StorageError | null
+  /** Reports the memory that evaluating a command took, and that is garbage once the batch is prepared. */
+  readonly onEvaluated: (bytes: number) => void
 }
 
 export interface Preparer<Command> {
@@ -55,6 +58,7 @@ export class Preparation<Command> {
     commands: readonly Command[],
     stamp: EntryStamp,
     isUnchanged: () => boolean,
+    memory: ReplicationMemory,
   ) {
     const { store, admitGrowth } = host
     const { term } = raft
@@ -69,10 +73,21 @@ export class Preparation<Command> {
       scope,
       memoryBytesMax: stamp.memoryBytesMax,
     })
+    let [garbageBytes, largestBytes] = [0, 0]
+    const onEvaluated = (bytes: number): void => {
+      if (bytes < PACED_BYTES_MIN) return
+      garbageBytes += bytes
+      largestBytes = Math.max(largestBytes, bytes)
+    }
     host.preparer
-      .prepare({ commands, store, contextOf, admitGrowth, isCancelled: () => this.isCancelled })
+      .prepare({ commands, store, contextOf, admitGrowth, onEvaluated, isCancelled: () => this.isCancelled })
       .then(
-        (result) => {
+        async (result) => {
+          // Otherwise the memory limit of the next batch would count this garbage as used.
+          if (garbageBytes > 0) {
+            memory.charge(garbageBytes)
+            await memory.untilAvailable(2 * largestBytes)
+          }
           this.result = result
           host.onDone()
         },

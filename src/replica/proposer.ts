@@ -229,7 +229,10 @@ export class Proposer<Command, Reply> {
     const commands = batch.map(({ command }) => command)
     const isUnchanged = (): boolean =>
       this.#pending[0] === batch[0] && this.#loggedVersion() === machineVersion
-    this.#preparing = { work: new Preparation(host, this.#raft, commands, stamp, isUnchanged), batch }
+    this.#preparing = {
+      work: new Preparation(host, this.#raft, commands, stamp, isUnchanged, this.#memory),
+      batch,
+    }
   }
 
   /** Appends the prepared entry. Returns false if the preparation is still running or Raft refuses the entry. */
@@ -359,8 +362,9 @@ export class Proposer<Command, Reply> {
     const nowMs = this.#clock.monotonicMs()
     const isAlone =
       unappliedBytes <= UNLEASED_BYTES_MAX && nowMs - this.#largeEntryMs >= LARGE_ENTRY_SETTLE_MS
-    if (!isAlone && (unappliedBytes + bytes) * ENTRY_COST > this.#memory.entryBytesMax() / 2) return false
-    this.#largeEntryMs = nowMs
+    const spareBytes = this.#memory.entryBytesMax()
+    if (!isAlone && (unappliedBytes + bytes) * ENTRY_COST > spareBytes / 2) return false
+    if (bytes * ENTRY_COST > spareBytes / 8) this.#largeEntryMs = nowMs
     return true
   }
 

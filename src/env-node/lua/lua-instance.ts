@@ -21,6 +21,8 @@ import { FUEL_PER_TICK, meterWasm, TICK } from './meter-wasm.ts'
 
 const PAGE_BYTES = 64 * 1024
 const MEMORY_BYTES_MAX = 256 * 1024 * 1024
+/** The copies of a value this large make much of the initial memory resident, which counts as growth. */
+const LARGE_VALUE_BYTES = 4 * 1024 * 1024
 /**
  * The size of the C stack that replaces the build's 64 KiB stack, which would overflow into its static data. V8's stack
  * limit is reached before this one.
@@ -243,6 +245,7 @@ export class LuaInstance {
   }
 
   #allocate(bytes: number): number {
+    this.#hasGrown ||= bytes >= LARGE_VALUE_BYTES
     const { fuel } = this.#exports
     // Disable metering during the allocation. A tick would trap here, because JSPI cannot suspend a JavaScript frame.
     const left = this.#isSuspendable ? fuel.value : null

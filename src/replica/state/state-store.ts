@@ -353,7 +353,8 @@ export class StateStore {
    * which case the next command must wait for a flush. With `isMemoryShort`, any writes fill it.
    */
   pauseEntry(done: number, isMemoryShort = false): boolean {
-    const bytesMax = isMemoryShort && this.#failure === null ? 1 : this.#limits.overlayBytesMax
+    const bytesMax =
+      isMemoryShort && this.#failure === null && this.#holds === 0 ? 1 : this.#limits.overlayBytesMax
     if (this.#memory.activeBytes < bytesMax) return true
     if (this.#failure !== null || this.#memory.isFlushing || this.#holds > 0) return false
     assert(this.#isMidEntry && !this.#isInstalling)

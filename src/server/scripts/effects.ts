@@ -84,15 +84,18 @@ export class Effects {
     return Math.max(this.bytes, this.staged.bytes) > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
   }
 
+  /** Includes the interpreter's copy of each reply. It collects the copies of a value that is read repeatedly. */
+  get readBytes(): number {
+    return this.#reads.bytes + REPLY_COPIES * Math.min(this.#replyBytes, this.#reads.bytes)
+  }
+
   get #exceedsMemory(): boolean {
     const { memoryBytesMax } = this.context
     if (memoryBytesMax === undefined) return false
     const limits = memoryLimits(memoryBytesMax)
-    // The interpreter copies each reply. It collects the copies of a value that is read repeatedly.
-    const readBytes = this.#reads.bytes + REPLY_COPIES * Math.min(this.#replyBytes, this.#reads.bytes)
     return (
       this.#wasRefused ||
-      readBytes > limits.readBytesMax ||
+      this.readBytes > limits.readBytesMax ||
       exceedsWriteLimit(limits, this.bytes + this.staged.bytes, this.staged.records)
     )
   }

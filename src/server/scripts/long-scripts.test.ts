@@ -53,7 +53,13 @@ async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
   const runner = new LuaRunner({ lua, clock, logger: { warning: () => {} } as never })
   const commands = new ScriptCommands(runner, clock, () => assert.fail('one group'), assert.ifError)
   const parts = { machine, clock, commands, ownership: { hasAllSlots: true, hasSlot: () => true } }
-  const batch = { store, contextOf: () => CONTEXT, isCancelled: () => false, admitGrowth: () => null }
+  const batch = {
+    store,
+    contextOf: () => CONTEXT,
+    isCancelled: () => false,
+    admitGrowth: () => null,
+    onEvaluated: () => {},
+  }
   const group: Group = {
     fetches: 0,
     isReused: false,

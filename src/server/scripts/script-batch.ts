@@ -8,7 +8,7 @@ import type { Context, Done, Machine } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { transactionSlot } from '../../kv/command-keys.ts'
-import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
+import { MEMORY_LIMIT_EXCEEDED, READ_COST } from '../../kv/command-limits.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { REPLY_TOO_LARGE, TRANSACTION_REPLY_BYTES_MAX } from '../../kv/execute-transaction.ts'
 import { readU64, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
@@ -165,6 +165,7 @@ class Pass {
     if (reply === WOULD_RUN) {
       effects = new Effects({ machine, context, limit }, this.#staged)
       reply = await this.#runCommands(request, effects, withScope(ownership, scope))
+      if (context.memoryBytesMax !== undefined) this.#batch.onEvaluated(effects.readBytes * READ_COST)
       if (isOutOfScope(reply)) return refused(SLOTS_ARE_ELSEWHERE)
       const rejection = this.#rejection(effects, reply)
       if (rejection !== null) [reply, effects] = [rejection, null]

@@ -159,7 +159,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   charge(bytes: number): void {
     if (roomOf(this.#sample) - bytes >= AMPLE_BYTES) return
-    this.#chargedMs = this.#sources.clock.monotonicMs()
+    if (bytes > roomOf(this.#sample) / 16) this.#chargedMs = this.#sources.clock.monotonicMs()
     this.#addGarbage(bytes)
     // One turn of the event loop can copy several large entries, so the scheduled collection may come too late.
     if (this.#unsampledBytes < Math.max(CHARGED_BYTES_MIN, roomOf(this.#sample) / 8)) return
