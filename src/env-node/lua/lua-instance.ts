@@ -245,7 +245,6 @@ export class LuaInstance {
   }
 
   #allocate(bytes: number): number {
-    this.#hasGrown ||= bytes >= LARGE_VALUE_BYTES
     const { fuel } = this.#exports
     // Disable metering during the allocation. A tick would trap here, because JSPI cannot suspend a JavaScript frame.
     const left = this.#isSuspendable ? fuel.value : null
@@ -258,6 +257,7 @@ export class LuaInstance {
 
   #answer(result: number, value: WireValue): void {
     const bytes = wireBytes(value)
+    this.#hasGrown ||= bytes >= LARGE_VALUE_BYTES
     const address = this.#allocate(bytes)
     writeWire(this.#heap, address, value)
     this.#setResult(result, address, bytes)
