@@ -3,8 +3,8 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type ApplicationRun, applicationTargets, renderApplication } from './application/report.ts'
-import { type ArchiveRun, archiveTargets, renderArchive } from './archive-report.ts'
-import { type AtomicRun, atomicTargets, renderAtomic } from './atomic-report.ts'
+import { type ArchiveRun, archiveTargets } from './archive-report.ts'
+import { type AtomicRun, atomicTargets } from './atomic-report.ts'
 import { type ConnectRun, connectTargets, renderConnect } from './connect-report.ts'
 import { type GeoRun, geoTargets, renderGeo } from './geo-report.ts'
 import { fillBlock } from './markdown.ts'
@@ -93,8 +93,6 @@ fillPage('docs/reference/performance.md', {
   keys: renderKeySummary(keys),
   types: types.map(renderTypes).join(''),
   connect: connect.map(renderConnect).join(''),
-  atomic: atomic.map(renderAtomic).join(''),
-  archive: archive.map(renderArchive).join(''),
   geo: geo.map(renderGeo).join(''),
   host: describeHosts(runs),
 })

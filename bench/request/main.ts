@@ -85,6 +85,8 @@ async function prepare(name: SubjectName, label: string, root: string, results: 
 
 /** The CPU time of a write includes the background work that follows it. */
 async function measure({ subject, load, cell }: Measurement): Promise<void> {
+  // V8 discards optimized code while a subject waits for its turn.
+  await subject.run({ ...taskOf(load), ms: measureMs })
   const startUs = subject.cpuUs()
   const { calls, ms } = await subject.run({ ...taskOf(load), ms: measureMs })
   if (['turn', 'commit'].includes(LOADS[load].call)) await settle(200)
