@@ -1,7 +1,7 @@
 /** The limits and timings shared by all replicas of a node. */
 import type { ProposerLimits } from './proposer.ts'
 import type { RecoveryLimits } from './recovery/recovery-scheduler.ts'
-import type { StateStoreLimits } from './state/state-store.ts'
+import type { StateStoreLimits } from './state/store-limits.ts'
 
 export type GroupOptions = {
   /** The tick interval of every group: the unit of heartbeat and election timeouts. */

@@ -14,7 +14,8 @@ import type { Engine } from '../env/engine.ts'
 import type { StateDigest } from '../storage/archive/archive-body.ts'
 import { Applier } from './applier.ts'
 import { emptyApplied, readApplied } from './open-group.ts'
-import { StateStore, type StateStoreLimits } from './state/state-store.ts'
+import { StateStore } from './state/state-store.ts'
+import type { StateStoreLimits } from './state/store-limits.ts'
 import { StoredHash } from './state/stored-hash.ts'
 
 export type ReplayTarget = {

@@ -19,7 +19,8 @@ import {
   isInstalled,
   makeEngineKeys,
 } from './engine-records.ts'
-import { StateStore, type StateStoreLimits } from './state-store.ts'
+import { StateStore } from './state-store.ts'
+import type { StateStoreLimits } from './store-limits.ts'
 import { StoredHash } from './stored-hash.ts'
 
 const SEED = 20260104

@@ -23,7 +23,7 @@ import {
   type EngineSnapshot,
   FlushDeferred,
 } from '../../env/engine.ts'
-import { type Fetched, fetchOnce, type Guard, IO_BATCH_LIMITS, type IoBatchLimits } from './engine-fetch.ts'
+import { type Fetched, fetchOnce, type Guard, IO_BATCH_LIMITS } from './engine-fetch.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
@@ -36,22 +36,9 @@ import {
 import { FrozenState } from './frozen-state.ts'
 import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
 import { type Batch, StateMemory } from './state-memory.ts'
+import type { StateStoreLimits } from './store-limits.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { type WriteWatcher, WriteWatchers } from './write-watchers.ts'
-
-export type StateStoreLimits = {
-  /** A flush begins at this many records or bytes. */
-  readonly flushRecords: number
-  readonly flushBytes: number
-  /**
-   * During a flush, apply waits once the overlay holds this many bytes or twice `flushRecords`. The overlay becomes the
-   * next batch, which is a single engine call.
-   */
-  readonly overlayBytesMax: number
-  readonly cacheBytes: number
-  /** Limits on a single fetch from the engine. */
-  readonly ioBatches?: IoBatchLimits
-}
 
 /** After flushes have invalidated a fetch this many times, it blocks further flushes. */
 const FREE_ATTEMPTS = 3
