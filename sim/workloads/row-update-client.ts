@@ -62,7 +62,7 @@ export class RowUpdateClient extends CollectionWorkload {
       await Promise.all([this.#raceArray(name, key), this.#expire(name, key + 1)])
       if (!this.random.chance(RELEASE_SHARE)) continue
       if (!this.isStopping) await this.#deleteWhileReleased(name, key + 2)
-      await this.#indexJsonPaths(name)
+      if (!this.isStopping) await this.#indexJsonPaths(name)
     }
   }
 
@@ -156,6 +156,8 @@ export class RowUpdateClient extends CollectionWorkload {
   }
 
   async #upsert(request: object): Promise<ArrayWrite['outcome']> {
+    // Without a quorum each write takes up to 20 s, so the rest of a round would outlast the run.
+    if (this.isStopping) return 'refused'
     const { milvus, nodes } = this.world
     const { kind } = await milvus.callWithId(nodes, String(++this.#serial), 'Upsert', request, () => null)
     return kind === 'notThere' ? 'refused' : kind
