@@ -199,6 +199,8 @@ export type Context = {
   readonly scope: ByteString
   /** The memory that the command may use. A leader that is short of memory stamps it into the log. */
   readonly memoryBytesMax?: number | undefined
+  /** The reply goes to a script on the leader, so it is neither stored nor sent. */
+  readonly isScriptCall?: boolean
   /** Whether the outcome must list all its `events`. The flag may differ between replicas, so it must affect nothing else. */
   readonly wantsEvents?: boolean
 }

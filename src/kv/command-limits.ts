@@ -54,17 +54,19 @@ export function exceedsWriteLimit(limits: MemoryLimits | undefined, bytes: numbe
 /** Checks one execution of a command against its memory limits. */
 export class MemoryMeter {
   readonly #limits: MemoryLimits
+  readonly #replyWeight: number
   #largestBytes = 0
   isExceeded = false
 
-  constructor(limits: MemoryLimits) {
+  constructor(limits: MemoryLimits, isScriptCall = false) {
+    this.#replyWeight = isScriptCall ? 0 : REPLY_WEIGHT
     this.#limits = limits
   }
 
   refuses(writtenBytes: number, records: number, reply: Reply | undefined): boolean {
     return (
       reply !== undefined &&
-      exceedsWriteLimit(this.#limits, writtenBytes + REPLY_WEIGHT * replyBytes(reply), records)
+      exceedsWriteLimit(this.#limits, writtenBytes + this.#replyWeight * replyBytes(reply), records)
     )
   }
 

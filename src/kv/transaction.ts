@@ -143,7 +143,7 @@ export class KvTransaction {
     this.machineVersion = context.machineVersion
     this.#events = context.wantsEvents === true ? [] : null
     this.limits = limits
-    this.#meter = limits.memory === undefined ? null : new MemoryMeter(limits.memory)
+    this.#meter = limits.memory === undefined ? null : new MemoryMeter(limits.memory, context.isScriptCall)
     this.#clockMs = clockMs
   }
 

@@ -322,7 +322,7 @@ export class Applier<Command, Reply> {
 
   #announce({ writes, events, reply }: Done<Reply>, work: Work<Command, Reply>): void {
     const { timeMs, writtenBytes } = this.#store
-    this.#memory.afterCommand(writtenBytes - this.#writtenBytes)
+    this.#memory.afterCommand(writtenBytes - this.#writtenBytes, writes.length)
     this.#writtenBytes = writtenBytes
     this.#commandsUntilClockRead -= writes.length >> WRITES_PER_COMMAND_LOG2
     this.#view.reset()

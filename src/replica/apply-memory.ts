@@ -8,6 +8,8 @@ import type { Guard } from './state/engine-fetch.ts'
 
 /** The engine's buffer and the string. */
 const FETCH_COST = 2
+/** What the key and the objects of a written record count beside its value. */
+const RECORD_BYTES = 128
 
 export class ApplyMemory {
   readonly #memory: ReplicationMemory
@@ -42,7 +44,8 @@ export class ApplyMemory {
   }
 
   /** Large commands tend to come together, so the next one waits until the memory of this one is available again. */
-  afterCommand(writtenBytes: number): void {
+  afterCommand(valueBytes: number, records: number): void {
+    const writtenBytes = valueBytes + records * RECORD_BYTES
     this.#nextBytes = this.#fetchedBytes * FETCH_COST + writtenBytes * ENTRY_COST
     this.#fetchedBytes = 0
     if (this.#nextBytes >= PACED_BYTES_MIN) this.#memory.charge(this.#nextBytes)

@@ -7,6 +7,8 @@ const VALUE_BYTES = 8
 const DEPTH_MAX = 32
 /** A longer list of numbers holds IDs or the values of a filter. */
 const VECTOR_LENGTH_MAX = 32_768
+/** An array may be a command, which every replica decodes, executes and stages. */
+const ARRAY_WEIGHT = 4
 
 export function sizeOf(value: unknown, ancestors: object[] = []): number {
   if (typeof value === 'string') return VALUE_BYTES + value.length
@@ -28,7 +30,9 @@ export function countValues(value: unknown, ancestors: object[] = []): number {
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return 1
   const items: unknown[] = Array.isArray(value) ? value : Object.values(value)
   if (Array.isArray(value) && typeof items[0] === 'number' && items.length <= VECTOR_LENGTH_MAX) return 1
-  let count = 1 + countFilterValues((value as { readonly filter?: unknown }).filter)
+  let count =
+    (Array.isArray(value) ? ARRAY_WEIGHT : 1) +
+    countFilterValues((value as { readonly filter?: unknown }).filter)
   ancestors.push(value)
   for (const item of items) count += countValues(item, ancestors)
   ancestors.pop()

@@ -115,6 +115,7 @@ export class Effects {
       machineVersion,
       scope,
       memoryBytesMax,
+      isScriptCall: true,
       wantsEvents: true,
     }
     const outcome = machine.execute(
@@ -149,6 +150,7 @@ export class Effects {
     } else this.staged.stage(fork.staged.writes, fork.staged.clearsData)
     for (const event of fork.events) this.events.push(event)
     this.#workBytes += fork.#workBytes
+    this.#replyBytes = Math.max(this.#replyBytes, fork.#replyBytes)
     for (const effect of fork.list) this.list.push(effect)
     this.bytes += fork.bytes
   }

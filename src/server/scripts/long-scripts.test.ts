@@ -40,7 +40,7 @@ type Group = {
 }
 
 /** Each script also checks that the leader's outcome equals the one that followers compute. */
-async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
+async function openGroup(clock: Clock = FROZEN_CLOCK, memoryBytesMax?: number): Promise<Group> {
   const engine = await createMemoryEngineStore().open('group')
   const found = { applied: INITIAL_APPLIED, hash: new StoredHash() }
   const store = new StateStore(engine, found, LIMITS, { onFlushed: () => {}, onFailure: assert.ifError })
@@ -55,7 +55,7 @@ async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
   const parts = { machine, clock, commands, ownership: { hasAllSlots: true, hasSlot: () => true } }
   const batch = {
     store,
-    contextOf: () => CONTEXT,
+    contextOf: () => ({ ...CONTEXT, memoryBytesMax }),
     isCancelled: () => false,
     admitGrowth: () => null,
     onEvaluated: () => {},
@@ -215,4 +215,14 @@ test('a slow script keeps fetching in bulk while it discovers records', async ()
   const group = await openGroup(descheduled(10_000))
   await group.call('mset', ...Array.from({ length: 10_000 }, (_, at) => [`job:${at + 1}`, 'x']).flat())
   assert.equal(await evaluate(group, sumOf(10_000, "'del', 'job:' .. i, 'logs:' .. i")), 10_000)
+})
+
+test('under a memory limit, a script may read a value that it may not return', async () => {
+  const group = await openGroup(FROZEN_CLOCK, 5_000_000)
+  await group.call('set', 'large', 'v'.repeat(1_000_000))
+  assert.equal(await evaluate(group, "return #redis.call('get', 'large')"), 1_000_000)
+  assert.match(
+    JSON.stringify(await evaluate(group, "return redis.call('get', 'large')")),
+    /too large for the remaining memory/,
+  )
 })

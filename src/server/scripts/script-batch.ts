@@ -8,7 +8,13 @@ import type { Context, Done, Machine } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { transactionSlot } from '../../kv/command-keys.ts'
-import { MEMORY_LIMIT_EXCEEDED, READ_COST } from '../../kv/command-limits.ts'
+import {
+  exceedsWriteLimit,
+  MEMORY_LIMIT_EXCEEDED,
+  memoryLimits,
+  READ_COST,
+  REPLY_WEIGHT,
+} from '../../kv/command-limits.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { REPLY_TOO_LARGE, TRANSACTION_REPLY_BYTES_MAX } from '../../kv/execute-transaction.ts'
 import { readU64, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
@@ -165,7 +171,10 @@ class Pass {
     if (reply === WOULD_RUN) {
       effects = new Effects({ machine, context, limit }, this.#staged)
       reply = await this.#runCommands(request, effects, withScope(ownership, scope))
-      if (context.memoryBytesMax !== undefined) this.#batch.onEvaluated(effects.readBytes * READ_COST)
+      if (context.memoryBytesMax !== undefined)
+        this.#batch.onEvaluated(
+          reply === MEMORY_LIMIT_EXCEEDED ? context.memoryBytesMax : effects.readBytes * READ_COST,
+        )
       if (isOutOfScope(reply)) return refused(SLOTS_ARE_ELSEWHERE)
       const rejection = this.#rejection(effects, reply)
       if (rejection !== null) [reply, effects] = [rejection, null]
@@ -224,6 +233,12 @@ class Pass {
   #rejection(effects: Effects, reply: Reply): ErrorReply | null {
     if (effects.excess !== null) return effects.excess
     if (replyBytes(reply) > TRANSACTION_REPLY_BYTES_MAX) return REPLY_TOO_LARGE
+    const { memoryBytesMax } = effects.context
+    if (
+      memoryBytesMax !== undefined &&
+      exceedsWriteLimit(memoryLimits(memoryBytesMax), REPLY_WEIGHT * replyBytes(reply))
+    )
+      return MEMORY_LIMIT_EXCEEDED
     const grows = effects.list.some(({ args }) =>
       kvCommands.get(args[0] as ByteString)?.info.flags.includes('denyoom'),
     )

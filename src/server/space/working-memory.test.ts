@@ -9,7 +9,7 @@ const MIB = 2 ** 20
 
 /** Sizes are in MiB. Calls may use 100. */
 function createWorld() {
-  const now = { ms: 0, available: 132, garbage: 0, cached: 0 }
+  const now = { ms: 0, available: 164, garbage: 0, cached: 0 }
   const timers = new Set<() => void>()
   const setTimer = (_: number, run: () => void): Timer => {
     timers.add(run)
@@ -99,7 +99,7 @@ test('a call waits up to ten seconds for the memory that replicated writes use',
       leases.charge(4 * MIB)
       await pass(500)
     }
-    now.available = 132
+    now.available = 164
     await pass()
     assert.match(call.state, expected)
   }

@@ -36,6 +36,7 @@ const SETTLE_MS = 1_000
 const OFFERED_SHARE = 1 / 2
 /** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
 const ROOM_SHARE_MIN = 1 / 2
+const MODERATE_BYTES_MAX = 64 * 1024 * 1024
 /** With this much room, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
 const AMPLE_BYTES = 640 * 1024 * 1024
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
@@ -299,8 +300,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     // The writes of other gateways have no lease here, but they end too.
     const isReplicating = nowMs - this.#chargedMs < SETTLE_MS && nowMs - wait.sinceMs < STALLED_MS
     const isSettled =
-      nowMs - this.#releasedMs >= SETTLE_MS &&
-      !(isReplicating && neededBytes <= 2 * healthyRoomOf(this.#sample))
+      nowMs - this.#releasedMs >= SETTLE_MS && !(isReplicating && neededBytes <= MODERATE_BYTES_MAX)
     if (canFit && !wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
       this.#garbage.collect()
       this.#collectedMs = this.#sources.clock.monotonicMs()
@@ -316,19 +316,18 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
 function roomOf(memory: Memory): number {
   const { availableBytes } = memory
-  const bytes = Math.max(availableBytes - reserveBytesFor('write', memory), availableBytes * ROOM_SHARE_MIN)
+  const reserveBytes = reserveBytesFor('write', memory)
+  // Large calls leave a second reserve, because they also make the shrunken heaps of all threads grow again.
+  const moderateBytes = Math.min(availableBytes - reserveBytes, MODERATE_BYTES_MAX)
+  const bytes = Math.max(availableBytes - 2 * reserveBytes, moderateBytes, availableBytes * ROOM_SHARE_MIN)
   return Math.min(bytes, Number.MAX_SAFE_INTEGER)
-}
-
-/** The least room of a node that accepts rows. */
-function healthyRoomOf(memory: Memory): number {
-  return reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
 }
 
 /** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage has room for it. */
 function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): StorageError {
+  const healthyBytes = reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
   const isTooLarge =
-    neededBytes > Math.min(memory.limitBytes, Math.max(healthyRoomOf(memory), roomOf(memory) + stoppedBytes))
+    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, roomOf(memory) + stoppedBytes))
   const sizes = `it needs at least ${formatMib(neededBytes)} MiB of working memory, and ${formatMib(roomOf(memory))} MiB are available`
   return storageError('memoryExhausted', {
     message: `${isTooLarge ? `the call is ${TOO_LARGE}` : 'no memory for the call at present'}: ${sizes}`,
