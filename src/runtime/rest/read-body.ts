@@ -1,7 +1,7 @@
 /** Reads the body of an authenticated REST request, within the size limit and the memory budget. */
 import type { IncomingMessage } from 'node:http'
 import type { StorageError } from '../../base/errors/errors.ts'
-import { holdRequest, type MemoryLease } from '../../base/memory-lease.ts'
+import { holdRequest, holdValues, type MemoryLease } from '../../base/memory-lease.ts'
 import { chargeOf } from '../../env-node/limits/http-limits.ts'
 import { OVERHEAD_BYTES, REQUEST_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
@@ -32,11 +32,11 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
     if (!charge.slot.authenticate()) return refuseForNow(charge.slot.report(charge.slot.refusingLimit))
     if (COMPRESSED.test(incoming.headers['content-encoding'] ?? ''))
       return refuse(RestCode.badFormat, 'compressed bodies (Content-Encoding) are not supported', 415)
-    const hold = (bytes: number): Promise<void> | undefined =>
-      holdRequest(lease, bytes)?.catch(({ code, name, message, hint, healsByItself }: StorageError) => {
-        const text = `${code} ${name}: ${message}. ${hint}`
-        return healsByItself ? refuseForNow(text) : refuse(RestCode.tooLarge, text, 413)
-      })
+    const refuseMemory = ({ code, name, message, hint, healsByItself }: StorageError): void => {
+      const text = `${code} ${name}: ${message}. ${hint}`
+      return healsByItself ? refuseForNow(text) : refuse(RestCode.tooLarge, text, 413)
+    }
+    const hold = (bytes: number): Promise<void> | undefined => holdRequest(lease, bytes)?.catch(refuseMemory)
     const onData = (chunk: Buffer): void => {
       if (isRefused) return
       charge.onData()
@@ -53,7 +53,9 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
       const body = Buffer.allocUnsafeSlow(length)
       let at = 0
       for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
-      resolve(body)
+      const wait = holdValues(lease, countObjects(body))
+      if (wait === null) resolve(body)
+      else wait.then(() => resolve(body), refuseMemory)
     })
     if (declaredBytes > REQUEST_BYTES_MAX) return reserve(declaredBytes)
     const start = async (): Promise<void> => {
@@ -63,4 +65,12 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
     }
     charge.queueBody(OVERHEAD_BYTES.request + declaredBytes, () => void start())
   })
+}
+
+/** An upper bound, because strings can contain braces too. */
+function countObjects(json: Uint8Array): number {
+  const brace = '{'.charCodeAt(0)
+  let count = 0
+  for (let at = json.indexOf(brace); at !== -1; at = json.indexOf(brace, at + 1)) count += 1
+  return count
 }

@@ -6,7 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { StorageError } from '../../base/errors/errors.ts'
-import { holdValues, MEMORY_COSTS, type MemoryLease } from '../../base/memory-lease.ts'
+import { MEMORY_COSTS, type MemoryLease } from '../../base/memory-lease.ts'
 import { PermissionDenied } from '../../collections/request/request-error.ts'
 import type { Logger } from '../../env/logger.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
@@ -92,7 +92,6 @@ export class RestExchange {
       allowsInt64: !/^(false|f|0)$/i.test(this.#header('accept-type-allow-int64') ?? ''),
       body: await readBody(this.#incoming, lease),
     }
-    await holdValues(lease, countObjects(request.body))
     const { signal } = this.#controller
     signal.throwIfAborted()
     return this.#parts.thread.translate(request, async (method, message) => {
@@ -149,12 +148,4 @@ function timeoutMsOf(header: string | undefined): number | null {
     RestCode.parameterInvalid,
     'the Request-Timeout header must be a positive number of seconds',
   )
-}
-
-/** An upper bound, because strings can contain braces too. */
-function countObjects(json: Uint8Array): number {
-  const brace = '{'.charCodeAt(0)
-  let count = 0
-  for (let at = json.indexOf(brace); at !== -1; at = json.indexOf(brace, at + 1)) count += 1
-  return count
 }
