@@ -36,7 +36,7 @@ const SETTLE_MS = 1_000
 const OFFERED_SHARE = 1 / 2
 /** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
 const ROOM_SHARE_MIN = 1 / 2
-const MODERATE_BYTES_MAX = 64 * 1024 * 1024
+const MODERATE_BYTES_MAX = 80 * 1024 * 1024
 /** With this much room, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
 const AMPLE_BYTES = 640 * 1024 * 1024
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
