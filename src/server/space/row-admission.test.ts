@@ -73,13 +73,15 @@ test('rows are refused when they and their indexes reach the budget, until rows 
   assert.equal(await insert({ limit: 1_024, available: 682 }), 'admitted')
 })
 
-test('an insert after a large delete waits for the compaction, but not indefinitely', async () => {
+test('during a shortage, an insert after a large delete waits for the compaction', async () => {
   const { insert } = createWorld()
-  assert.equal(await insert({ held: 166, available: 50, isCompacting: true }), 'delayed')
+  await insert({ held: 166, available: 50 })
+  assert.match(await insert({ ms: 3_000 }), /166 MiB of a budget of 160 MiB/)
+  assert.equal(await insert({ isCompacting: true }), 'delayed')
   assert.equal(await insert({ ms: 10_000 }), 'delayed')
-  assert.equal(await insert({ held: 10, available: 250 }), 'admitted')
-  assert.equal(await insert({ held: 166, available: 50 }), 'delayed')
-  assert.match(await insert({ ms: 40_000 }), /166 MiB of a budget of 160 MiB/)
+  assert.equal(await insert({ ms: 11_000, held: 10, isCompacting: false }), 'delayed')
+  assert.match(await insert({ ms: 13_000 }), /50 MiB are available/)
+  assert.equal(await insert({ available: 250 }), 'admitted')
 })
 
 test('a node that has loaded more than the planned budget accepts writes while memory is free', async () => {

@@ -33,8 +33,8 @@ const SMALL_WRITE_BYTES = 64 * 1024
 const RESUME_SHARE = 1 / 64
 /** Low available memory is often garbage or a burst of requests, so it first only delays inserts. */
 const LOW_MEMORY_GRACE_MS = 3_000
-/** The same during an index build or a compaction, which frees memory when it ends. */
-const MAINTENANCE_GRACE_MS = 30_000
+/** The same during an index build, whose thread frees its memory when it ends. */
+const BUILD_GRACE_MS = 30_000
 
 type Feed = Pick<ShardFeed, 'shard' | 'shortage' | 'unloadedBytes'>
 
@@ -63,6 +63,8 @@ export class RowAdmission {
   #unmeasuredBytes = 0
   #lowSinceMs: number | null = null
   #collectedMs = Number.NEGATIVE_INFINITY
+  /** When a compaction was last seen. Until its memory is returned, a shortage only delays inserts. */
+  #compactingMs = Number.NEGATIVE_INFINITY
   #shortage: StorageError | null = null
   #loadShortage: StorageError | null = null
   #updating: Promise<void> | null = null
@@ -108,11 +110,14 @@ export class RowAdmission {
     const unusedBytes = isExempt ? this.#spareBytes : this.budgetBytes - this.usedBytes
     // Within the budget, the buffers of a large request can themselves cause the shortage.
     const isLarge = excessBytes > 0 && unusedBytes > 0
-    if ((this.#shortage !== null && !isExempt) || excessBytes > Math.max(0, unusedBytes))
+    if ((this.#shortage !== null && !isExempt) || excessBytes > Math.max(0, unusedBytes)) {
+      // Rows may have been deleted since the last measurement.
+      void this.update()
       return {
         error: isLarge ? this.#oversized(bytes) : (this.#shortage ?? this.#overBudget()),
-        isFinal: true,
+        isFinal: isLarge || this.#sources.clock.monotonicMs() - this.#compactingMs >= LOW_MEMORY_GRACE_MS,
       }
+    }
     const freeBytes = Math.min(unusedBytes, this.#spareBytes) - UNLOADED_FACTOR * this.#unloadedBytes
     const fits = UNMEASURED_FACTOR * this.#unmeasuredBytes + excessBytes < freeBytes
     if (fits) this.#unmeasuredBytes += bytes
@@ -169,6 +174,7 @@ export class RowAdmission {
   #decide(): void {
     const { clock, logger, memory } = this.#sources
     const nowMs = clock.monotonicMs()
+    if (this.#views.isCompacting) this.#compactingMs = nowMs
     const marginBytes = this.#shortage === null ? 0 : this.budgetBytes * RESUME_SHARE
     const isOverBudget = this.usedBytes + marginBytes >= this.budgetBytes
     const isLow = isOverBudget || (this.usedBytes > 0 && this.#spareBytes <= marginBytes)
@@ -182,9 +188,8 @@ export class RowAdmission {
       this.#collectedMs = nowMs
       memory.collectGarbage()
     }
-    // The budget already reserves a build's memory, so only a compaction can bring the views back within it.
-    const mayRecover = this.#views.isCompacting || (!isOverBudget && this.#views.buildingBytes !== null)
-    const graceMs = mayRecover && this.#shortage === null ? MAINTENANCE_GRACE_MS : LOW_MEMORY_GRACE_MS
+    const mayRecover = !isOverBudget && this.#views.buildingBytes !== null
+    const graceMs = mayRecover && this.#shortage === null ? BUILD_GRACE_MS : LOW_MEMORY_GRACE_MS
     let found: StorageError | null = null
     if (lowMs >= graceMs) found = isOverBudget ? this.#overBudget() : this.#lowMemory(marginBytes)
     if (found !== null && this.#shortage === null) logger.error('rejecting new rows', { error: found })
