@@ -72,10 +72,13 @@ export class ReadLease {
   /** The first key of each charged step. A repeated fetch thus replaces its charge. */
   readonly #parts = new Set<ByteString>()
   #stepRecords = 1
+  /** The size of this read's last large value. It decays quickly, because every step near such a value reloads its block. */
+  #recentBytes: number
 
   constructor(lease: MemoryLease, memory: ReadMemory) {
     this.#lease = lease
     this.#memory = memory
+    this.#recentBytes = memory.expectedBytes
   }
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
@@ -142,7 +145,12 @@ export class ReadLease {
       const sizes = found.map(sizeOf)
       const largest = Math.max(1, ...sizes)
       memory.expectedBytes = Math.max(largest, memory.expectedBytes * EXPECTED_DECAY)
-      this.#stepRecords = nextStepRecords(this.#stepRecords, found.length, memory.expectedBytes)
+      this.#stepRecords = nextStepRecords(
+        this.#stepRecords,
+        found.length,
+        Math.max(largest, this.#recentBytes),
+      )
+      this.#recentBytes = Math.max(largest, this.#recentBytes / STEP_GROWTH ** found.length)
       const bytes = sizes.reduce((sum, size) => sum + size, 0)
       const wait = this.#hold(part, bytes)
       if (wait !== null) return { wait }
