@@ -5,6 +5,7 @@
  */
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { isNodeId, type NodeId } from '../base/ids.ts'
 import type { Address } from '../env/network.ts'
 import { rename } from '../env-node/busy-files.ts'
@@ -31,11 +32,21 @@ export type EndpointsTls = {
   readonly requiresClientCertificate: boolean
 }
 
+/** On a nearly full disk, a compaction that starts with its engine can take all free space until it ends or fails. */
+const FULL_DISK = { attempts: 150, pauseMs: 100 }
+
 /** Atomic: writes a temporary file and renames it. No sync is needed, because the file is obsolete after a crash. */
 export async function writeEndpoints(directory: string, endpoints: Endpoints): Promise<void> {
   const target = join(directory, ENDPOINTS_FILE)
-  await writeFile(`${target}.tmp`, `${JSON.stringify(endpoints, null, 2)}\n`)
-  await rename(`${target}.tmp`, target)
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await writeFile(`${target}.tmp`, `${JSON.stringify(endpoints, null, 2)}\n`)
+      return await rename(`${target}.tmp`, target)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOSPC' || attempt === FULL_DISK.attempts) throw error
+      await sleep(FULL_DISK.pauseMs)
+    }
+  }
 }
 
 export async function removeEndpoints(directory: string): Promise<void> {
