@@ -87,8 +87,8 @@ export function holdRequest(lease: MemoryLease, bytes: number): Promise<void> | 
 }
 
 /** Holds the memory for the objects of a request with many small values, which their size does not predict. */
-export function holdValues(lease: MemoryLease, count: number): Promise<void> | null {
-  return count <= UNLEASED_VALUES_MAX ? null : lease.hold('values', count * VALUE_BYTES)
+export function holdValues(lease: MemoryLease, count: number, part = 'values'): Promise<void> | null {
+  return count <= UNLEASED_VALUES_MAX ? null : lease.hold(part, count * VALUE_BYTES)
 }
 
 /**

@@ -53,7 +53,8 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
       const body = Buffer.allocUnsafeSlow(length)
       let at = 0
       for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
-      const wait = holdValues(lease, countObjects(body))
+      // The REST thread's objects and their members come on top of the values that the service admits.
+      const wait = holdValues(lease, 3 * countObjects(body), 'parsed')
       if (wait === null) resolve(body)
       else wait.then(() => resolve(body), refuseMemory)
     })
