@@ -60,3 +60,13 @@ test('a small value among large ones does not enlarge the next step', async (t) 
     assert.equal((await reader.range({ from: '1', to: '2', limit: 6 })).length, 6)
   assert.deepEqual(new Set(mock.calls.map((call) => call.arguments[0].limit)), new Set([1]))
 })
+
+test('steps grow again soon after a large value', async (t) => {
+  const { engine, open } = createWorld([LARGE, ...Array<string>(800).fill('small')])
+  const { mock } = t.mock.method(engine, 'range')
+  for (const reader of [open(), inSmallSteps()(engine)]) {
+    mock.resetCalls()
+    assert.equal((await reader.range({ from: '1', to: 'a', limit: 801 })).length, 801)
+    assert(mock.callCount() <= 10, `${mock.callCount()} steps`)
+  }
+})

@@ -71,14 +71,12 @@ export class ReadLease {
   readonly #memory: ReadMemory
   /** The first key of each charged step. A repeated fetch thus replaces its charge. */
   readonly #parts = new Set<ByteString>()
-  #stepRecords = 1
-  /** The size of this read's last large value. It decays quickly, because every step near such a value reloads its block. */
-  #recentBytes: number
+  readonly #stepSize: StepSize
 
   constructor(lease: MemoryLease, memory: ReadMemory) {
     this.#lease = lease
     this.#memory = memory
-    this.#recentBytes = memory.expectedBytes
+    this.#stepSize = new StepSize(memory.expectedBytes)
   }
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
@@ -103,7 +101,7 @@ export class ReadLease {
   async #getMany(engine: EngineReader, keys: readonly ByteString[]): Promise<(ByteString | null)[]> {
     const values: (ByteString | null)[] = []
     while (values.length < keys.length) {
-      const part = keys.slice(values.length, values.length + this.#stepRecords)
+      const part = keys.slice(values.length, values.length + this.#stepSize.records)
       values.push(
         ...(await this.#step(
           part[0] as ByteString,
@@ -116,15 +114,12 @@ export class ReadLease {
   }
 
   #range(engine: EngineReader, range: KeyRange): Promise<KeyValue[]> {
-    return rangeInSteps(
-      range,
-      () => this.#stepRecords,
-      (part) =>
-        this.#step(
-          part.from,
-          () => engine.range(part),
-          ({ key, value }) => key.length + value.length,
-        ),
+    return rangeInSteps(range, this.#stepSize, (part) =>
+      this.#step(
+        part.from,
+        () => engine.range(part),
+        ({ key, value }) => key.length + value.length,
+      ),
     )
   }
 
@@ -143,14 +138,8 @@ export class ReadLease {
       if (expected !== null) return { wait: Promise.allSettled([expected]) }
       const found = await read()
       const sizes = found.map(sizeOf)
-      const largest = Math.max(1, ...sizes)
-      memory.expectedBytes = Math.max(largest, memory.expectedBytes * EXPECTED_DECAY)
-      this.#stepRecords = nextStepRecords(
-        this.#stepRecords,
-        found.length,
-        Math.max(largest, this.#recentBytes),
-      )
-      this.#recentBytes = Math.max(largest, this.#recentBytes / STEP_GROWTH ** found.length)
+      memory.expectedBytes = Math.max(memory.expectedBytes * EXPECTED_DECAY, ...sizes)
+      this.#stepSize.adapt(sizes)
       const bytes = sizes.reduce((sum, size) => sum + size, 0)
       const wait = this.#hold(part, bytes)
       if (wait !== null) return { wait }
@@ -182,40 +171,46 @@ export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
       return values
     },
     range(range) {
-      let [stepRecords, expectedBytes] = [1, 1]
-      return rangeInSteps(
-        range,
-        () => stepRecords,
-        async (part) => {
-          const found = await engine.range(part)
-          expectedBytes = Math.max(
-            1,
-            expectedBytes * EXPECTED_DECAY,
-            ...found.map(({ value }) => value.length),
-          )
-          stepRecords = nextStepRecords(stepRecords, found.length, expectedBytes)
-          onFetched?.(bytesOf(found))
-          return found
-        },
-      )
+      const stepSize = new StepSize(0)
+      return rangeInSteps(range, stepSize, async (part) => {
+        const found = await engine.range(part)
+        stepSize.adapt(found.map(({ value }) => value.length))
+        onFetched?.(bytesOf(found))
+        return found
+      })
     },
   })
 }
 
-function nextStepRecords(stepRecords: number, foundRecords: number, largestBytes: number): number {
-  const grown = Math.max(stepRecords, foundRecords * STEP_GROWTH)
-  return Math.min(grown, Math.ceil(STEP_BYTES / largestBytes), STEP_RECORDS_MAX)
+/** How many records the next step of a fetch may read. */
+class StepSize {
+  records = 1
+  /** The size of the last large value. It decays quickly, because every step near such a value reloads its block. */
+  #recentBytes: number
+
+  constructor(expectedBytes: number) {
+    this.#recentBytes = expectedBytes
+  }
+
+  /** Takes the sizes of the last step's records. */
+  adapt(sizes: readonly number[]): void {
+    const largest = Math.max(1, ...sizes)
+    const grown = Math.max(this.records, sizes.length * STEP_GROWTH)
+    const fitting = Math.ceil(STEP_BYTES / Math.max(largest, this.#recentBytes))
+    this.records = Math.min(grown, fitting, STEP_RECORDS_MAX)
+    this.#recentBytes = Math.max(largest, this.#recentBytes / STEP_GROWTH ** sizes.length)
+  }
 }
 
 async function rangeInSteps(
   range: KeyRange,
-  stepRecords: () => number,
+  stepSize: StepSize,
   read: EngineReader['range'],
 ): Promise<KeyValue[]> {
   const records: KeyValue[] = []
   let { from, bytesMax = Number.POSITIVE_INFINITY } = range
   while (records.length < range.limit && bytesMax >= 0) {
-    const limit = Math.min(range.limit - records.length, stepRecords())
+    const limit = Math.min(range.limit - records.length, stepSize.records)
     const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES) }
     const found = await read(part)
     records.push(...found)
