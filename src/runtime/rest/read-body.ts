@@ -8,6 +8,9 @@ import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 
 const COMPRESSED = /\b(gzip|deflate|br|zstd|compress)\b/i
 const INCOMPLETE = 'the body is incomplete'
+const QUOTE = 0x22
+const BACKSLASH = 0x5c
+const BRACE = 0x7b
 
 /** Marks the connection as authenticated. The result has a buffer of its own, so that it can be transferred. */
 export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise<Uint8Array<ArrayBuffer>> {
@@ -68,10 +71,15 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
   })
 }
 
-/** An upper bound, because strings can contain braces too. */
-function countObjects(json: Uint8Array): number {
-  const brace = '{'.charCodeAt(0)
+/** Counts the opening braces outside strings. */
+export function countObjects(json: Uint8Array): number {
   let count = 0
-  for (let at = json.indexOf(brace); at !== -1; at = json.indexOf(brace, at + 1)) count += 1
+  let isInString = false
+  for (let at = 0; at < json.length; at += 1) {
+    const byte = json[at]
+    if (byte === QUOTE) isInString = !isInString
+    else if (byte === BACKSLASH) at += 1
+    else if (byte === BRACE && !isInString) count += 1
+  }
   return count
 }
