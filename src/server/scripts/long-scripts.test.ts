@@ -9,6 +9,7 @@ import type { Clock } from '../../env/clock.ts'
 import { NodeLua } from '../../env-node/lua/node-lua.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
+import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
 import { createKvMachine, KV_MACHINE_VERSION } from '../../kv/machine.ts'
 import { VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
 import type { Reply } from '../../kv/reply.ts'
@@ -36,7 +37,7 @@ type Group = {
   isReused: boolean
   call(...args: string[]): Promise<Reply>
   /** Evaluates the commands as one batch. */
-  callBatch(...commands: string[][]): Promise<Reply[]>
+  callBatch(...commands: (string[] | KvCommand)[]): Promise<Reply[]>
 }
 
 /** Each script also checks that the leader's outcome equals the one that followers compute. */
@@ -65,7 +66,9 @@ async function openGroup(clock: Clock = FROZEN_CLOCK, memoryBytesMax?: number): 
     isReused: false,
     call: async (...args) => (await group.callBatch(args))[0] as Reply,
     async callBatch(...all) {
-      const commands = all.map((args): KvCommand => ({ kind: 'client', args, session: null }))
+      const commands = all.map(
+        (args): KvCommand => (Array.isArray(args) ? { kind: 'client', args, session: null } : args),
+      )
       fetches = 0
       const prepared = commands.some(containsScript)
         ? await prepareBatch(parts, { ...batch, commands })
@@ -225,4 +228,22 @@ test('under a memory limit, a script may read a value that it may not return', a
     JSON.stringify(await evaluate(group, "return redis.call('get', 'large')")),
     /too large for the remaining memory/,
   )
+})
+
+test('a script that exceeds the memory limit fails its whole transaction', async () => {
+  const group = await openGroup(FROZEN_CLOCK, 1_000_000)
+  for (const key of ['x', 'y']) await group.call('set', key, 'v'.repeat(400_000))
+  for (const script of [
+    "return #redis.call('mget', 'x', 'y')",
+    "redis.pcall('setrange', 'z', 300000, 'v')",
+  ]) {
+    const commands = [
+      ['set', 'a', '1'],
+      ['eval', script, '0'],
+      ['set', 'b', '1'],
+    ]
+    const [reply] = await group.callBatch({ kind: 'transaction', watches: [], commands, session: null })
+    assert.deepEqual(reply, MEMORY_LIMIT_EXCEEDED)
+    assert.equal(await group.call('exists', 'a', 'b', 'z'), 0)
+  }
 })

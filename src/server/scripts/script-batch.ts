@@ -217,7 +217,7 @@ class Pass {
     let bytes = 0
     for (const [at, args] of request.commands.entries()) {
       const reply = await run(args, request.databases?.[at])
-      if (isOutOfScope(reply)) return reply
+      if (isOutOfScope(reply) || reply === MEMORY_LIMIT_EXCEEDED) return reply
       replies.push(reply)
       bytes += replyBytes(reply)
       if (effects.excess !== null || bytes > TRANSACTION_REPLY_BYTES_MAX) break
@@ -231,6 +231,7 @@ class Pass {
    * know whether a script adds data.
    */
   #rejection(effects: Effects, reply: Reply): ErrorReply | null {
+    if (reply === MEMORY_LIMIT_EXCEEDED) return MEMORY_LIMIT_EXCEEDED
     if (effects.excess !== null) return effects.excess
     if (replyBytes(reply) > TRANSACTION_REPLY_BYTES_MAX) return REPLY_TOO_LARGE
     const { memoryBytesMax } = effects.context
