@@ -86,7 +86,8 @@ export class Preparation<Command> {
           // Otherwise the memory limit of the next batch would count this garbage as used.
           if (garbageBytes > 0) {
             memory.charge(garbageBytes)
-            await memory.untilAvailable(2 * largestBytes)
+            // A refused script reports all of the spare memory, and a wait for more would always time out.
+            await memory.untilAvailable(Math.min(2 * largestBytes, (3 / 4) * (stamp.memoryBytesMax ?? 0)))
           }
           this.result = result
           host.onDone()
