@@ -109,3 +109,10 @@ test('memory that other processes take first delays rows, and then refuses them'
   assert.match(await insert({ ms: 3_000 }), /100 MiB are available.*on the host/)
   assert.equal(await insert({ available: 120 }), 'admitted')
 })
+
+test('a large insert waits for a compaction that holds the memory', async () => {
+  const { insert } = createWorld()
+  await insert({ held: 100, available: 50, isCompacting: true })
+  assert.equal(await insert({ ms: 3_000 }, 11), 'delayed')
+  assert.equal(await insert({ available: 250, isCompacting: false }, 11), 'admitted')
+})

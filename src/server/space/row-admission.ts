@@ -115,7 +115,7 @@ export class RowAdmission {
       void this.update()
       return {
         error: isLarge ? this.#oversized(bytes) : (this.#shortage ?? this.#overBudget()),
-        isFinal: isLarge || this.#sources.clock.monotonicMs() - this.#compactingMs >= LOW_MEMORY_GRACE_MS,
+        isFinal: this.#sources.clock.monotonicMs() - this.#compactingMs >= LOW_MEMORY_GRACE_MS,
       }
     }
     const freeBytes = Math.min(unusedBytes, this.#spareBytes) - UNLOADED_FACTOR * this.#unloadedBytes
