@@ -24,7 +24,8 @@ export const MEMORY_COSTS: Readonly<
 
 /** A request or result up to this size needs no lease, so that ordinary calls never wait. The reserve covers them. */
 export const UNLEASED_BYTES_MAX: number = 64 * 1024
-export const REQUEST_PART = 'request'
+/** The parts of a lease that hold its request: the bytes, the objects of a parsed body, and the decoded values. */
+export const REQUEST_PARTS = ['request', 'parsed', 'values'] as const
 const UNLEASED_VALUES_MAX = 8_192
 const VALUE_BYTES = 160
 
@@ -83,11 +84,15 @@ export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
 
 /** Holds the memory for decoding and executing a request of this size. */
 export function holdRequest(lease: MemoryLease, bytes: number): Promise<void> | null {
-  return bytes <= UNLEASED_BYTES_MAX ? null : lease.hold(REQUEST_PART, bytes * lease.costs.request)
+  return bytes <= UNLEASED_BYTES_MAX ? null : lease.hold('request', bytes * lease.costs.request)
 }
 
 /** Holds the memory for the objects of a request with many small values, which their size does not predict. */
-export function holdValues(lease: MemoryLease, count: number, part = 'values'): Promise<void> | null {
+export function holdValues(
+  lease: MemoryLease,
+  count: number,
+  part: 'parsed' | 'values' = 'values',
+): Promise<void> | null {
   return count <= UNLEASED_VALUES_MAX ? null : lease.hold(part, count * VALUE_BYTES)
 }
 

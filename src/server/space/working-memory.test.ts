@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { holdRequest, MEMORY_COSTS } from '../../base/memory-lease.ts'
+import { holdRequest, holdValues, MEMORY_COSTS } from '../../base/memory-lease.ts'
 import type { Timer } from '../../env/clock.ts'
 import { WorkingMemory } from './working-memory.ts'
 
@@ -143,8 +143,10 @@ test('a call that can never fit does not wait for running calls', async () => {
 
 test('a read waits neither for the lease of its own request nor behind the calls that wait for that', async () => {
   const { leases, start, pass } = createWorld()
-  assert.equal(holdRequest(leases.open(MEMORY_COSTS.redis), 6 * MIB), null)
-  const [other, read] = [start(60), start(60, leases.open(MEMORY_COSTS.keys))]
+  const lease = leases.open(MEMORY_COSTS.rest)
+  assert.equal(holdRequest(lease, 2 * MIB), null)
+  for (const part of ['parsed', 'values'] as const) assert.equal(holdValues(lease, 100_000, part), null)
+  const [other, read] = [start(60), start(90, leases.open(MEMORY_COSTS.keys))]
   await pass()
   assert.deepEqual([other.state, read.state], ['waiting', 'running'])
 })

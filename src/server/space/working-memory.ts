@@ -11,7 +11,7 @@ import {
   type MemoryCosts,
   type MemoryLease,
   type MemoryLeases,
-  REQUEST_PART,
+  REQUEST_PARTS,
   type ReplicationMemory,
   TOO_LARGE,
 } from '../../base/memory-lease.ts'
@@ -287,7 +287,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       if (other === account) continue
       if (other.waitCount === 0 && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
       else stoppedBytes += other.bytes
-      if (this.#mayAwait(other, wait)) runningBytes -= other.parts.get(REQUEST_PART) ?? 0
+      if (this.#mayAwait(other, wait))
+        for (const name of REQUEST_PARTS) runningBytes -= other.parts.get(name) ?? 0
     }
     if (neededBytes + runningBytes <= roomOf(this.#sample)) {
       this.#set(account, part, bytes)
