@@ -192,8 +192,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/service/shard-draft.ts',
-        'start !== null &&',
-        "start !== null && this.staged.changes()[0]?.kind !== 'delete' &&",
+        'if (start !== null) guards.unchangedSince',
+        "if (start !== null && this.staged.changes()[0]?.kind !== 'delete') guards.unchangedSince",
       ),
     ],
   },
@@ -203,8 +203,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/service/shard-draft.ts',
-        'start !== null &&',
-        "start !== null && this.staged.changes()[0]?.kind !== 'upsert' &&",
+        'if (start !== null) guards.unchangedSince',
+        "if (start !== null && this.staged.changes()[0]?.kind !== 'upsert') guards.unchangedSince",
       ),
     ],
   },
