@@ -92,7 +92,16 @@ test('a node that has loaded more than the planned budget accepts writes while m
   await insert({ available: 150 })
   assert.match(await insert({ ms: 63_000 }), /no memory for more rows/)
   assert.equal(await insert({}, 1 / 256), 'admitted')
-  assert.match(await insert({ available: 125 }, 1 / 256), /no memory for more rows/)
+})
+
+test('garbage does not stop small writes, but they cannot use up the reserves', async () => {
+  const { insert } = createWorld()
+  await insert({ held: 140, reserved: 50, available: 125 })
+  assert.match(await insert({ ms: 3_000 }), /no memory for more rows/)
+  assert.equal(await insert({}, 1 / 256), 'admitted')
+  assert.match(await insert({ available: 80 }, 1 / 256), /no memory for more rows/)
+  assert.equal(await insert({ held: 147, available: 118 }, 1 / 256), 'admitted')
+  assert.match(await insert({ held: 148, available: 117 }, 1 / 256), /no memory for more rows/)
 })
 
 test('rows that are not yet applied or loaded delay further ones', async () => {

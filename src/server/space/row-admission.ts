@@ -29,6 +29,8 @@ const UNMEASURED_FACTOR = 3
 const UNLOADED_FACTOR = 1.5
 /** A write up to this size, such as an update of a few rows, needs only free memory and no room in the budget. */
 const SMALL_WRITE_BYTES = 64 * 1024
+/** Small writes may add this share of a reserve after the spare memory has run out, because garbage and caches often hold it. */
+const OVERDRAFT_SHARE = 1 / 4
 /** A shortage ends once this share of the budget is free. */
 const RESUME_SHARE = 1 / 64
 /** Low available memory is often garbage or a burst of requests, so it first only delays inserts. */
@@ -61,6 +63,8 @@ export class RowAdmission {
   #unloadedBytes = 0
   /** The size of the admitted records that the latest measurement may not cover. */
   #unmeasuredBytes = 0
+  /** The value of `usedBytes` when the spare memory ran out. */
+  #exhaustedAtBytes: number | null = null
   #lowSinceMs: number | null = null
   #collectedMs = Number.NEGATIVE_INFINITY
   /** When a compaction was last seen. Until its memory is returned, a shortage only delays inserts. */
@@ -106,8 +110,10 @@ export class RowAdmission {
       if (shortage !== null) return { error: shortage, isFinal: !this.#sources.transferLeadership(shard) }
     // The last write may exceed the budget a little, so that a refusal coincides with a reported shortage.
     const excessBytes = Math.max(0, UNLOADED_FACTOR * bytes - reserveBytesFor('write', this.#memory) / 2)
-    const isExempt = bytes <= SMALL_WRITE_BYTES && this.#spareBytes > 0
-    const unusedBytes = isExempt ? this.#spareBytes : this.budgetBytes - this.usedBytes
+    const isSmall = bytes <= SMALL_WRITE_BYTES
+    const spareBytes = isSmall ? Math.max(this.#spareBytes, this.#overdraftBytes) : this.#spareBytes
+    const isExempt = isSmall && spareBytes > 0
+    const unusedBytes = isExempt ? spareBytes : this.budgetBytes - this.usedBytes
     // Within the budget, the buffers of a large request can themselves cause the shortage.
     const isLarge = excessBytes > 0 && unusedBytes > 0
     if ((this.#shortage !== null && !isExempt) || excessBytes > Math.max(0, unusedBytes)) {
@@ -118,7 +124,7 @@ export class RowAdmission {
         isFinal: this.#sources.clock.monotonicMs() - this.#compactingMs >= LOW_MEMORY_GRACE_MS,
       }
     }
-    const freeBytes = Math.min(unusedBytes, this.#spareBytes) - UNLOADED_FACTOR * this.#unloadedBytes
+    const freeBytes = Math.min(unusedBytes, spareBytes) - UNLOADED_FACTOR * this.#unloadedBytes
     const fits = UNMEASURED_FACTOR * this.#unmeasuredBytes + excessBytes < freeBytes
     if (fits) this.#unmeasuredBytes += bytes
     if (!fits || UNMEASURED_FACTOR * this.#unmeasuredBytes > freeBytes / 4) void this.update()
@@ -150,6 +156,14 @@ export class RowAdmission {
     )
   }
 
+  get #overdraftBytes(): number {
+    const grownBytes = this.usedBytes - (this.#exhaustedAtBytes ?? this.usedBytes)
+    return Math.min(
+      OVERDRAFT_SHARE * reserveBytesFor('write', this.#memory) - grownBytes,
+      this.#memory.availableBytes - reserveBytesFor('insert', this.#memory),
+    )
+  }
+
   async #measure(): Promise<void> {
     const { views, feeds, memory, backlogBytes, storedBytes, collectionName } = this.#sources
     const { unloaded } = feeds
@@ -168,6 +182,8 @@ export class RowAdmission {
     this.#unmeasuredBytes -= appliedBytes
     this.#unloadedBytes = Math.min(unloadedBytes, storedBytes())
     this.#memory = memory.measure()
+    if (this.#spareBytes > 0 || unloadedBytes > SMALL_WRITE_BYTES) this.#exhaustedAtBytes = null
+    else this.#exhaustedAtBytes ??= this.usedBytes
     this.#decide()
   }
 
