@@ -1,6 +1,7 @@
 /** Runs a full garbage collection on the calling thread. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { trimArenas } from './load-addon.js'
 
 /** With less available memory, shrinking a heap is worth a longer pause. */
 const SHRINK_BELOW_BYTES = 96 * 1024 * 1024
@@ -11,8 +12,8 @@ let shrunkMs = Number.NEGATIVE_INFINITY
 let listener: (() => void) | undefined
 
 /**
- * V8 keeps freed pages in a pool for several seconds. With few `availableBytes`, this returns them and the young generation's spare
- * pages at once, which takes about four times as long.
+ * V8 keeps freed pages in a pool for several seconds. With few `availableBytes`, this returns them, the young generation's spare
+ * pages and the allocator's free pages at once, which takes about four times as long.
  */
 export function collectGarbage(availableBytes: number): void {
   if (collect === undefined) {
@@ -23,6 +24,7 @@ export function collectGarbage(availableBytes: number): void {
   }
   if (availableBytes < SHRINK_BELOW_BYTES && performance.now() - shrunkMs >= SHRINK_INTERVAL_MS) {
     collect?.({ type: 'major', flavor: 'last-resort' })
+    trimArenas()
     shrunkMs = performance.now()
   } else collect?.()
   listener?.()

@@ -5,6 +5,7 @@ import os from 'node:os'
 import path from 'node:path'
 
 let isPrepared = false
+let trim = null
 
 /** Bundlers follow a direct call of `createRequire`, and then fail on the addons. */
 export const packageRequire = () => Reflect.apply(nodeModule.createRequire, null, [import.meta.url])
@@ -24,17 +25,17 @@ export function loadAddon(name) {
 }
 
 export function tuneAllocator() {
-  const isConfigured = Object.keys(process.env).some((name) =>
-    /^(MALLOC_(MMAP|TRIM)_THRESHOLD_|GLIBC_TUNABLES)$/.test(name),
-  )
-  if (process.platform !== 'linux' || isConfigured || usesMusl()) return null
+  if (process.platform !== 'linux' || trim !== null || usesMusl()) return
   try {
-    return packageRequire()(`../../native/allocator-${process.arch}.node`)
+    trim = packageRequire()(`../../native/allocator-${process.arch}.node`)
   } catch (error) {
     // A deployment that copies only some directories of the package still works, and uses more memory.
     if (error.code !== 'MODULE_NOT_FOUND') throw error
-    return null
   }
+}
+
+export function trimArenas() {
+  if (trim !== null) trim()
 }
 
 /** A glibc system can have musl installed too. */

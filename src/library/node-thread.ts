@@ -14,7 +14,7 @@ import { sizeOf } from '../api/operations/value-size.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
-import { tuneAllocator } from '../env-node/load-addon.js'
+import { trimArenas, tuneAllocator } from '../env-node/load-addon.js'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { onAbort, takeSignal } from './abortable.ts'
 import { admitCopy, limitCopies } from './copy-admission.ts'
@@ -221,8 +221,8 @@ export class NodeThread implements Transport {
 /** Returns the garbage of the application's thread, and the allocator's free pages, to the system. */
 function releaseMemory(): void {
   nodeMemory.collectGarbage()
-  const trimArenas = tuneAllocator()
-  trimArenas?.()
+  tuneAllocator()
+  trimArenas()
 }
 
 /** The environment variables of an embedded node's thread, which the threads that it starts inherit. */

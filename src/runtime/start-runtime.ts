@@ -15,6 +15,7 @@ import type { DirectoryFence } from '../env-node/directory-fence.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
+import { tuneAllocator } from '../env-node/load-addon.js'
 import { realPathOf } from '../env-node/real-path.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
@@ -76,6 +77,7 @@ const FENCE_POLL_MS = 250
 type Cleanup = () => void | Promise<void>
 
 export async function startRuntime(resolved: ResolvedOptions, host: RuntimeHost): Promise<Runtime> {
+  tuneAllocator()
   const cleanups: Cleanup[] = []
   try {
     const started = await start(resolved, host, (cleanup) => void cleanups.unshift(cleanup))

@@ -22,7 +22,6 @@ import type { LogFields, Logger } from '../../env/logger.ts'
 import { nodeMemory } from '../../env-node/available-memory.ts'
 import { onGarbageCollected } from '../../env-node/collect-garbage.ts'
 import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
-import { tuneAllocator } from '../../env-node/load-addon.js'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
@@ -44,7 +43,6 @@ const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
 exitWithAncestors()
-tuneAllocator()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const sender = new MessageSender<FromWorker>(port)
 const post = (message: FromWorker): void => sender.send(message)
