@@ -56,6 +56,8 @@ export interface MemoryLeases {
 export interface ReplicationMemory extends Pick<MemoryLeases, 'charge'> {
   /** The memory that a log entry may use now. Infinite if the largest command fits. Cheap enough to call for every entry. */
   entryBytesMax(): number
+  /** The memory limit for the commands of a new entry. It includes memory that apply frees before it reaches them. */
+  commandBytesMax(): number
   /** Returns why a write that needs this much cannot be logged even after the running calls, or null. */
   admitEntry(bytes: number): StorageError | null
   /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a short timeout. */
@@ -69,6 +71,7 @@ export const PACED_BYTES_MIN: number = 1024 * 1024
 
 export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
   entryBytesMax: () => Number.POSITIVE_INFINITY,
+  commandBytesMax: () => Number.POSITIVE_INFINITY,
   admitEntry: () => null,
   charge: () => {},
   untilAvailable: () => null,

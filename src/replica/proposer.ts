@@ -369,7 +369,7 @@ export class Proposer<Command, Reply> {
   }
 
   #entryStamp(batch: readonly Pending<Command, Reply>[]): EntryStamp {
-    const spareBytes = this.#memory.entryBytesMax()
+    const spareBytes = this.#memory.commandBytesMax()
     const isLimited = Number.isFinite(spareBytes) && this.#loggedVersion() >= FEATURE_VERSIONS.memoryLimit
     // The commands' own data has been admitted already.
     const memoryBytesMax = isLimited ? Math.ceil(spareBytes + bytesOf(batch) * ENTRY_COST) : undefined

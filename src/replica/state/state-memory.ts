@@ -73,8 +73,10 @@ export class StateMemory {
     this.#ranges.limit(bytes / RANGES_DIVISOR)
   }
 
-  evictLargeValues(): void {
-    this.#cache.evictLarge()
+  evictValues(which: 'large' | 'all'): void {
+    if (which === 'large') return this.#cache.evictLarge()
+    this.#cache.clear()
+    this.#ranges.clear()
   }
 
   get keys(): EngineKeys {

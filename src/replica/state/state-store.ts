@@ -107,8 +107,8 @@ export class StateStore {
     this.#memory.limitCache(limits.cacheBytes)
   }
 
-  evictLargeValues(): void {
-    this.#memory.evictLargeValues()
+  evictValues(which: 'large' | 'all'): void {
+    this.#memory.evictValues(which)
   }
 
   get applied(): AppliedRecord {

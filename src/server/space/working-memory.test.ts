@@ -9,7 +9,7 @@ const MIB = 2 ** 20
 
 /** Sizes are in MiB. Calls may use 100. */
 function createWorld() {
-  const now = { ms: 0, available: 164, garbage: 0, cached: 0 }
+  const now = { ms: 0, available: 164, garbage: 0, cached: 0, cachedSmall: 0 }
   const timers = new Set<() => void>()
   const setTimer = (_: number, run: () => void): Timer => {
     timers.add(run)
@@ -17,11 +17,14 @@ function createWorld() {
   }
   const leases = new WorkingMemory({
     clock: { monotonicMs: () => now.ms, setTimer },
-    shrinkCaches: () => Object.assign(now, { garbage: now.garbage + now.cached, cached: 0 }),
+    shrinkCaches: (which) => {
+      Object.assign(now, { garbage: now.garbage + now.cached, cached: 0 })
+      if (which === 'all') Object.assign(now, { garbage: now.garbage + now.cachedSmall, cachedSmall: 0 })
+    },
     memory: {
       measure: () => ({
         limitBytes: 512 * MIB,
-        availableBytes: (now.available - now.garbage - now.cached) * MIB,
+        availableBytes: (now.available - now.garbage - now.cached - now.cachedSmall) * MIB,
         isCgroup: true,
       }),
       collectGarbage: () => Object.assign(now, { garbage: 0 }),
@@ -159,4 +162,27 @@ test('apply does not wait for leases, collects garbage, and continues after a ti
   await Promise.all([leases.untilAvailable(90 * MIB), pass()])
   assert.equal(now.garbage, 0)
   await Promise.all([leases.untilAvailable(200 * MIB) ?? assert.fail(), pass()])
+})
+
+test('the memory of a command that is being applied does not get the next one refused', async () => {
+  const { now, leases, pass } = createWorld()
+  leases.measure()
+  assert.equal(leases.commandBytesMax(), 100 * MIB)
+  now.available = 72
+  leases.charge(24 * MIB)
+  assert.deepEqual([leases.entryBytesMax(), leases.commandBytesMax()], [40 * MIB, 64 * MIB])
+  await pass()
+  assert.equal(leases.commandBytesMax(), 40 * MIB)
+})
+
+test('the whole cache yields to a moderate call, but not to an oversized one', async () => {
+  const { now, start, pass } = createWorld()
+  Object.assign(now, { available: 110, cachedSmall: 32 })
+  const oversized = start(200)
+  await pass()
+  assert.match(oversized.state, /too large/)
+  assert.equal(now.cachedSmall, 32)
+  const moderate = start(60)
+  await pass()
+  assert.equal(moderate.state, 'running')
 })

@@ -48,8 +48,8 @@ const CHARGED_BYTES_MIN = 8 * 1024 * 1024
 export type WorkingMemorySources = {
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
   readonly memory: ProcessMemory
-  /** Evicts large cached values, so that they do not cause the refusal of a call. */
-  readonly shrinkCaches?: () => void
+  /** Evicts cached values, so that they do not cause the refusal of a call. */
+  readonly shrinkCaches?: (which: 'large' | 'all') => void
 }
 
 type Account = {
@@ -85,6 +85,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #awaitedBytes = 0
   #sample: Memory = UNLIMITED_MEMORY
   #sampledMs = Number.NEGATIVE_INFINITY
+  /** The most room that was measured since shortly before the current series of large commands. */
+  #settledBytes = 0
   /** The leases released since the sample, whose memory may still be allocated. */
   #unsampledBytes = 0
   #garbageBytes = 0
@@ -99,7 +101,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#garbage = new GarbageMeter({
       measure: () => sources.memory.measure(),
       collectGarbage: () => {
-        if (roomOf(this.#sample) < AMPLE_BYTES) sources.shrinkCaches?.()
+        if (roomOf(this.#sample) < AMPLE_BYTES) sources.shrinkCaches?.('large')
         sources.memory.collectGarbage()
       },
     })
@@ -139,6 +141,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#sample = this.#sources.memory.measure()
     this.#sampledMs = this.#sources.clock.monotonicMs()
     this.#unsampledBytes = 0
+    const isApplying = this.#sampledMs - this.#chargedMs < SETTLE_MS
+    this.#settledBytes = Math.max(roomOf(this.#sample), isApplying ? this.#settledBytes : 0)
     return this.#sample
   }
 
@@ -150,6 +154,12 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const bytes = roomOf(this.#sample) - this.#heldBytes / 2
     if (bytes >= AMPLE_BYTES) return Number.POSITIVE_INFINITY
     return Math.floor(Math.max(bytes, reserveBytesFor('write', this.#sample)))
+  }
+
+  commandBytesMax(): number {
+    const bytes = this.entryBytesMax()
+    const settledBytes = this.#settledBytes - this.#heldBytes / 2
+    return Math.max(bytes, Math.floor(Math.min(settledBytes, 2 * reserveBytesFor('write', this.#sample))))
   }
 
   admitEntry(bytes: number): StorageError | null {
@@ -303,6 +313,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const isSettled =
       nowMs - this.#releasedMs >= SETTLE_MS && !(isReplicating && neededBytes <= MODERATE_BYTES_MAX)
     if (canFit && !wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
+      if (neededBytes <= MODERATE_BYTES_MAX) this.#sources.shrinkCaches?.('all')
       this.#garbage.collect()
       this.#collectedMs = this.#sources.clock.monotonicMs()
       wait.hasCollected = isSettled

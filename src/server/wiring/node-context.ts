@@ -77,8 +77,8 @@ export class NodeContext {
     this.identity = identity
     this.log = log
     const { memory } = options
-    const shrinkCaches = (): void => {
-      for (const { store } of this.host?.groups.values() ?? []) store.evictLargeValues()
+    const shrinkCaches = (which: 'large' | 'all'): void => {
+      for (const { store } of this.host?.groups.values() ?? []) store.evictValues(which)
     }
     this.workingMemory =
       memory === undefined
