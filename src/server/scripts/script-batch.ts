@@ -217,7 +217,7 @@ class Pass {
     let bytes = 0
     for (const [at, args] of request.commands.entries()) {
       const reply = await run(args, request.databases?.[at])
-      if (isOutOfScope(reply) || reply === MEMORY_LIMIT_EXCEEDED) return reply
+      if (reply === MEMORY_LIMIT_EXCEEDED || isOutOfScope(reply)) return reply
       replies.push(reply)
       bytes += replyBytes(reply)
       if (effects.excess !== null || bytes > TRANSACTION_REPLY_BYTES_MAX) break
