@@ -152,6 +152,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/cluster/growing.test.ts',
     title: 'a catalog that predates a group',
   },
+  'retried-insert-reports-new-keys': {
+    file: 'src/server/collections/collection-writer.test.ts',
+    title: 'writes only the missing shards, with the original keys',
+  },
   'sent-proposal-under-a-snapshot-called-lost': {
     file: 'src/replica/forwarding/streams.test.ts',
     title: 'after a snapshot, only commands that it may include',
