@@ -86,9 +86,10 @@ verifyFiles(fencedFiles)
 for (const name of readdirSync(directory))
   if (name.endsWith('.tmp') || isVectorFile(name)) rmSync(join(directory, name), { force: true })
 const logger = createNodeLogger({ level: 'warning', isPretty: false })
+const guard = new ViewMemoryGuard(nodeMemory, logger)
 const builder = createIndexBuilder(
   () => Number(Atomics.load(diskAvailable, 0)),
-  () => nodeMemory.measure(),
+  () => guard.measureForBuild(),
 )
 const indexes = new SegmentIndexes(
   {
@@ -110,7 +111,6 @@ const vectorFiles = new VectorFiles(
   () => guard.placeLongValues(Number(Atomics.load(diskAvailable, 0)), Number(Atomics.load(diskAvailable, 1))),
 )
 setLanguageLoaders(LANGUAGE_PACKAGES)
-const guard = new ViewMemoryGuard(nodeMemory, logger)
 const garbage = new GarbageMeter(nodeMemory)
 const host = new ViewHost(
   indexes,

@@ -35,7 +35,7 @@ test('scalar indexes yield to rows that exceed the budget, and are rebuilt when 
   host.apply('a', [extractBatch(1, u64Bytes(1n) + encodeRecordBatch({ kind: 'rows', partition: 1, rows }))])
   const rowBytes = host.memory.heldBytes
   const isIndexedWithin = (budgetBytes: number): boolean => {
-    guard.measure(host, { budgetBytes, isShort: true })
+    guard.measure(host, { budgetBytes, isShort: true, callBytes: 0 })
     for (let poll = 0; poll < 2; poll++) finish(host.scalarBuilds.poll())
     // Invalidate the cached estimate.
     host.apply('a', [])
@@ -45,4 +45,14 @@ test('scalar indexes yield to rows that exceed the budget, and are rebuilt when 
   assert(isIndexedWithin(host.memory.heldBytes - 1), 'the last admitted write may exceed the budget')
   assert(!isIndexedWithin(MIB))
   assert(isIndexedWithin(100 * MIB))
+})
+
+test('a vector index build may not use the memory of recent calls', () => {
+  const measure = () => ({ limitBytes: 512 * MIB, availableBytes: 180 * MIB, isCgroup: true })
+  const guard = new ViewMemoryGuard({ measure, collectGarbage: () => {} }, {} as Logger)
+  const host = new ViewHost(null, null, null, guard.hasMemoryFor)
+  for (const mib of [80, 0]) {
+    guard.measure(host, { budgetBytes: 160 * MIB, isShort: false, callBytes: mib * MIB })
+    assert.equal(guard.measureForBuild().availableBytes, (180 - mib) * MIB)
+  }
 })

@@ -29,6 +29,7 @@ export class ViewMemoryGuard {
   /** The peak size of the views since the last garbage collection. */
   #peakBytes = 0
   #sample: { readonly memory: Memory; readonly atMs: number } | null = null
+  #callBytes = 0
   #hasGarbage = false
   #collectedMs = Number.NEGATIVE_INFINITY
   #warnedMs = Number.NEGATIVE_INFINITY
@@ -53,6 +54,12 @@ export class ViewMemoryGuard {
     return false
   }
 
+  /** A vector index build has no lease, so it could otherwise take the memory that a call has been granted. */
+  measureForBuild(): Memory {
+    const memory = this.#memory.measure()
+    return { ...memory, availableBytes: Math.max(0, memory.availableBytes - this.#callBytes) }
+  }
+
   /** `marginBytes` is `SpacePlan.resumeMarginBytes`. The two thresholds differ, so that values do not move back and forth. */
   placeLongValues(diskBytes: number, marginBytes: number): LongValuePlacement {
     if (diskBytes >= KEEP_IN_MEMORY.margins * marginBytes) return 'files'
@@ -71,7 +78,8 @@ export class ViewMemoryGuard {
     this.#hasGarbage = true
   }
 
-  measure(host: ViewHost, { budgetBytes, isShort }: MemoryPressure): ViewMemory {
+  measure(host: ViewHost, { budgetBytes, isShort, callBytes }: MemoryPressure): ViewMemory {
+    this.#callBytes = callBytes
     if (isShort) host.reclaimMemory(this.#temporaryBytesMax)
     // Admission stops at the budget, but a load does not. Its rows take precedence over indexes that were built before them.
     if (isShort && host.memory.heldBytes > budgetBytes + reserveBytesFor('write', this.#memory.measure()))

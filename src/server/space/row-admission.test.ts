@@ -43,6 +43,7 @@ function createWorld() {
     feeds: { unloaded: [feed], feedOf: (shard) => (shard === feed.shard ? feed : null) },
     transferLeadership: () => false,
     collectionName: String,
+    callBytes: () => 0,
     backlogBytes: () => now.backlog * MIB,
     storedBytes: () => Number.POSITIVE_INFINITY,
   })

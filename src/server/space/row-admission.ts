@@ -50,6 +50,8 @@ export type RowAdmissionSources = {
   /** Called for a shard that does not fit here. Returns whether another replica may take over. */
   readonly transferLeadership: (shard: ByteString) => boolean
   readonly collectionName: (id: number) => string
+  /** See `MemoryPressure.callBytes`. */
+  readonly callBytes: () => number
   /** The size of the accepted writes that may not be applied yet. */
   readonly backlogBytes: () => number
   /** The size of all engines. It bounds the estimates of running loads. */
@@ -178,7 +180,7 @@ export class RowAdmission {
     const appliedBytes = this.#unmeasuredBytes === 0 ? 0 : Math.max(0, this.#unmeasuredBytes - backlogBytes())
     const isShort = this.shortages.length > 0 || this.#spareBytes <= UNLOADED_FACTOR * unloadedBytes
     const budgetBytes = Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes)
-    this.#views = await views.measureMemory({ budgetBytes, isShort })
+    this.#views = await views.measureMemory({ budgetBytes, isShort, callBytes: this.#sources.callBytes() })
     this.#unmeasuredBytes -= appliedBytes
     this.#unloadedBytes = Math.min(unloadedBytes, storedBytes())
     this.#memory = memory.measure()

@@ -88,6 +88,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
       maxMemoryBytes,
       views,
       feeds,
+      callBytes: () => this.#node.recentCallBytes,
       transferLeadership: (shard) => leader.transfer(shard),
       collectionName: (id) => collectionWithId(catalog.known, id)?.name ?? String(id),
       backlogBytes: () =>

@@ -186,3 +186,14 @@ test('the whole cache yields to a moderate call, but not to an oversized one', a
   await pass()
   assert.equal(moderate.state, 'running')
 })
+
+test('the largest call of the last ten seconds is reported, up to 80 MiB', async () => {
+  const { leases, start, pass } = createWorld()
+  start(95).lease.release()
+  await pass(6_000)
+  start(30).lease.release()
+  for (const mib of [80, 30, 0]) {
+    assert.equal(leases.recentCallBytes, mib * MIB)
+    await pass(6_000)
+  }
+})

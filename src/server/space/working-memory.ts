@@ -26,6 +26,7 @@ import {
 import { formatMib } from './disk-budget.ts'
 import { GarbageMeter } from './garbage-meter.ts'
 
+const MIB = 1024 * 1024
 /** A measurement reads several files, so it is reused for this long, less the memory granted since. */
 const SAMPLE_MS = 250
 const POLL_MS = 100
@@ -36,14 +37,16 @@ const SETTLE_MS = 1_000
 const OFFERED_SHARE = 1 / 2
 /** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
 const ROOM_SHARE_MIN = 1 / 2
-const MODERATE_BYTES_MAX = 80 * 1024 * 1024
+const MODERATE_BYTES_MAX = 80 * MIB
 /** With this much room, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
-const AMPLE_BYTES = 640 * 1024 * 1024
+const AMPLE_BYTES = 640 * MIB
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
 const APPLY_WAIT_MS_MAX = 600
 const APPLY_POLL_MS = 20
+/** A large call is expected to recur within this time. */
+const RECENT_MS = 10_000
 /** The least garbage between two collections within one turn. */
-const CHARGED_BYTES_MIN = 8 * 1024 * 1024
+const CHARGED_BYTES_MIN = 8 * MIB
 
 export type WorkingMemorySources = {
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
@@ -93,6 +96,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #releasedMs = Number.NEGATIVE_INFINITY
   #chargedMs = Number.NEGATIVE_INFINITY
   #collectedMs = Number.NEGATIVE_INFINITY
+  /** When a call last asked for memory, by its size in whole MiB. */
+  readonly #askedMs = new Map<number, number>()
   #timer: Timer | null = null
   #isDue = false
 
@@ -144,6 +149,12 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const isApplying = this.#sampledMs - this.#chargedMs < SETTLE_MS
     this.#settledBytes = Math.max(roomOf(this.#sample), isApplying ? this.#settledBytes : 0)
     return this.#sample
+  }
+
+  /** The memory that the largest recent call asked for, up to that of a moderate one. */
+  get recentCallBytes(): number {
+    const sinceMs = this.#sources.clock.monotonicMs() - RECENT_MS
+    return Math.max(0, ...[...this.#askedMs].map(([mib, atMs]) => (atMs > sinceMs ? mib * MIB : 0)))
   }
 
   entryBytesMax(): number {
@@ -203,6 +214,10 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const bytes = Math.ceil(wanted)
     const growth = bytes - (account.parts.get(part) ?? 0)
     if (growth > 0 && account.isReleased) return Promise.reject(storageError('cancelled'))
+    if (bytes >= MIB) {
+      const mib = Math.floor(Math.min(account.bytes + growth, MODERATE_BYTES_MAX) / MIB)
+      this.#askedMs.set(mib, this.#sources.clock.monotonicMs())
+    }
     if (growth <= 0 || (this.#waits.length === 0 && growth <= this.#spareBytes())) {
       this.#set(account, part, bytes)
       return null

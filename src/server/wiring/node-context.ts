@@ -174,6 +174,10 @@ export class NodeContext {
     return this.workingMemory instanceof WorkingMemory ? this.workingMemory.measure() : UNLIMITED_MEMORY
   }
 
+  get recentCallBytes(): number {
+    return this.workingMemory instanceof WorkingMemory ? this.workingMemory.recentCallBytes : 0
+  }
+
   transportIdentity(address: Address): TransportIdentity {
     const { incarnation } = this.identity
     return {

@@ -33,6 +33,8 @@ export type MemoryPressure = {
   readonly budgetBytes: number
   /** The views should free what they can. */
   readonly isShort: boolean
+  /** The working memory of recent calls, which a vector index build must leave available. */
+  readonly callBytes: number
 }
 
 export type Footprint = {
