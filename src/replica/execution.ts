@@ -12,6 +12,7 @@ import {
   partOf,
   type RangePart,
 } from '../base/machine.ts'
+import type { CopyLimit } from './read/copy-limit.ts'
 import type { Fetched, Guard } from './state/engine-fetch.ts'
 import type { StateStore } from './state/state-store.ts'
 
@@ -25,6 +26,8 @@ const NO_RANGES: Fetched['ranges'] = []
  * a part of a large command, every read misses, and a reader waits for the rest instead of fetching.
  */
 export class ExecutionView implements MachineView {
+  /** Set for queries. */
+  copyLimit: CopyLimit | null = null
   readonly #store: StateStore
   readonly #isForApplier: boolean
   #fetched: Fetched | null = null
@@ -54,8 +57,9 @@ export class ExecutionView implements MachineView {
   }
 
   get(key: ByteString): ByteString | null | undefined {
-    if (this.#store.isPartlyWritten) return undefined
+    if (this.#store.isPartlyWritten || this.copyLimit?.refuses() === true) return undefined
     const known = this.#store.get(key)
+    if (this.copyLimit !== null && typeof known === 'string') this.copyLimit.bytes += known.length
     if (known !== undefined || this.#fetched === null) return known
     return this.#fetched.values.get(key)
   }

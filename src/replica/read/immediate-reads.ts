@@ -5,7 +5,7 @@
  * without a heartbeat round (Raft thesis §6.4), and only has to be applied. One read index and one clock
  * reading serve all reads until the caller returns to the event loop, since nothing can change meanwhile.
  *
- * A long read, or one that needs data from disk, takes the normal path (reader.ts). Once immediate reads have used
+ * A long or large read, or one that needs data from disk, takes the normal path (reader.ts). Once immediate reads have used
  * their time slice of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
@@ -13,6 +13,7 @@ import type { Clock } from '../../env/clock.ts'
 import type { Raft } from '../../raft/raft.ts'
 import { ExecutionView } from '../execution.ts'
 import type { StateStore } from '../state/state-store.ts'
+import { CopyLimit } from './copy-limit.ts'
 import { nextSeed } from './read-seed.ts'
 
 /** The time that immediate reads may use in one event loop turn. */
@@ -30,6 +31,7 @@ export class ImmediateReads<Command, Reply> {
   readonly #store: StateStore
   readonly #clock: Clock
   readonly #view: ExecutionView
+  readonly #copyLimit = new CopyLimit(() => 0)
   #context = { timeMs: 0, seed: 0, machineVersion: 0, scope: '', clockMs: 0 } satisfies QueryContext
   #untilClockRead = READS_PER_CLOCK_READ
   /** Null until this turn has served enough reads to check the clock. */
@@ -46,6 +48,7 @@ export class ImmediateReads<Command, Reply> {
     this.#store = store
     this.#clock = clock
     this.#view = new ExecutionView(store)
+    this.#view.copyLimit = this.#copyLimit
   }
 
   /** Returns whether `read` may be called. The result holds until the caller returns to the event loop. */
@@ -66,6 +69,7 @@ export class ImmediateReads<Command, Reply> {
     if (this.#untilClockRead === 0) this.#readClock()
     if (this.#isSliceOver) return undefined
     this.#context.seed = nextSeed(this.#context.seed)
+    this.#copyLimit.reset()
     try {
       const outcome = this.#machine.query(this.#view, command, this.#context)
       return outcome.kind === 'done' ? outcome.reply : undefined

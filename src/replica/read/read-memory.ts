@@ -10,6 +10,7 @@ import {
   MEMORY_COSTS,
   type MemoryLease,
   type MemoryLeases,
+  PACED_BYTES_MIN,
   UNLEASED_BYTES_MAX,
 } from '../../base/memory-lease.ts'
 import { Queue } from '../../base/queue.ts'
@@ -42,6 +43,19 @@ export class ReadMemory {
   /** `omitsValues`: see `Machine.omitsValues`. */
   open(omitsValues = false): ReadLease {
     return new ReadLease(this.#leases.open(omitsValues ? MEMORY_COSTS.keyNames : MEMORY_COSTS.keys), this)
+  }
+
+  /** The size of the cached values that a read may use now without a lease. */
+  copiedBytesMax(): number {
+    const lease = this.#leases.open(MEMORY_COSTS.keys)
+    const bytes = lease.offer(this)
+    void lease.hold(this, 0)
+    lease.release()
+    return bytes >= AMPLE_BYTES ? Number.POSITIVE_INFINITY : bytes / COLLECTED_COST
+  }
+
+  onCopied(bytes: number): void {
+    if (bytes >= PACED_BYTES_MIN) this.#leases.charge(bytes * COLLECTED_COST)
   }
 
   async inTurn<Result>(step: () => Promise<Result>): Promise<Result> {

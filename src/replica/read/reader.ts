@@ -23,6 +23,7 @@ import { ExecutionView } from '../execution.ts'
 import type { Failure, Responder } from '../outcome.ts'
 import { toReplicaFault } from '../replica-fault.ts'
 import type { StateStore } from '../state/state-store.ts'
+import { CopyLimit } from './copy-limit.ts'
 import { atReaderClock, LongReadRunner } from './long-read-runner.ts'
 import { ReadBatcher } from './read-batcher.ts'
 import { ReadLanes } from './read-lanes.ts'
@@ -106,6 +107,7 @@ export class Reader<Command, Reply> {
   /** The view that all reads served from memory share. Sharing is safe because this view never fetches from the engine. */
   readonly #memoryView: ExecutionView
   readonly #memory: ReadMemory
+  readonly #copyLimit = new CopyLimit(() => this.#memory.copiedBytesMax())
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
   readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
@@ -419,8 +421,13 @@ export class Reader<Command, Reply> {
   /** Returns null if the machine threw. The read has then been failed. */
   #query(read: PendingRead<Command, Reply>, view: ExecutionView, now: ReadContext) {
     const context = { ...now, seed: read.seed }
+    view.copyLimit = this.#copyLimit
+    this.#copyLimit.reset()
     try {
-      return this.#machine.query(view, read.command, read.isPeek ? atReaderClock(context) : context)
+      const outcome = this.#machine.query(view, read.command, read.isPeek ? atReaderClock(context) : context)
+      this.#memory.onCopied(this.#copyLimit.bytes)
+      // A long read bypasses the cache, so its lease covers every value.
+      return this.#copyLimit.hasRefused ? ({ kind: 'walk' } as const) : outcome
     } catch (error) {
       this.#failRead(read, error)
       return null
