@@ -227,7 +227,7 @@ try {
   await checkReads()
 
   if (values.shrink) {
-    await restart(limitMib / 2 + 32)
+    await restart(limitMib / 2)
     await until('the load fails', async () => (await storage()).reason?.includes('is not loaded') === true)
     checkDoctor(/collection rows is not loaded.*Delete rows by key/)
     await client.db.keys.set('key', 'value')
