@@ -48,8 +48,7 @@ export class ReadMemory {
   /** The size of the cached values that a read may use now without a lease. */
   copiedBytesMax(): number {
     const lease = this.#leases.open(MEMORY_COSTS.keys)
-    const bytes = lease.offer(this)
-    void lease.hold(this, 0)
+    const bytes = peekOffer(lease)
     lease.release()
     return bytes >= AMPLE_BYTES ? Number.POSITIVE_INFINITY : bytes / COLLECTED_COST
   }
@@ -95,9 +94,7 @@ export class ReadLease {
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
   readonly guard = (engine: EngineReader): EngineReader => {
-    const isAmple = this.#lease.offer(this) >= AMPLE_BYTES
-    void this.#lease.hold(this, 0)
-    if (isAmple) return engine
+    if (peekOffer(this.#lease) >= AMPLE_BYTES) return engine
     return { getMany: (keys) => this.#getMany(engine, keys), range: (range) => this.#range(engine, range) }
   }
 
@@ -194,6 +191,13 @@ export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
       })
     },
   })
+}
+
+/** The memory that the lease is offered, which it does not keep. */
+function peekOffer(lease: MemoryLease): number {
+  const bytes = lease.offer(lease)
+  void lease.hold(lease, 0)
+  return bytes
 }
 
 /** How many records the next step of a fetch may read. */
