@@ -15,11 +15,7 @@ test('with 96 MiB free, a node survives large reads of cached values', {
     const keys = Array.from({ length: 1_000 }, (_, at) => String(at))
     const values = keys.map((key) => key.padEnd(32_000, 'v'))
     for (const [at, key] of keys.entries()) await clients[0]?.keys.set(key, values[at] as string)
-    for (const cgroup of cluster.cgroups) cgroup.setLimit(cgroup.anonymousBytes() + 96 * MIB)
-    await cluster.until(
-      'the node has seen its limit',
-      async () => ((await cluster.status()).storage.collectionMemory?.budgetBytes ?? 0) < 400 * MIB,
-    )
+    await cluster.limitFreeMemory(96 * MIB)
     const read = (count: number) =>
       clients.map(async (db) =>
         assert.deepEqual(await db.keys.command('MGET', ...keys.slice(0, count)), values.slice(0, count)),

@@ -56,6 +56,15 @@ export class LimitedCluster {
     return Math.max(...this.cgroups.map((one, at) => (this.node(at).isRunning ? one.anonymousBytes() : 0)))
   }
 
+  /** Lowers limits of 1 GiB or more to the current use plus `bytes`. */
+  async limitFreeMemory(bytes: number): Promise<void> {
+    for (const cgroup of this.cgroups) cgroup.setLimit(cgroup.anonymousBytes() + bytes)
+    await this.until(
+      'the node has seen its limit',
+      async () => ((await this.status()).storage.collectionMemory?.budgetBytes ?? 0) < 400 * MIB,
+    )
+  }
+
   async until(what: string, isDone: () => Promise<boolean>): Promise<void> {
     for (const endMs = performance.now() + HANG_TIMEOUT_MS; !(await isDone()); await sleep(500))
       assert(performance.now() < endMs, `gave up waiting until ${what}`)

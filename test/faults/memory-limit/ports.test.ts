@@ -30,11 +30,7 @@ test('with 128 MiB free, every port answers or refuses large calls', {
     for (const key of keys) await db.keys.set(key, 'v'.repeat(8 * MIB))
     for (let id = 0; id < 48; id++) await rows.insert([{ id, body: 'b'.repeat(MIB) }])
     assert.match(await rest({ limit: 1 }), /^{"code":0/)
-    for (const cgroup of cluster.cgroups) cgroup.setLimit(cgroup.anonymousBytes() + 128 * MIB)
-    await cluster.until(
-      'the node has seen its limit',
-      async () => ((await cluster.status()).storage.collectionMemory?.budgetBytes ?? 0) < 400 * MIB,
-    )
+    await cluster.limitFreeMemory(128 * MIB)
 
     await eightTimes(async (at) => assert.equal((await db.keys.get(String(at)))?.length, 8 * MIB))
     await assert.rejects(db.keys.command('MGET', ...keys), { code: 'memoryExhausted' })
