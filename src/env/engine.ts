@@ -35,11 +35,21 @@ export const ENGINE_KEY_BYTES_MAX = RECORD_KEY_BYTES_MAX + 64
 /** One batch holds a command plus the writes buffered before it. */
 export const ENGINE_BATCH_BYTES_MAX = 8 * COMMAND_WRITE_BYTES_MAX
 
+/** Chooses how many records a read loads into memory at once, before their sizes are known. */
+export interface BatchSize {
+  readonly records: number
+  /** Takes the sizes of the last batch's records. */
+  adapt(sizes: readonly number[]): void
+}
+
+/** `batchSize` limits only the engine's working memory, and does not change the result. */
+export type EngineRange = KeyRange & { readonly batchSize?: BatchSize }
+
 export interface EngineReader {
   /** Values in the order of `keys`; null when absent. */
   getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]>
   /** Returns the records in the range, up to and including the one with which their total size exceeds `range.bytesMax`. */
-  range(range: KeyRange): Promise<readonly KeyValue[]>
+  range(range: EngineRange): Promise<readonly KeyValue[]>
 }
 
 /** Reads see every `write` called before them. */

@@ -36,6 +36,7 @@ import {
   type Engine,
   EngineFault,
   type EngineOperation,
+  type EngineRange,
   type EngineSnapshot,
   FlushDeferred,
   type VerifyPace,
@@ -122,7 +123,7 @@ export class RocksEngine implements Engine {
     return this.#read((database) => readMany(database, keys, false))
   }
 
-  range(range: KeyRange): Promise<readonly KeyValue[]> {
+  range(range: EngineRange): Promise<readonly KeyValue[]> {
     return this.#read((database) => readRange(database, range))
   }
 
@@ -501,7 +502,7 @@ class RocksSnapshot implements EngineSnapshot {
     return this.#read(() => readMany(this.#frozen, keys, true))
   }
 
-  range(range: KeyRange): Promise<readonly KeyValue[]> {
+  range(range: EngineRange): Promise<readonly KeyValue[]> {
     if (this.#isClosed)
       return Promise.reject(new EngineFault('closed', this.#name, 'snapshot used after it was closed'))
     return this.#read(() => readRange(this.#frozen, range))

@@ -24,6 +24,10 @@ declare module 'rocksdb-native' {
     on(event: 'error', listener: (error: Error) => void): this
     on(event: 'close', listener: () => void): this
     destroy(): void
+    /** The size of a batch. It must not exceed its initial value, or change during `_read`. */
+    _capacity: number
+    /** Loads the next batch. */
+    _read(onRead: (error: Error | null) => void): void
   }
   export default class RocksDB {
     constructor(path: string, options?: RocksOptions)

@@ -7,8 +7,10 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type RocksDB from 'rocksdb-native'
+import type { RocksIterator } from 'rocksdb-native'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
-import type { KeyRange, KeyValue } from '../../base/machine.ts'
+import type { KeyValue } from '../../base/machine.ts'
+import type { BatchSize, EngineRange } from '../../env/engine.ts'
 import { freeBuffer } from './free-buffer.ts'
 
 /**
@@ -62,7 +64,7 @@ function takeBytes(value: Buffer): ByteString {
   return bytes
 }
 
-export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[]> {
+export function readRange(database: RocksDB, range: EngineRange): Promise<KeyValue[]> {
   const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = range
   assert(limit >= 0)
   // Return early, because the binding treats an empty bound as unbounded.
@@ -75,6 +77,7 @@ export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[
     let failure: Error | null = null
     let bytes = 0
     const iterator = database.iterator({ ...bounds, limit }, { capacity })
+    if (range.batchSize !== undefined) limitBatches(iterator, range.batchSize)
     iterator
       .on('data', ({ key, value }) => {
         if (bytes > bytesMax) return freeBuffer(value)
@@ -91,4 +94,23 @@ export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[
         else reject(failure)
       })
   })
+}
+
+/**
+ * Resizes the iterator's batches, for which the binding has no public option. A new iterator for each batch would decompress a
+ * block of every level again, and a block is as large as its largest value.
+ */
+function limitBatches(iterator: RocksIterator, batchSize: BatchSize): void {
+  const allocated = iterator._capacity
+  const read = iterator._read.bind(iterator)
+  const sizes: number[] = []
+  const adapt = (): void => {
+    if (sizes.length > 0) batchSize.adapt(sizes.splice(0))
+  }
+  iterator.on('data', ({ key, value }) => sizes.push(key.length + value.length)).on('close', adapt)
+  iterator._read = (onRead) => {
+    adapt()
+    iterator._capacity = Math.min(allocated, batchSize.records)
+    read(onRead)
+  }
 }

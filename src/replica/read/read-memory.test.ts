@@ -1,9 +1,14 @@
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { type KeyValue, partOf } from '../../base/machine.ts'
 import { type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { EngineReader } from '../../env/engine.ts'
+import { createRocksEngineStore } from '../../env-node/engine/rocksdb-store.ts'
 import { inSmallSteps, ReadMemory } from './read-memory.ts'
 
 const LARGE = 'v'.repeat(3 * 2 ** 20)
@@ -26,7 +31,13 @@ function createWorld(values: readonly string[], hold: MemoryLease['hold'] = () =
     ...UNLIMITED_LEASES,
     open: (costs) => ({ ...UNLIMITED_LEASES.open(costs), offer: () => 0, hold }),
   })
-  return { engine, fetched, keys: records.map(({ key }) => key), open: () => memory.open().guard(engine) }
+  return {
+    engine,
+    records,
+    fetched,
+    keys: records.map(({ key }) => key),
+    open: (reader = engine) => memory.open().guard(reader),
+  }
 }
 
 test('a fetch in steps returns what the engine returns', async () => {
@@ -53,20 +64,57 @@ test('reads that wait for memory fetch no more than two large values between the
   for (const values of await Promise.all(reads)) assert.equal(values.length, 16)
 })
 
-test('a small value among large ones does not enlarge the next step', async (t) => {
-  const { engine, open } = createWorld([LARGE, 'small', LARGE, LARGE, LARGE, LARGE])
-  const { mock } = t.mock.method(engine, 'range')
-  for (const reader of [open(), inSmallSteps()(engine)])
-    assert.equal((await reader.range({ from: '1', to: '2', limit: 6 })).length, 6)
-  assert.deepEqual(new Set(mock.calls.map((call) => call.arguments[0].limit)), new Set([1]))
+type Binding = { iteratorOpen(): void; iteratorRead(handle: unknown, count: number): void }
+
+/** A real engine, with the sizes of the batches that its binding loads. */
+async function openRocksDb(t: TestContext, values: readonly string[]) {
+  const directory = await mkdtemp(join(tmpdir(), 'holdfast-batches-'))
+  const engine = await createRocksEngineStore({ directory }).open('one')
+  t.after(() => engine.close().then(() => rm(directory, { recursive: true })))
+  const { records, open } = createWorld(values)
+  await engine.write(records.map((record) => ({ kind: 'put', ...record })))
+  const binding = createRequire(import.meta.resolve('rocksdb-native'))('./binding') as Binding
+  const reads = t.mock.method(binding, 'iteratorRead').mock
+  const opens = t.mock.method(binding, 'iteratorOpen').mock
+  return { engine, records, readers: [open(engine), inSmallSteps()(engine)], reads, opens }
+}
+
+test('a small value among large ones does not enlarge the next batch', async (t) => {
+  const { records, readers, reads } = await openRocksDb(t, [LARGE, 'small', LARGE, LARGE, LARGE, LARGE])
+  for (const reader of readers) {
+    reads.resetCalls()
+    assert.deepEqual(await reader.range({ from: '1', to: '2', limit: 6 }), records)
+    assert.deepEqual(
+      reads.calls.map((call) => call.arguments[1]),
+      [1, 1, 1, 1, 1, 1],
+    )
+  }
 })
 
-test('steps grow again soon after a large value', async (t) => {
-  const { engine, open } = createWorld([LARGE, ...Array<string>(800).fill('small')])
-  const { mock } = t.mock.method(engine, 'range')
-  for (const reader of [open(), inSmallSteps()(engine)]) {
-    mock.resetCalls()
-    assert.equal((await reader.range({ from: '1', to: 'a', limit: 801 })).length, 801)
-    assert(mock.callCount() <= 10, `${mock.callCount()} steps`)
+test('batches grow again soon after a large value, within one iterator', async (t) => {
+  const { records, readers, reads, opens } = await openRocksDb(t, [
+    LARGE,
+    ...Array<string>(800).fill('small'),
+  ])
+  for (const reader of readers) {
+    for (const mock of [reads, opens]) mock.resetCalls()
+    assert.deepEqual(await reader.range({ from: '1', to: 'a', limit: 801 }), records)
+    assert.equal(opens.callCount(), 2)
+    assert.deepEqual(
+      reads.calls.slice(0, 7).map((call) => call.arguments[1]),
+      [1, 1, 1, 3, 11, 44, 64],
+    )
   }
+})
+
+test('the batch size does not change the result of a range read', async (t) => {
+  const { engine, readers } = await openRocksDb(
+    t,
+    Array.from({ length: 150 }, (_, at) => String(at)),
+  )
+  for (const count of [0, 1, 2, 5, 21, 63, 64, 65, 85, 149, 150, 151])
+    for (const bound of [{ limit: count }, { to: String(100 + count) }, { bytesMax: 5 * count }]) {
+      const range = { from: '1', to: 'a', limit: 200, ...bound }
+      for (const reader of readers) assert.deepEqual(await reader.range(range), await engine.range(range))
+    }
 })

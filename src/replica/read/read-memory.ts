@@ -14,15 +14,15 @@ import {
   UNLEASED_BYTES_MAX,
 } from '../../base/memory-lease.ts'
 import { Queue } from '../../base/queue.ts'
-import type { EngineReader } from '../../env/engine.ts'
+import type { BatchSize, EngineReader } from '../../env/engine.ts'
 import { bytesOf, type Guard, isExhausted } from '../state/engine-fetch.ts'
 
 const MIB = 1024 * 1024
 /** With a larger offer, even a batch of the largest values fits into the spare memory. */
 const AMPLE_BYTES = 512 * MIB
 const STEP_BYTES = 2 * MIB
-const STEP_GROWTH = 4
-const STEP_RECORDS_MAX = 1_024
+const BATCH_GROWTH = 4
+const BATCH_RECORDS_MAX = 1_024
 const EXPECTED_DECAY = 0.9
 const RUNNING_STEPS_MAX = 2
 /** The memory per byte of a reply that a long read collects. */
@@ -84,12 +84,12 @@ export class ReadLease {
   readonly #memory: ReadMemory
   /** The first key of each charged step. A repeated fetch thus replaces its charge. */
   readonly #parts = new Set<ByteString>()
-  readonly #stepSize: StepSize
+  readonly #batchSize: GrowingBatchSize
 
   constructor(lease: MemoryLease, memory: ReadMemory) {
     this.#lease = lease
     this.#memory = memory
-    this.#stepSize = new StepSize(memory.expectedBytes)
+    this.#batchSize = new GrowingBatchSize(memory.expectedBytes)
   }
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
@@ -112,12 +112,16 @@ export class ReadLease {
   async #getMany(engine: EngineReader, keys: readonly ByteString[]): Promise<(ByteString | null)[]> {
     const values: (ByteString | null)[] = []
     while (values.length < keys.length) {
-      const part = keys.slice(values.length, values.length + this.#stepSize.records)
+      const part = keys.slice(values.length, values.length + this.#batchSize.records)
       values.push(
         ...(await this.#step(
           part[0] as ByteString,
-          () => engine.getMany(part),
-          (value) => value?.length ?? 0,
+          async () => {
+            const found = await engine.getMany(part)
+            this.#batchSize.adapt(found.map(sizeOfValue))
+            return found
+          },
+          sizeOfValue,
         )),
       )
     }
@@ -125,7 +129,7 @@ export class ReadLease {
   }
 
   #range(engine: EngineReader, range: KeyRange): Promise<KeyValue[]> {
-    return rangeInSteps(range, this.#stepSize, (part) =>
+    return rangeInSteps(range, this.#batchSize, (part) =>
       this.#step(
         part.from,
         () => engine.range(part),
@@ -150,7 +154,6 @@ export class ReadLease {
       const found = await read()
       const sizes = found.map(sizeOf)
       memory.expectedBytes = Math.max(memory.expectedBytes * EXPECTED_DECAY, ...sizes)
-      this.#stepSize.adapt(sizes)
       const bytes = sizes.reduce((sum, size) => sum + size, 0)
       const wait = this.#hold(part, bytes)
       if (wait !== null) return { wait }
@@ -178,19 +181,21 @@ export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
     ioBatches: { firstReads: 1, bytesMax: STEP_BYTES },
     async getMany(keys) {
       const values = await engine.getMany(keys)
-      onFetched?.(values.reduce((sum, value) => sum + (value?.length ?? 0), 0))
+      onFetched?.(values.reduce((sum, value) => sum + sizeOfValue(value), 0))
       return values
     },
     range(range) {
-      const stepSize = new StepSize(0)
-      return rangeInSteps(range, stepSize, async (part) => {
+      return rangeInSteps(range, new GrowingBatchSize(0), async (part) => {
         const found = await engine.range(part)
-        stepSize.adapt(found.map(({ value }) => value.length))
         onFetched?.(bytesOf(found))
         return found
       })
     },
   })
+}
+
+function sizeOfValue(value: ByteString | null): number {
+  return value?.length ?? 0
 }
 
 /** The memory that the lease is offered, which it does not keep. */
@@ -200,36 +205,35 @@ function peekOffer(lease: MemoryLease): number {
   return bytes
 }
 
-/** How many records the next step of a fetch may read. */
-class StepSize {
+/** Grows while the records are small. A step is one batch of keys, or the batches of a range up to `STEP_BYTES`. */
+class GrowingBatchSize implements BatchSize {
   records = 1
-  /** The size of the last large value. It decays quickly, because every step near such a value reloads its block. */
+  /** The size of the last large value. It decays quickly, because each batch is a call into the engine. */
   #recentBytes: number
 
   constructor(expectedBytes: number) {
     this.#recentBytes = expectedBytes
   }
 
-  /** Takes the sizes of the last step's records. */
   adapt(sizes: readonly number[]): void {
     const largest = Math.max(1, ...sizes)
-    const grown = Math.max(this.records, sizes.length * STEP_GROWTH)
+    const grown = Math.max(this.records, sizes.length * BATCH_GROWTH)
     const fitting = Math.ceil(STEP_BYTES / Math.max(largest, this.#recentBytes))
-    this.records = Math.min(grown, fitting, STEP_RECORDS_MAX)
-    this.#recentBytes = Math.max(largest, this.#recentBytes / STEP_GROWTH ** sizes.length)
+    this.records = Math.min(grown, fitting, BATCH_RECORDS_MAX)
+    this.#recentBytes = Math.max(largest, this.#recentBytes / BATCH_GROWTH ** sizes.length)
   }
 }
 
 async function rangeInSteps(
   range: KeyRange,
-  stepSize: StepSize,
+  batchSize: BatchSize,
   read: EngineReader['range'],
 ): Promise<KeyValue[]> {
   const records: KeyValue[] = []
   let { from, bytesMax = Number.POSITIVE_INFINITY } = range
   while (records.length < range.limit && bytesMax >= 0) {
-    const limit = Math.min(range.limit - records.length, stepSize.records)
-    const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES) }
+    const limit = range.limit - records.length
+    const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES), batchSize }
     const found = await read(part)
     records.push(...found)
     if (isExhausted(part, found)) break

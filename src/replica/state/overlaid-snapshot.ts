@@ -1,7 +1,7 @@
 /** An engine snapshot overlaid with unflushed changes, for long reads while the engine rejects writes. */
 import type { ByteString } from '../../base/bytes.ts'
-import type { KeyRange, KeyValue } from '../../base/machine.ts'
-import type { EngineSnapshot } from '../../env/engine.ts'
+import type { KeyValue } from '../../base/machine.ts'
+import type { EngineRange, EngineSnapshot } from '../../env/engine.ts'
 import { isExhausted } from './engine-fetch.ts'
 
 /** By engine key; null is a deletion. */
@@ -18,7 +18,7 @@ export function overlayEngineSnapshot(base: EngineSnapshot, changes: Changes): E
   }
 }
 
-async function readRange(base: EngineSnapshot, changes: Changes, range: KeyRange): Promise<KeyValue[]> {
+async function readRange(base: EngineSnapshot, changes: Changes, range: EngineRange): Promise<KeyValue[]> {
   const { limit, bytesMax = Number.POSITIVE_INFINITY } = range
   const records: KeyValue[] = []
   let bytes = 0
