@@ -52,6 +52,13 @@ test('a fetch in steps returns what the engine returns', async () => {
     }
 })
 
+test('a fetch in steps returns 150,000 small records', async () => {
+  const { engine, records, open } = createWorld(Array<string>(150_000).fill(''))
+  records.sort((left, right) => (left.key < right.key ? -1 : 1))
+  for (const reader of [open(), inSmallSteps()(engine)])
+    assert.equal((await reader.range({ from: '1', to: 'a', limit: 200_000 })).length, 150_000)
+})
+
 test('reads that wait for memory fetch no more than two large values between them', async () => {
   const { promise, resolve } = Promise.withResolvers<void>()
   let wait: Promise<void> | null = promise

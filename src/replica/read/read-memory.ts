@@ -22,7 +22,7 @@ const MIB = 1024 * 1024
 const AMPLE_BYTES = 512 * MIB
 const STEP_BYTES = 2 * MIB
 const BATCH_GROWTH = 4
-const BATCH_RECORDS_MAX = 1_024
+const STEP_RECORDS_MAX = 1_024
 const EXPECTED_DECAY = 0.9
 const RUNNING_STEPS_MAX = 2
 /** The memory per byte of a reply that a long read collects. */
@@ -219,7 +219,7 @@ class GrowingBatchSize implements BatchSize {
     const largest = Math.max(1, ...sizes)
     const grown = Math.max(this.records, sizes.length * BATCH_GROWTH)
     const fitting = Math.ceil(STEP_BYTES / Math.max(largest, this.#recentBytes))
-    this.records = Math.min(grown, fitting, BATCH_RECORDS_MAX)
+    this.records = Math.min(grown, fitting, STEP_RECORDS_MAX)
     this.#recentBytes = Math.max(largest, this.#recentBytes / BATCH_GROWTH ** sizes.length)
   }
 }
@@ -232,7 +232,7 @@ async function rangeInSteps(
   const records: KeyValue[] = []
   let { from, bytesMax = Number.POSITIVE_INFINITY } = range
   while (records.length < range.limit && bytesMax >= 0) {
-    const limit = range.limit - records.length
+    const limit = Math.min(range.limit - records.length, STEP_RECORDS_MAX)
     const part = { from, to: range.to, limit, bytesMax: Math.min(bytesMax, STEP_BYTES), batchSize }
     const found = await read(part)
     records.push(...found)
