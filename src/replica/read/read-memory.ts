@@ -1,6 +1,6 @@
 /**
  * Admits the memory of key reads (docs/internals/design/memory-admission.md). The engine reports the size of a value only by
- * reading it. So when memory is short, a read fetches in steps that start with one record, and few steps run at a time.
+ * reading it. So when memory is short, a read fetches in steps whose batches start with one record, and few steps run at a time.
  *
  * Failure model: a fetch rejects with `memoryExhausted` if its read does not fit.
  */
