@@ -39,11 +39,18 @@ export const RELEASE_0_5: PreviousRelease = {
   clusterVersion: 5,
   testPaths: ['test/integration/api'],
 }
+export const RELEASE_0_6: PreviousRelease = {
+  name: '0.6.0',
+  commit: '360d80473452d905977ba8f4d56b60c821d9dc44',
+  clusterVersion: 6,
+  testPaths: ['test/integration/api'],
+}
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
   RELEASE_0_3,
   RELEASE_0_4,
   RELEASE_0_5,
+  RELEASE_0_6,
 ]
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
