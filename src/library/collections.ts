@@ -7,6 +7,7 @@ import { type FlatHits, toHits } from '../api/flat-hits.ts'
 import type { Page } from '../api/operations/row-pages.ts'
 import type { ChangeResult, RowChange } from '../api/operations/write-operations.ts'
 import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
+import { partsOf } from '../api/write-arguments.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
 import { createRowDecoder, decodeGroups, type RowDecoder } from './row-decoder.ts'
@@ -149,7 +150,7 @@ function createWrites(
   decode: RowDecoder | null,
 ): Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'> {
   const write = async (change: RowChange): Promise<never> => {
-    const [result, returning] = [await send(change), change[4]?.returning]
+    const [result, returning] = [await send(change), partsOf(change).options.returning]
     if (returning !== undefined)
       for (const row of result as Row[]) decode?.(row, returning === true ? undefined : returning)
     return result as never

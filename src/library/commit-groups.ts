@@ -1,6 +1,8 @@
 /** Joins consecutive commits into one, and divides its result (docs/internals/design/atomic-commits.md#group-commit). */
+
 import type { Operations } from '../api/operations/table.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
+import { AS_GROUP, hasCommitResult, partsOf } from '../api/write-arguments.ts'
 import type { Transport } from './transport.ts'
 
 export type CommitArguments = Parameters<Operations['commit']>
@@ -10,6 +12,7 @@ type CommitResult = Awaited<ReturnType<Operations['commit']>>
 export const GROUP_COMMITS_MAX = 128
 const MEMBER_CHANGES_MAX = 8
 const MEMBER_BYTES_MAX = 32 * 1024
+const NO_CHECKS = [] as const
 
 /** After these errors the group may have been applied, or its members have no time left. */
 const FINAL_CODES: readonly unknown[] = ['outcomeUnknown', 'internalError', 'closed', 'deadlineExceeded']
@@ -19,7 +22,7 @@ export function canJoinGroup([checks, commands, changes]: CommitArguments): bool
   return (
     checks.length === 0 &&
     changes.length <= MEMBER_CHANGES_MAX &&
-    changes.every((change) => Array.isArray(change[2])) &&
+    changes.every((change) => Array.isArray(partsOf(change).rows)) &&
     sizeOf([commands, changes]) <= MEMBER_BYTES_MAX
   )
 }
@@ -29,17 +32,19 @@ export async function commitGroup(
   transport: Pick<Transport, 'call'>,
   members: readonly CommitArguments[],
 ): Promise<CommitResult[] | null> {
-  const commands = members.flatMap((member) => member[1])
-  const changes = members.flatMap((member) => member[2])
-  const result = await transport.call('commit', [], commands, changes, true, true).catch((error: unknown) => {
-    if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
-    return null
-  })
+  const commands = members.flatMap(([, ownCommands]) => ownCommands)
+  const changes = members.flatMap(([, , ownChanges]) => ownChanges)
+  const result = await transport
+    .call('commit', NO_CHECKS, commands, changes, ...AS_GROUP)
+    .catch((error: unknown) => {
+      if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
+      return null
+    })
   if (result?.kind !== 'committed' || result.isStale) return null
   const [allReplies, allResults] = [[...result.replies], [...(result.results ?? [])]]
-  return members.map((member) => {
-    const replies = allReplies.splice(0, member[1].length)
-    const { length } = member[2].filter((change) => change[0] === 'Insert' || change[0] === 'Update')
+  return members.map(([, ownCommands, ownChanges]) => {
+    const replies = allReplies.splice(0, ownCommands.length)
+    const { length } = ownChanges.filter(hasCommitResult)
     const committed = { kind: 'committed', shardReplies: [], replies } as const
     return length === 0 ? committed : { results: allResults.splice(0, length), ...committed }
   })

@@ -7,7 +7,9 @@
  * Nodes of release 0.4 do not order commits. During an upgrade from it, each kind of call waits until the earlier calls of the
  * other kind have ended.
  */
+
 import { HoldfastError } from '../api/holdfast-error.ts'
+import { IN_CALL_ORDER } from '../api/write-arguments.ts'
 import { Queue } from '../base/queue.ts'
 import { type CommitArguments, canJoinGroup, commitGroup, GROUP_COMMITS_MAX } from './commit-groups.ts'
 import { CLOSED, type Transport } from './transport.ts'
@@ -43,7 +45,7 @@ export function orderCommits(transport: Transport): Transport {
     if (operation !== 'commit') return send(operation, ...args)
     if (transport.isOrderEnforced === false)
       return order.run('unorderedCommit', () => send(operation, ...args))
-    return order.commit(args as CommitArguments, () => send(operation, ...args, true))
+    return order.commit(args as CommitArguments, () => send(operation, ...args, ...IN_CALL_ORDER))
   }
   const attempt: Transport['attempt'] = (args, keepsWaiting) =>
     new Promise((resolve, reject) => {

@@ -1,4 +1,5 @@
 /** Atomic commits and the revisions that they check (docs/internals/design/atomic-commits.md). */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { ABSENT_REVISION } from '../../kv/atomic-outcome.ts'
 import type { WatchedKey } from '../../kv/command.ts'
@@ -12,6 +13,7 @@ import {
 import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
 import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
 import { invalidArgument } from '../arguments.ts'
+import { hasCommitResult } from '../write-arguments.ts'
 import type { OperationContext } from './context.ts'
 import { joinChanges } from './join-changes.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
@@ -59,7 +61,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       const joined = isGroup === true ? joinChanges(changes) : null
       const rows = (joined?.changes ?? changes).map((change): RowRequest => {
         const request = requestOf(collections, change, { kind: 'commit' })
-        if (change[0] === 'Upsert' || change[0] === 'Delete') return request
+        if (!hasCommitResult(change)) return request
         return { output: (collection, changed) => resultOf(change, collection, changed), ...request }
       })
       const hasFilter = changes.some(

@@ -2,9 +2,11 @@
  * Joins the inserts and upserts that follow each other in a collection, so that a group of commits converts and plans them once.
  * This reorders changes to different names, so the planner refuses a group in which two names have one target.
  */
+
 import type { CommitResult } from '../../server/collections/service/atomic-commit.ts'
 import type { Id, Row } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
+import { hasCommitResult, partsOf } from '../write-arguments.ts'
 import type { RowChange } from './write-operations.ts'
 
 type JoinedChanges = {
@@ -22,13 +24,13 @@ export function joinChanges(given: readonly RowChange[]): JoinedChanges {
   const outputs: ((results: readonly unknown[]) => unknown)[] = []
   let outputCount = 0
   for (const change of given) {
-    if (!Array.isArray(change as unknown) || !Array.isArray(change[2]))
+    if (!Array.isArray(change as unknown) || !Array.isArray(partsOf(change).rows))
       throw invalidArgument('each change of a group has an array of rows or IDs')
     const [method, name, rows, required, options] = change
     let run = lastRuns.get(name)
     if (run === undefined || !canJoin(run.first, change)) {
       run = { first: change, rows: [], output: outputCount }
-      if (method === 'Insert' || method === 'Update') outputCount += 1
+      if (hasCommitResult(change)) outputCount += 1
       lastRuns.set(name, run)
       changes.push([method, name, run.rows, required, options] as RowChange)
     }
@@ -46,13 +48,14 @@ export function joinChanges(given: readonly RowChange[]): JoinedChanges {
   }
 }
 
-function canJoin(first: RowChange, next: RowChange): boolean {
+function canJoin(earlier: RowChange, later: RowChange): boolean {
+  const [first, next] = [partsOf(earlier), partsOf(later)]
   return (
-    first[0] === next[0] &&
-    (first[0] === 'Insert' || first[0] === 'Upsert') &&
-    String(first[3]) === String(next[3]) &&
-    first[4]?.onConflict === next[4]?.onConflict &&
+    first.method === next.method &&
+    (first.method === 'Insert' || first.method === 'Upsert') &&
+    String(first.required) === String(next.required) &&
+    first.options?.onConflict === next.options?.onConflict &&
     // The result of such an insert does not show which rows it has skipped.
-    first[4]?.onConflict !== 'ignore'
+    first.options?.onConflict !== 'ignore'
   )
 }

@@ -1,4 +1,5 @@
 /** The library's row writes. Single calls, commits and transactions describe them in one form, the `RowChange`. */
+
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Rows } from '../../collections/column.ts'
@@ -22,6 +23,7 @@ import { writeOnce } from '../../server/collections/service/write-once.ts'
 import { insertRows, upsertRows } from '../../server/collections/service/write-rows.ts'
 import type { Filter, Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
+import { partsOf } from '../write-arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
 import { selectionOf } from './read-options.ts'
 import { rowSource } from './row-encoding.ts'
@@ -103,9 +105,9 @@ export function writeOperations(caller: ServiceClient): WriteOperations {
 }
 
 export function requestOf(caller: ServiceClient, change: RowChange, use: Use): RowRequest {
-  const allowed = Array.isArray(change) ? OPTIONS.get(change[0]) : undefined
+  const allowed = Array.isArray(change) ? OPTIONS.get(partsOf(change).method) : undefined
   if (allowed === undefined) throw invalidArgument('a row change is an Insert, Upsert, Update or Delete')
-  const [kind, name, , , options = {}] = change
+  const { method: kind, collection: name, options } = partsOf(change)
   const what = `${kind.toLowerCase()}${use.kind === 'commit' ? 'Rows' : ''}()`
   checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
   const { returning = true, onConflict = 'replace' } = options
@@ -164,12 +166,9 @@ function plannerOf(
   }
 }
 
-export function resultOf(
-  [kind, , , , options]: RowChange,
-  collection: Collection,
-  { count, rows }: Changed,
-): ChangeResult {
-  if (options?.returning === undefined)
+export function resultOf(change: RowChange, collection: Collection, { count, rows }: Changed): ChangeResult {
+  const { method: kind, options } = partsOf(change)
+  if (options.returning === undefined)
     return kind === 'Update' || kind === 'Delete' ? count : idsOf(collection, rows)
   if (count === 0) return []
   if (rows !== null) return objectsOf(collection, rows, options.returning)

@@ -7,6 +7,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
 import type { Operations, Retry } from '../../api/operations/table.ts'
 import type { Hello, NativeCommand, Outcome } from '../../api/wire/protocol.ts'
+import { isOrderedCommit } from '../../api/write-arguments.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Request, Verdict } from '../../client/call.ts'
@@ -225,7 +226,7 @@ export class RemoteTransport implements Transport {
     const call = encodeCall(name, this.#settings.database, args)
     const { retry, isOrdered } = this.#operations.get(name) ?? UNKNOWN_OPERATION
     const bypasses = isUnordered(name, args)
-    if (((isOrdered && !bypasses) || (name === 'commit' && args[3] === true)) && retry !== 'idempotent')
+    if (((isOrdered && !bypasses) || isOrderedCommit(name, args)) && retry !== 'idempotent')
       return this.#keys.add({ name, message: call, bytes: call.bytes, retry, isCheap: name === 'revision' })
     const send = (): Promise<unknown> => this.#send(call, retry, signal)
     // A lease renewal must not wait behind a burst of row calls.

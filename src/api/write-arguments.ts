@@ -1,0 +1,33 @@
+/** Names for the arguments of writes, which the wire format identifies by position. */
+
+/** The positions of a `RowChange`. */
+type Positions = readonly [string, string, unknown, unknown?, object?]
+
+type PartsOf<Change> = Change extends Positions
+  ? {
+      readonly method: Change[0]
+      readonly collection: string
+      /** The rows of an insert or upsert, or the IDs or filter of an update or delete. */
+      readonly rows: Change[2]
+      readonly required: Change[3]
+      readonly options: NonNullable<Change[4]>
+    }
+  : never
+
+export function partsOf<Change extends Positions>(change: Change): PartsOf<Change> {
+  const [method, collection, rows, required, options = {}] = change
+  return { method, collection, rows, required, options } as PartsOf<Change>
+}
+
+/** Whether a commit returns a result for the change: the keys of an insert, or the count of an update. */
+export function hasCommitResult([method]: Positions): boolean {
+  return method === 'Insert' || method === 'Update'
+}
+
+/** The last arguments of `commit`. */
+export const IN_CALL_ORDER: readonly [isOrdered: true] = [true]
+export const AS_GROUP: readonly [isOrdered: true, isGroup: true] = [true, true]
+
+export function isOrderedCommit(operation: string, [, , , isOrdered]: readonly unknown[]): boolean {
+  return operation === 'commit' && isOrdered === true
+}
