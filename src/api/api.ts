@@ -65,6 +65,11 @@ export type OpenOptions = {
    * `settings`. It has no effect on `:memory:`.
    */
   readonly shared?: boolean | undefined
+  /**
+   * Recommended. The handle refuses null in `eq` and `in`, unknown options, and writes outside `tx` in a transaction's callback.
+   * Its typed collections return and replace only their declared fields. Other handles on the database are not affected.
+   */
+  readonly strict?: boolean | undefined
   /** The ports to open for Redis, Milvus and HTTP clients; 0 picks a free port. A port that is omitted stays closed. */
   readonly listen?: {
     /** Default: 127.0.0.1. Any address other than loopback requires `password`. */
@@ -104,6 +109,10 @@ export type ConnectOptions = {
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */
   readonly hedgeAfterMs?: number
+  /** Recommended. As {@link OpenOptions.strict}. */
+  readonly strict?: boolean | undefined
+  /** Receives the handle's warnings, such as that of an ignored option. By default they are written to standard error. */
+  readonly onLog?: (entry: LogEntry) => void
 }
 
 /** `ca`, `cert` and `key` are the contents of PEM files. */

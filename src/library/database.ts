@@ -12,6 +12,7 @@ import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { realPathOf } from '../env-node/real-path.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
+import { createPolicy } from './handle-policy.ts'
 import { createDatabase } from './handles.ts'
 import { NodeThread } from './node-thread.ts'
 import { comparable, differingOptions, type NodeOptions } from './open-options.ts'
@@ -39,12 +40,13 @@ type OpenNode = {
 const nodes = new Map<string, OpenNode>()
 
 export async function openDatabase(options: OpenOptions): Promise<Database> {
-  checkOptions('open()', options, ['dataDir', 'shared', 'listen', 'password', 'settings', 'onLog'])
-  const { onLog = logToStandardError, shared = false, ...given } = options
+  checkOptions('open()', options, ['dataDir', 'shared', 'strict', 'listen', 'password', 'settings', 'onLog'])
+  const policy = createPolicy(options)
+  const { onLog } = policy
+  const { onLog: _onLog, strict: _strict, shared = false, ...given } = options
   checkOptions('listen', options.listen ?? {}, ['host', 'redis', 'milvus', 'http'])
   if (typeof options.dataDir !== 'string')
     throw invalidArgument(`open() requires dataDir, the path of a directory or '${TEMPORARY}'`)
-  if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
   if (typeof shared !== 'boolean') throw invalidArgument('shared must be a boolean')
   const isTemporary = options.dataDir === TEMPORARY
   const directory = absolutePathOf(isTemporary ? createTemporaryDirectory() : options.dataDir)
@@ -82,7 +84,7 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
         fields: { error: { message } },
       })
     const [endpoints] = await Promise.all([node.started, isTemporary && removeAbandonedDirectories(warn)])
-    return createDatabase(transport, endpoints)
+    return createDatabase(transport, endpoints, policy)
   } catch (error) {
     await stop(node)
     throw explain(error)
@@ -214,9 +216,4 @@ function removeTemporary(): void {
 
 function remove({ directory }: OpenNode): void {
   rmSync(directory, { recursive: true, force: true, maxRetries: 3 })
-}
-
-function logToStandardError({ level, message, fields }: LogEntry): void {
-  // oxlint-disable-next-line no-console -- unlike process.stderr, the console survives a closed pipe
-  console.error('holdfast: %s: %s %j', level, message, fields)
 }

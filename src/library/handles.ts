@@ -5,6 +5,7 @@ import type { Database, Endpoints } from '../api/api.ts'
 import { AtomicBuilder } from './atomic.ts'
 import { createCollections } from './collections.ts'
 import { orderCommits } from './commit-order.ts'
+import type { HandlePolicy } from './handle-policy.ts'
 import { readHealth } from './health.ts'
 import { createKeys } from './keys.ts'
 import { batchAdds } from './queues/add-batches.ts'
@@ -15,8 +16,8 @@ import { traced } from './tracing.ts'
 import { createTransactions } from './transactions/transactions.ts'
 import type { Transport } from './transport.ts'
 
-export function createDatabase(node: Transport, endpoints: Endpoints): Database {
-  const transport = batchAdds(orderCommits(node))
+export function createDatabase(node: Transport, endpoints: Endpoints, policy: HandlePolicy): Database {
+  const transport = Object.assign(batchAdds(orderCommits(node)), { policy })
   const closing = new AbortController()
   // Disable the listener limit, because each subscription adds a listener.
   setMaxListeners(0, closing.signal)

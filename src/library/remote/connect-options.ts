@@ -35,11 +35,19 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
       'the URL must have the form holdfast[s]://[user:password@]host[:port][,host[:port]...][/database], ' +
         'with special characters of the user and password percent-encoded',
     )
-  checkOptions('connect()', options, ['username', 'password', 'tls', 'redisDatabase', ...POLICY_OPTIONS])
+  checkOptions('connect()', options, [
+    'username',
+    'password',
+    'tls',
+    'redisDatabase',
+    'strict',
+    'onLog',
+    ...POLICY_OPTIONS,
+  ])
   const [, secure, urlUser, urlPassword, hostList = '', path] = match
   if (secure === '' && options.tls !== undefined)
     throw invalidArgument('the option tls requires a holdfasts:// URL')
-  const { redisDatabase = 0, ...others } = options
+  const { redisDatabase = 0, strict: _strict, onLog: _onLog, ...others } = options
   if (!Number.isInteger(redisDatabase)) throw invalidArgument('redisDatabase must be an integer')
   try {
     const hosts = hostList.split(',')

@@ -1,5 +1,7 @@
 /** Connects to a server or cluster. A failed attempt leaves no socket or timer behind. */
+
 import type { ConnectOptions, Database } from '../../api/api.ts'
+import { createPolicy } from '../handle-policy.ts'
 import { createDatabase } from '../handles.ts'
 import { type RemoteSettings, resolveSettings } from './connect-options.ts'
 import { RemoteTransport } from './remote-transport.ts'
@@ -10,10 +12,12 @@ export async function connectDatabase(
   options: ConnectOptions,
   world?: Pick<RemoteSettings, 'env' | 'openSocket'>,
 ): Promise<Database> {
-  const transport = new RemoteTransport({ ...resolveSettings(url, options), ...world })
+  const settings = resolveSettings(url, options)
+  const policy = createPolicy(options)
+  const transport = new RemoteTransport({ ...settings, ...world })
   try {
     await transport.start()
-    return createDatabase(transport, { redis: null, milvus: null, http: null })
+    return createDatabase(transport, { redis: null, milvus: null, http: null }, policy)
   } catch (error) {
     await transport.close()
     throw error

@@ -1,0 +1,40 @@
+/** The options that belong to one `Database` handle and are not stored: `strict`, and the receiver of its warnings. */
+import type { ConnectOptions, LogEntry } from '../api/api.ts'
+import { invalidArgument } from '../api/arguments.ts'
+import type { Transport } from './transport.ts'
+
+/** A message can contain names from a request, so a handle logs only this many different warnings. */
+const WARNINGS_MAX = 1_000
+
+export type HandlePolicy = {
+  readonly isStrict: boolean
+  readonly onLog: (entry: LogEntry) => void
+  /** Logs a warning, unless the handle has already logged the same message. */
+  readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
+}
+
+/** The transport that the parts of one `Database` share. */
+export type HandleTransport = Transport & { readonly policy: HandlePolicy }
+
+export function createPolicy({
+  strict = false,
+  onLog = logToStandardError,
+}: Pick<ConnectOptions, 'strict' | 'onLog'>): HandlePolicy {
+  if (typeof strict !== 'boolean') throw invalidArgument('strict must be a boolean')
+  if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
+  const logged = new Set<string>()
+  return {
+    isStrict: strict,
+    onLog,
+    warnOnce(message, fields = {}) {
+      if (logged.has(message) || logged.size >= WARNINGS_MAX) return
+      logged.add(message)
+      onLog({ level: 'warning', message, fields })
+    },
+  }
+}
+
+function logToStandardError({ level, message, fields }: LogEntry): void {
+  // oxlint-disable-next-line no-console -- unlike process.stderr, the console survives a closed pipe
+  console.error('holdfast: %s: %s %j', level, message, fields)
+}
