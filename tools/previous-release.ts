@@ -13,8 +13,8 @@ export type PreviousRelease = {
   readonly commit: string
   /** The newest cluster version that it supports. */
   readonly clusterVersion: number
-  /** Tests of the release that are installed with it. */
-  readonly testPaths?: readonly string[]
+  /** Files that are installed besides `RUNTIME_PATHS`, such as the release's tests. */
+  readonly extraPaths?: readonly string[]
 }
 
 export const RELEASE_0_1: PreviousRelease = {
@@ -31,19 +31,19 @@ export const RELEASE_0_4: PreviousRelease = {
   name: '0.4.0',
   commit: '827c83553879be3aabbe104c9817633c24c6d378',
   clusterVersion: 4,
-  testPaths: ['test/integration/api'],
+  extraPaths: ['test/integration/api'],
 }
 export const RELEASE_0_5: PreviousRelease = {
   name: '0.5.0',
   commit: 'a157109d894c0f4ad47020785e4ede70f2e3eb26',
   clusterVersion: 5,
-  testPaths: ['test/integration/api'],
+  extraPaths: ['test/integration/api'],
 }
 export const RELEASE_0_6: PreviousRelease = {
   name: '0.6.0',
   commit: '360d80473452d905977ba8f4d56b60c821d9dc44',
   clusterVersion: 6,
-  testPaths: ['test/integration/api'],
+  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
@@ -78,13 +78,13 @@ function directoryOf(release: PreviousRelease): string {
   return directory
 }
 
-function install({ commit, testPaths = [] }: PreviousRelease, directory: string): void {
+function install({ commit, extraPaths = [] }: PreviousRelease, directory: string): void {
   requireCommit(commit)
   const staging = `${directory}.partial`
   rmSync(staging, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })
   const archive = join(staging, 'source.tar')
-  execFileSync('git', ['archive', '--output', archive, commit, ...RUNTIME_PATHS, ...testPaths], {
+  execFileSync('git', ['archive', '--output', archive, commit, ...RUNTIME_PATHS, ...extraPaths], {
     cwd: PROJECT_ROOT,
   })
   execFileSync('tar', ['-xf', archive], { cwd: staging })
