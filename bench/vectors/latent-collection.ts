@@ -44,7 +44,7 @@ export class LatentCollection {
     return this.#started.client
   }
 
-  /** The paths of the node's index files or vector files. */
+  /** The paths of the node's index files or spill files. */
   files(extension: 'index' | 'vectors'): string[] {
     return globSync(join(this.#directory, 'indexes', `*.${extension}`))
   }

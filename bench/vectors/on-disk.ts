@@ -1,6 +1,6 @@
 /**
  * Original vectors on disk, in a memory cgroup that also holds the page cache. Loads and indexes the rows, searches them, restarts,
- * corrupts the vector files, and finally searches the same index with the vectors in memory and without the limit.
+ * corrupts the spill files, and finally searches the same index with the vectors in memory and without the limit.
  *
  * Fails if the kernel kills the node, recall is below 0.99, a score is wrong, a restart rebuilds an index, the corrupt files are not
  * rebuilt, or any hit differs from memory. Needs root and the memory controller of cgroup version 1.
@@ -109,7 +109,7 @@ function corrupt(file: string): void {
 
 async function recover(expected: readonly Hit[][]): Promise<void> {
   const files = collection.files('vectors')
-  assert(files.length > 0, 'there is no vector file')
+  assert(files.length > 0, 'there is no spill file')
   for (const file of files) corrupt(file)
   const startedMs = performance.now()
   let failures = 0
@@ -121,7 +121,7 @@ async function recover(expected: readonly Hit[][]): Promise<void> {
     }
     assert.deepEqual(hits, expected[at], 'hits changed after the corruption')
   }
-  report('recovery from corrupt vector files, s', (performance.now() - startedMs) / 1_000)
+  report('recovery from corrupt spill files, s', (performance.now() - startedMs) / 1_000)
   report('searches that failed meanwhile', failures)
   assert(!files.some((file) => existsSync(file)), 'a corrupt file was not replaced')
   assert.equal(collection.files('vectors').length, files.length)

@@ -16,9 +16,9 @@ import type {
 } from '../../src/env/nearest-index.ts'
 import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
 import { type IndexFolder, SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
-import { VectorFiles } from '../../src/server/collections/view/vector-files.ts'
+import { SpillFiles } from '../../src/server/collections/view/spill-files.ts'
 import { ViewHost } from '../../src/server/collections/view/view-host.ts'
-import { MemoryVectorFile } from '../../test/support/collections/memory-vector-file.ts'
+import { MemorySpillFile } from '../../test/support/collections/memory-spill-file.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const POLL_INTERVAL_MS = 250
@@ -32,7 +32,7 @@ const LONG_VALUE_BYTES_MIN = 16
 const WRITE_FAILURE_SHARE = 0.2
 const READ_FAULT_SHARE = 0.05
 /**
- * The maximum number of vector file read faults per process. It is low because each fault makes a shard unavailable on this
+ * The maximum number of spill file read faults per process. It is low because each fault makes a shard unavailable on this
  * host while the shard reloads.
  */
 const READ_FAULTS_MAX = 3
@@ -53,8 +53,8 @@ export class SimIndexes {
   /** Creates the views of a new process. They are polled until its clock stops. */
   views(clock: Clock, random: SimRandom, logger: Logger): CollectionViews {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
-    const files = new VectorFiles(
-      faultyVectorFiles(random.fork('vector files')),
+    const files = new SpillFiles(
+      faultySpillFiles(random.fork('vector files')),
       logger,
       0,
       LONG_VALUE_BYTES_MIN,
@@ -122,11 +122,11 @@ export class SimIndexes {
   }
 }
 
-/** Creates vector files whose writes tear and whose reads fail or return flipped bits. The files do not survive their process. */
-function faultyVectorFiles(random: SimRandom): () => MemoryVectorFile {
+/** Creates spill files whose writes tear and whose reads fail or return flipped bits. The files do not survive their process. */
+function faultySpillFiles(random: SimRandom): () => MemorySpillFile {
   let readFaults = 0
   return () =>
-    new MemoryVectorFile((operation) => {
+    new MemorySpillFile((operation) => {
       if (operation === 'write') return random.chance(WRITE_FAILURE_SHARE) ? 'error' : null
       if (readFaults === READ_FAULTS_MAX || !random.chance(READ_FAULT_SHARE)) return null
       readFaults += 1

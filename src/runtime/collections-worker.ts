@@ -24,12 +24,12 @@ import { setLanguageLoaders } from '../collections/text/language-libraries.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
+import { createSpillFile, DescriptorCache } from '../env-node/spill-file.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
-import { createVectorFile } from '../env-node/vector-index/vector-file.ts'
-import { isVectorFile } from '../server/collections/view/index-file-name.ts'
+import { isSpillFile } from '../server/collections/view/index-file-name.ts'
 import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
-import { VectorFiles } from '../server/collections/view/vector-files.ts'
+import { SpillFiles } from '../server/collections/view/spill-files.ts'
 import { type Prepared, type Read, ViewHost } from '../server/collections/view/view-host.ts'
 import { GarbageMeter } from '../server/space/garbage-meter.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
@@ -47,7 +47,7 @@ import { ViewMemoryGuard } from './view-memory-guard.ts'
 /** The interval between checks for indexes to build. */
 const POLL_MS = 250
 const SCALAR_BUILD_POLL_MS = 1_000
-/** The interval between attempts to write vector files after a failure. */
+/** The interval between attempts to write spill files after a failure. */
 const WRITE_RETRY_MS = 5_000
 /** The longest time that a reply waits to be batched with others. */
 const ANSWER_MS_MAX = 1
@@ -82,9 +82,9 @@ verifyFiles(fencedFiles)
 mkdirSync(unpinned, { recursive: true })
 const directory = pinDirectory(unpinned).path
 verifyFiles(fencedFiles)
-// Remove the unfinished index builds and the vector files of the previous thread or process.
+// Remove the unfinished index builds and the spill files of the previous thread or process.
 for (const name of readdirSync(directory))
-  if (name.endsWith('.tmp') || isVectorFile(name)) rmSync(join(directory, name), { force: true })
+  if (name.endsWith('.tmp') || isSpillFile(name)) rmSync(join(directory, name), { force: true })
 const logger = createNodeLogger({ level: 'warning', isPretty: false })
 const guard = new ViewMemoryGuard(nodeMemory, logger)
 const builder = createIndexBuilder(
@@ -102,9 +102,10 @@ const indexes = new SegmentIndexes(
   logger,
 )
 const scanThreads = new ScanThreads(THREADS - 1, logger)
-// A file for a table smaller than its staging block would save no memory, and cost a file descriptor.
-const vectorFiles = new VectorFiles(
-  (name) => createVectorFile(join(directory, name), diskAvailable),
+const descriptors = new DescriptorCache(() => verifyFiles(fencedFiles))
+// A file for a table smaller than its staging block would save no memory.
+const spillFiles = new SpillFiles(
+  (name) => createSpillFile(join(directory, name), diskAvailable, descriptors),
   logger,
   STAGING_BYTES,
   undefined,
@@ -115,7 +116,7 @@ const garbage = new GarbageMeter(nodeMemory)
 const host = new ViewHost(
   indexes,
   scanThreads,
-  vectorFiles,
+  spillFiles,
   guard.hasMemoryFor,
   nodeMemory.measure().limitBytes,
 )

@@ -3,7 +3,7 @@
 import type { MemoryCheck } from '../collections/scalar-index/scalar-index.ts'
 import type { Logger } from '../env/logger.ts'
 import { type Memory, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
-import type { LongValuePlacement } from '../server/collections/view/vector-files.ts'
+import type { LongValuePlacement } from '../server/collections/view/spill-files.ts'
 import type { ViewHost } from '../server/collections/view/view-host.ts'
 import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
 

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { open } from '../../src/index.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 
-test('a collection on disk returns the same hits as one in memory, even after its vector file is corrupted', async (t) => {
+test('a collection on disk returns the same hits as one in memory, even after its spill file is corrupted', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const files = (): string[] => globSync(join(dataDir, 'indexes', '*.vectors'))
   const db = await open({ dataDir })
@@ -31,7 +31,7 @@ test('a collection on disk returns the same hits as one in memory, even after it
     await onDisk.insert(rows.slice(500))
     const search = () => onDisk.search([1, 2, 3], { limit: 20 })
     assert.deepEqual(await search(), expected)
-    const file = files()[0] ?? assert.fail('there is no vector file')
+    const file = files()[0] ?? assert.fail('there is no spill file')
     writeFileSync(file, readFileSync(file).fill(0x3f))
     assert.deepEqual(await search(), expected)
     assert(!existsSync(file))

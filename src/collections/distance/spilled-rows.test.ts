@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
-import {
-  MemoryVectorFile,
-  type VectorFileFault,
-} from '../../../test/support/collections/memory-vector-file.ts'
+import { MemorySpillFile, type SpillFileFault } from '../../../test/support/collections/memory-spill-file.ts'
 import { isCorruption } from '../../base/errors/errors.ts'
 import { DataType, vectorBytes } from '../schema.ts'
 import { isMetricOf, METRICS } from './metric.ts'
@@ -21,15 +18,15 @@ const CASES = [
   [DataType.binaryVector, 72, 600],
 ] as const
 
-function createStorage(fault?: VectorFileFault) {
-  const files: MemoryVectorFile[] = []
+function createStorage(fault?: SpillFileFault) {
+  const files: MemorySpillFile[] = []
   const storage = {
     files,
     fields: [],
     isWritable: true,
     isCorrupt: false,
     writeFailures: 0,
-    create: () => files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile,
+    create: () => files[files.push(new MemorySpillFile(fault)) - 1] as MemorySpillFile,
     onWriteFailure: () => {
       storage.writeFailures += 1
     },

@@ -6,7 +6,7 @@
  * the storage and throws a corruption error, so no caller sees a corrupt row.
  */
 import { crc32OfRange } from '../../base/checksum.ts'
-import { reportCorruption, type VectorFile, type VectorStorage } from './vector-storage.ts'
+import { reportCorruption, type SpillFile, type VectorStorage } from './vector-storage.ts'
 
 /** Reading this many unneeded bytes between two rows costs as much as a second read. */
 const GAP_BYTES_MAX = 16 * 1024
@@ -16,7 +16,7 @@ export class SpilledRows {
   /** The size of a vector in bytes, and the distance between rows. */
   readonly #width: number
   readonly #stride: number
-  #file: VectorFile | null = null
+  #file: SpillFile | null = null
   #checksums = new Uint32Array()
   #count = 0
 
@@ -100,7 +100,7 @@ export class SpilledRows {
 
   #readRun(into: Uint8Array, first: number): void {
     try {
-      ;(this.#file as VectorFile).read(into, first * this.#stride)
+      ;(this.#file as SpillFile).read(into, first * this.#stride)
     } catch (cause) {
       throw reportCorruption(this.#storage, `reading row ${first} failed`, cause)
     }

@@ -2,7 +2,7 @@
 import { storageError } from '../../base/errors/errors.ts'
 
 /** A file of derived data that lives no longer than its view, so it is never synced. All calls are blocking. */
-export interface VectorFile {
+export interface SpillFile {
   /** Writes all bytes or throws. */
   write(bytes: Uint8Array, position: number): void
   /** Fills `into` or throws. */
@@ -26,7 +26,7 @@ export interface VectorStorage {
   /** True once `onCorruption` has been called. */
   readonly isCorrupt: boolean
   /** Throws if the file cannot be created. */
-  create(): VectorFile
+  create(): SpillFile
   onWriteFailure(error: unknown): void
   onCorruption(error: unknown): void
 }
@@ -34,7 +34,7 @@ export interface VectorStorage {
 /** Marks the storage as corrupt, and returns the error to throw. */
 export function reportCorruption(storage: VectorStorage, what: string, cause?: unknown): Error {
   const error = storageError('checksumMismatch', {
-    message: `a vector file is corrupt: ${what}`,
+    message: `a spill file is corrupt: ${what}`,
     cause,
     hint: 'The node rebuilds the file from its stored rows; retry. Replace the disk if this recurs.',
   })

@@ -6,7 +6,7 @@
  * throws a corruption error, so no caller sees a corrupt value.
  */
 import { crc32OfRange } from '../../base/checksum.ts'
-import { reportCorruption, type VectorFile, type VectorStorage } from '../distance/vector-storage.ts'
+import { reportCorruption, type SpillFile, type VectorStorage } from '../distance/vector-storage.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { withCapacity } from '../text/with-capacity.ts'
 
@@ -14,7 +14,7 @@ const READ_BACK_BYTES = 1024 * 1024
 
 export class LongValues {
   readonly #storage: VectorStorage
-  #file: VectorFile | null = null
+  #file: SpillFile | null = null
   /** Row i is the bytes from `offsets[i]` to `offsets[i + 1]`. A row without a long value is empty. */
   #offsets = new Uint32Array(1)
   #checksums = new Uint32Array(0)
@@ -147,7 +147,7 @@ export class LongValues {
 
   #readRun(into: Uint8Array, first: number): void {
     try {
-      ;(this.#file as VectorFile).read(into, this.#offsets[first] as number)
+      ;(this.#file as SpillFile).read(into, this.#offsets[first] as number)
     } catch (cause) {
       throw reportCorruption(this.#storage, `reading the value of row ${first} failed`, cause)
     }

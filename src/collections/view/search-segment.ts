@@ -104,7 +104,7 @@ const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
 /** The per-row overhead of a scan, excluding the comparison, in vector components. */
 const ROW_COST = 20
-/** The costs of reading a vector file from the page cache: per read, per checksum call, and per byte copied or verified. */
+/** The costs of reading a spill file from the page cache: per read, per checksum call, and per byte copied or verified. */
 const READ_COST = 10_000
 const CHECKSUM_COST = 500
 const BYTE_COST = 0.5

@@ -212,7 +212,7 @@ export class Segment {
     return (copiedBytes * this.#aliveCount) / Math.max(1, this.#count)
   }
 
-  /** No snapshot reads the vectors, and no corrupt vector file can interrupt a compaction. */
+  /** No snapshot reads the vectors, and no corrupt spill file can interrupt a compaction. */
   get #canFreeEarly(): boolean {
     return this.#snapshots.length === 0 && !this.#storage?.fields.length
   }
@@ -488,7 +488,7 @@ export class Segment {
     return { kind: 'vectors', length: rows.length, width, validity, values }
   }
 
-  /** Retries the writes to vector files that have failed. */
+  /** Retries the writes to spill files that have failed. */
   spill(): void {
     for (const { table } of this.#vectors.values()) table.spill()
     for (const column of this.#scalars.values()) column.spill()

@@ -117,7 +117,7 @@ export class ShardView {
     return this.#sequence
   }
 
-  /** A vector file is corrupt. Reads that need its corrupt rows throw, and the owner must reload the view. */
+  /** A spill file is corrupt. Reads that need its corrupt rows throw, and the owner must reload the view. */
   get isCorrupt(): boolean {
     return this.#storage?.isCorrupt === true
   }
@@ -186,7 +186,7 @@ export class ShardView {
     this.#wasteCount += count
   }
 
-  /** Returns null if `read` meets a corrupt vector file, which `isCorrupt` then reports. */
+  /** Returns null if `read` meets a corrupt spill file, which `isCorrupt` then reports. */
   unlessCorrupt<Result>(read: () => Result): Result | null {
     try {
       return read()

@@ -57,7 +57,7 @@ export class LoadBudget {
     const memory = this.#memory()
     const required = Math.ceil((neededBytes + reserveBytesFor('load', memory)) / MIB)
     const remedy =
-      diskFields === undefined ? 'keep the vectors on disk' : 'free disk space for the vector files'
+      diskFields === undefined ? 'keep the vectors on disk' : 'free disk space for the spill files'
     return storageError('memoryExhausted', {
       message: `the rows of a collection do not fit into memory: at least ${required} MiB required, ${Math.floor(memory.availableBytes / MIB)} MiB free`,
       hint: `Delete rows by key, release a collection, ${remedy}, or ${memoryAdvice(memory)}; loading then resumes automatically.`,

@@ -72,7 +72,7 @@ export class ShardFeeds {
       }),
       startPeriodicTask(clock, CORRUPTION_POLL_MS, () =>
         this.#reloadCorrupt().catch((error: unknown) => {
-          if (!this.#isStopped) logger.warning('checking the vector files failed; retrying', { error })
+          if (!this.#isStopped) logger.warning('checking the spill files failed; retrying', { error })
         }),
       ),
     ]
@@ -139,7 +139,7 @@ export class ShardFeeds {
     this.#local.clear()
   }
 
-  /** Reloads the shards with a corrupt vector file, which rewrites the files from the shard's records. */
+  /** Reloads the shards with a corrupt spill file, which rewrites the files from the shard's records. */
   async #reloadCorrupt(): Promise<void> {
     if (this.#feeds.size === 0) return
     for (const { shard } of await this.#sources.views.status('corrupt')) this.#feeds.get(shard)?.begin()

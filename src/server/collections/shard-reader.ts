@@ -174,7 +174,7 @@ export class ShardReader {
     return this.#askView(feed, shard, request, signal)
   }
 
-  /** Returns null if the view found a corrupt vector file. The view is then reloaded. */
+  /** Returns null if the view found a corrupt spill file. The view is then reloaded. */
   async #askView(
     feed: ShardFeed,
     shard: ByteString,

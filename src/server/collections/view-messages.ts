@@ -135,7 +135,7 @@ type ReadResult =
   /** The request is invalid. */
   | { readonly kind: 'refused'; readonly message: string }
   /**
-   * The read failed: a view found a corrupt vector file, or a remote node had an internal error. Either error is logged
+   * The read failed: a view found a corrupt spill file, or a remote node had an internal error. Either error is logged
    * where it occurred.
    */
   | { readonly kind: 'failed'; readonly message: string }

@@ -34,7 +34,7 @@ export type LegacyIndexFile = Common & {
 export type IndexFile = CurrentIndexFile | LegacyIndexFile
 
 const NAME = /^([0-9a-f]{20})-(\d+)-(\d+)-([A-Z0-9]+)-(\d+)-(\d+)-(\d+)-([0-9a-f]{16})\.index$/
-const VECTOR_FILE_NAME = /^([0-9a-f]{20})-\d+\.vectors$/
+const SPILL_FILE_NAME = /^([0-9a-f]{20})-\d+\.vectors$/
 const NO_FINGERPRINT = '0'.repeat(16)
 
 /**
@@ -63,17 +63,17 @@ export function parseIndexFile(name: string): IndexFile | null {
 }
 
 /** `serial` is unique among the files of one search thread. */
-export function formatVectorFile(shard: ByteString, serial: number): string {
+export function formatSpillFile(shard: ByteString, serial: number): string {
   return `${hexOfShard(shard)}-${serial}.vectors`
 }
 
-export function isVectorFile(name: string): boolean {
-  return VECTOR_FILE_NAME.test(name)
+export function isSpillFile(name: string): boolean {
+  return SPILL_FILE_NAME.test(name)
 }
 
-/** Null if the name is neither that of an index file nor that of a vector file. */
+/** Null if the name is neither that of an index file nor that of a spill file. */
 export function shardOfIndexFile(name: string): ByteString | null {
-  const shard = parseIndexFile(name)?.shard ?? VECTOR_FILE_NAME.exec(name)?.[1]
+  const shard = parseIndexFile(name)?.shard ?? SPILL_FILE_NAME.exec(name)?.[1]
   return shard === undefined ? null : bufferToBytes(Buffer.from(shard, 'hex'))
 }
 

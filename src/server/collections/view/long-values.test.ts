@@ -14,14 +14,14 @@ import {
   where,
 } from '../../../../test/support/collections/hosted-shard.ts'
 import {
-  MemoryVectorFile,
-  type VectorFileFault,
-} from '../../../../test/support/collections/memory-vector-file.ts'
+  MemorySpillFile,
+  type SpillFileFault,
+} from '../../../../test/support/collections/memory-spill-file.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { finish } from '../../../collections/task.ts'
 import type { ViewRequest } from '../view-messages.ts'
-import { type LongValuePlacement, VectorFiles } from './vector-files.ts'
+import { type LongValuePlacement, SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
 
 const FIELDS = [
@@ -50,14 +50,13 @@ const logger = createSimLog(createScheduler()).logger('node')
 
 function onDisk(
   indexes: readonly string[],
-  fault: VectorFileFault,
+  fault: SpillFileFault,
   longValueBytesMin?: number,
   placement?: () => LongValuePlacement,
 ) {
-  const files: MemoryVectorFile[] = []
-  const create = (): MemoryVectorFile =>
-    files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile
-  const host = new ViewHost(null, null, new VectorFiles(create, logger, 100, longValueBytesMin, placement))
+  const files: MemorySpillFile[] = []
+  const create = (): MemorySpillFile => files[files.push(new MemorySpillFile(fault)) - 1] as MemorySpillFile
+  const host = new ViewHost(null, null, new SpillFiles(create, logger, 100, longValueBytesMin, placement))
   return { shard: new HostedShard(definitionOf({ fields: FIELDS }, indexes), host), files }
 }
 
@@ -81,7 +80,7 @@ for (const seed of [1, 2, 3, 4, 5, 6])
     const indexes = seed % 2 === 0 ? ['body', 'meta["n"]'] : []
     const text = (): string => Array.from({ length: random.below(9) }, () => `w${random.below(6)}`).join(' ')
     let readFaults = 0
-    const fault: VectorFileFault = (operation) => {
+    const fault: SpillFileFault = (operation) => {
       if (operation === 'write') return random.chance(0.05) ? 'error' : null
       return readFaults > 0 && random.chance(0.2) && readFaults-- > 0
         ? random.pick(['error', 'flip'] as const)
@@ -216,8 +215,8 @@ for (const isCorrupt of [false, true])
   test(`a compaction without memory for a copy of the vectors ${isCorrupt ? 'stops at a corrupt file' : 'keeps the long values'}`, () => {
     const vector = makeField(104, 'vector', DataType.floatVector, { dimension: 32_768 })
     const fields = [...FIELDS.slice(0, 2), vector]
-    const create = (): MemoryVectorFile => new MemoryVectorFile(() => (isCorrupt ? 'flip' : null))
-    const host = new ViewHost(null, null, new VectorFiles(create, logger), (bytes) => bytes < 1_000_000)
+    const create = (): MemorySpillFile => new MemorySpillFile(() => (isCorrupt ? 'flip' : null))
+    const host = new ViewHost(null, null, new SpillFiles(create, logger), (bytes) => bytes < 1_000_000)
     const shard = new HostedShard(definitionOf({ fields }, []), host)
     const rows = Array.from({ length: 100 }, (_, id) => ({
       id: BigInt(id),

@@ -15,7 +15,7 @@ import {
   vectorOf,
   where,
 } from '../../../../test/support/collections/hosted-shard.ts'
-import { MemoryVectorFile } from '../../../../test/support/collections/memory-vector-file.ts'
+import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { DataType, type Field } from '../../../collections/schema.ts'
@@ -24,7 +24,7 @@ import { encodePosition } from '../../../collections/view/order-position.ts'
 import { type OrderKey, withKeyOrder } from '../../../collections/view/row-order.ts'
 import { Segment } from '../../../collections/view/segment.ts'
 import type { RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
-import { VectorFiles } from './vector-files.ts'
+import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
 
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
@@ -343,7 +343,7 @@ for (let seed = 1; seed <= SEEDS; seed++)
     const schema = { fields: [...workload.stored, TERMS] }
     const plain = new HostedShard(definitionOf(schema, []))
     const logger = createSimLog(createScheduler()).logger('node')
-    const files = new VectorFiles(() => new MemoryVectorFile(() => null), logger, 0, 14)
+    const files = new SpillFiles(() => new MemorySpillFile(() => null), logger, 0, 14)
     // Some seeds keep most strings and JSON values in files.
     const host = new ViewHost(null, null, seed % 4 < 2 ? files : null)
     let indexed = new HostedShard(definitionOf(schema, INDEXED), host)

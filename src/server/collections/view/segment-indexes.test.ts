@@ -4,7 +4,7 @@ import { createSimLog } from '../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../sim/world/scheduler.ts'
 import { makeColumn, makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { createFolder, type Stored } from '../../../../test/support/collections/fake-index-folder.ts'
-import { MemoryVectorFile } from '../../../../test/support/collections/memory-vector-file.ts'
+import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
 import { VectorArena } from '../../../collections/distance/vector-arena.ts'
 import type { VectorStorage } from '../../../collections/distance/vector-storage.ts'
 import type { PlainBatch } from '../../../collections/record-batch.ts'
@@ -15,7 +15,7 @@ import { ShardView } from '../../../collections/view/shard-view.ts'
 import type { Graph } from '../view-messages.ts'
 import { formatIndexFile, hexOfShard } from './index-file-name.ts'
 import { type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
-import { VectorFiles } from './vector-files.ts'
+import { SpillFiles } from './spill-files.ts'
 import { footprintOf } from './view-memory.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
@@ -252,11 +252,11 @@ for (const [reader, deleted] of [
   ['an index build', 0],
   ['the compaction of a segment', ROWS],
 ] as const)
-  test(`${reader} that reads a corrupt vector file marks the view corrupt and builds no index`, async () => {
+  test(`${reader} that reads a corrupt spill file marks the view corrupt and builds no index`, async () => {
     const world = createWorld()
     const logger = createSimLog(createScheduler()).logger('node')
-    const files = new VectorFiles(
-      () => new MemoryVectorFile((operation) => (operation === 'read' ? 'flip' : null)),
+    const files = new SpillFiles(
+      () => new MemorySpillFile((operation) => (operation === 'read' ? 'flip' : null)),
       logger,
     )
     const { indexes, view } = world.begin(

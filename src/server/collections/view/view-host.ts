@@ -2,7 +2,7 @@
  * Holds the in-memory views of loaded shards and serves requests on them. Runs in a worker thread
  * (runtime/collections-worker.ts), or inline in the simulator.
  *
- * Failure model: an invalid request gets an error reply, and so does one that reads a corrupt vector file. Any other
+ * Failure model: an invalid request gets an error reply, and so does one that reads a corrupt spill file. Any other
  * exception is a bug or undetected corruption; if it occurs while rows are being applied, the view is no longer valid.
  */
 
@@ -53,7 +53,7 @@ import { KnownFilters } from './known-filters.ts'
 import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
 import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
-import type { VectorFiles } from './vector-files.ts'
+import type { SpillFiles } from './spill-files.ts'
 import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
 
@@ -116,7 +116,7 @@ export class ViewHost {
   readonly #shards = new Map<ByteString, Loaded>()
   readonly #deletions = new DeletionCounts()
   readonly #indexes: SegmentIndexes | null
-  readonly #files: VectorFiles | null
+  readonly #files: SpillFiles | null
   readonly #hasMemoryFor: MemoryCheck | undefined
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
   readonly maintenance: ViewMaintenance = new ViewMaintenance()
@@ -125,7 +125,7 @@ export class ViewHost {
   constructor(
     indexes: SegmentIndexes | null = null,
     scanPool: ScanPool | null = null,
-    files: VectorFiles | null = null,
+    files: SpillFiles | null = null,
     hasMemoryFor?: MemoryCheck,
     memoryLimitBytes?: number,
   ) {
@@ -355,7 +355,7 @@ export class ViewHost {
       return plan === null ? reply : { ...reply, plan }
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
-        return { kind: 'failed', message: 'a vector file is corrupt' }
+        return { kind: 'failed', message: 'a spill file is corrupt' }
       if (error instanceof NeedsMemory) return { kind: 'needsMemory', bytes: Math.ceil(error.bytes) }
       if (
         error instanceof AnswerTooLarge ||

@@ -14,14 +14,14 @@ import {
   vectorOf,
   where,
 } from '../../../../test/support/collections/hosted-shard.ts'
-import { MemoryVectorFile } from '../../../../test/support/collections/memory-vector-file.ts'
+import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
 import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { finish, type Task } from '../../../collections/task.ts'
 import { Analyzer } from '../../../collections/text/analyzer.ts'
 import { Segment } from '../../../collections/view/segment.ts'
 import type { ViewReply, ViewRequest } from '../view-messages.ts'
-import { VectorFiles } from './vector-files.ts'
+import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
@@ -57,16 +57,16 @@ const counting = (filter: string): ViewRequest => ({ kind: 'count', choice: wher
 
 /** A shard whose background work runs only when the test says so. */
 class SteppedShard extends HostedShard {
-  readonly files: MemoryVectorFile[]
+  readonly files: MemorySpillFile[]
   #steps: Task<void> | null = null
 
   constructor(
     hasMemoryFor?: MemoryCheck,
-    fault: ConstructorParameters<typeof MemoryVectorFile>[0] = () => null,
+    fault: ConstructorParameters<typeof MemorySpillFile>[0] = () => null,
   ) {
-    const files: MemoryVectorFile[] = []
-    const create = () => files[files.push(new MemoryVectorFile(fault)) - 1] as MemoryVectorFile
-    const storage = new VectorFiles(create, createSimLog(createScheduler()).logger('node'))
+    const files: MemorySpillFile[] = []
+    const create = () => files[files.push(new MemorySpillFile(fault)) - 1] as MemorySpillFile
+    const storage = new SpillFiles(create, createSimLog(createScheduler()).logger('node'))
     super({ ...definition(), diskFields: [] }, new ViewHost(null, null, storage, hasMemoryFor))
     this.files = files
     this.host.maintenance.runWith((steps) => (this.#steps = steps))

@@ -1,18 +1,18 @@
-/** A vector file in memory, with injected faults. */
-import type { VectorFile } from '../../../src/collections/distance/vector-storage.ts'
+/** A spill file in memory, with injected faults. */
+import type { SpillFile } from '../../../src/collections/distance/vector-storage.ts'
 
 /**
  * The fault to inject. `error`: the call throws; a write first stores half of its bytes. `flip`: a read returns data with a
  * flipped bit.
  */
-export type VectorFileFault = (operation: 'read' | 'write') => 'error' | 'flip' | null
+export type SpillFileFault = (operation: 'read' | 'write') => 'error' | 'flip' | null
 
-export class MemoryVectorFile implements VectorFile {
+export class MemorySpillFile implements SpillFile {
   bytes: Uint8Array = new Uint8Array()
   isRemoved = false
-  readonly #fault: VectorFileFault
+  readonly #fault: SpillFileFault
 
-  constructor(fault: VectorFileFault = () => null) {
+  constructor(fault: SpillFileFault = () => null) {
     this.#fault = fault
   }
 

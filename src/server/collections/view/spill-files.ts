@@ -5,9 +5,9 @@
  * and shard-feeds.ts reloads it.
  */
 import type { ByteString } from '../../../base/bytes.ts'
-import type { VectorFile, VectorStorage } from '../../../collections/distance/vector-storage.ts'
+import type { SpillFile, VectorStorage } from '../../../collections/distance/vector-storage.ts'
 import type { Logger } from '../../../env/logger.ts'
-import { formatVectorFile } from './index-file-name.ts'
+import { formatSpillFile } from './index-file-name.ts'
 
 /**
  * The files of long values are a second copy, so they yield their disk space to stored data while memory can hold them.
@@ -15,8 +15,8 @@ import { formatVectorFile } from './index-file-name.ts'
  */
 export type LongValuePlacement = 'files' | 'memory' | 'readBack'
 
-export class VectorFiles {
-  readonly #create: (name: string) => VectorFile
+export class SpillFiles {
+  readonly #create: (name: string) => SpillFile
   readonly #logger: Logger
   readonly #residentBytesMax: number
   readonly #longValueBytesMin: number | undefined
@@ -29,7 +29,7 @@ export class VectorFiles {
   #hasWarned = false
 
   constructor(
-    create: (name: string) => VectorFile,
+    create: (name: string) => SpillFile,
     logger: Logger,
     residentBytesMax = 0,
     longValueBytesMin?: number,
@@ -66,18 +66,18 @@ export class VectorFiles {
       get isCorrupt() {
         return isCorrupt
       },
-      create: () => this.#create(formatVectorFile(shard, ++this.#serial)),
+      create: () => this.#create(formatSpillFile(shard, ++this.#serial)),
       onWriteFailure: (error) => {
         if (!this.#hasWarned)
           this.#logger.warning(
-            'writing a vector file failed; vectors and long values stay in memory until a retry succeeds',
+            'writing a spill file failed; vectors and long values stay in memory until a retry succeeds',
             { error },
           )
         this.#hasWarned = true
         this.#isWritable = false
       },
       onCorruption: (error) => {
-        if (!isCorrupt) this.#logger.error('a vector file is corrupt; reloading its shard', { error })
+        if (!isCorrupt) this.#logger.error('a spill file is corrupt; reloading its shard', { error })
         isCorrupt = true
       },
     }
