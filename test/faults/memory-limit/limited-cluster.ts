@@ -14,14 +14,16 @@ const HANG_TIMEOUT_MS = 600_000
 export class LimitedCluster {
   readonly cgroups: readonly MemoryCgroup[]
   readonly nodes: readonly NodeProcess[]
+  #startedCount = 0
 
   /** The first node uses the directory `n1` under `root`, which may hold data. The others join it. */
-  constructor(root: string, count: number, limitMib: number) {
+  constructor(root: string, count: number, limitMib: number, moreFlags: readonly string[] = []) {
     assert(CAN_LIMIT_MEMORY, 'this test needs root and the memory controller of cgroup v1')
     this.cgroups = Array.from({ length: count }, () => createMemoryCgroup(limitMib * MIB))
     this.nodes = this.cgroups.map(({ launcher }, at) => {
       const id = `n${at + 1}`
-      return new NodeProcess({ id, directory: join(root, id), flags: ANY_PORTS, environment: {}, launcher })
+      const flags = [...ANY_PORTS, ...moreFlags]
+      return new NodeProcess({ id, directory: join(root, id), flags, environment: {}, launcher })
     })
   }
 
@@ -30,15 +32,18 @@ export class LimitedCluster {
     return this.nodes[caller % this.nodes.length] as NodeProcess
   }
 
-  async start(): Promise<void> {
-    await this.node().start()
+  /** Starts those of the first `count` nodes that are not running, and waits until all of them vote. */
+  async start(count: number = this.nodes.length): Promise<void> {
+    if (!this.node().isRunning) await this.node().start()
     const { host, port } = this.node().peer
-    for (const node of this.nodes.slice(1)) await node.start(['--join', `${host}:${port}`])
-    await this.until('all nodes are voters', async () =>
+    for (const node of this.nodes.slice(1, count))
+      if (!node.isRunning) await node.start(['--join', `${host}:${port}`])
+    this.#startedCount = count
+    const areVoters = async (): Promise<boolean> =>
       (await this.status()).groups.every(
-        ({ replicas }) => replicas.filter(({ role }) => role !== 'learner').length === this.nodes.length,
-      ),
-    )
+        ({ replicas }) => replicas.filter(({ role }) => role !== 'learner').length === count,
+      )
+    await this.survive(this.until('all nodes are voters', areVoters))
   }
 
   connect(caller = 0): ReturnType<typeof connect> {
@@ -72,7 +77,7 @@ export class LimitedCluster {
 
   /** Rejects as soon as a node exits, because its clients would retry until their deadlines. */
   async survive<Result>(work: Promise<Result>): Promise<Result> {
-    const exits = this.nodes.map(async (node, at) => {
+    const exits = this.nodes.slice(0, this.#startedCount).map(async (node, at) => {
       await node.exited
       return assert.fail(
         `${node.id} exited; OOM kills: ${this.cgroups[at]?.oomKills()}\n${node.log.slice(-1_500)}`,

@@ -1,0 +1,155 @@
+/**
+ * Three nodes of 512 MiB hold more keys, rows and jobs than fit in memory. Under load they go through a join, a pause, a slot move
+ * and a backup, which is then restored under the same limit. No node may exit, and no acknowledged write may be lost.
+ *
+ *     node test/faults/memory-limit/drill.ts [--minutes 10] [--data-mib N] [--archive]
+ *
+ * The pause, the move and the backup repeat until `--minutes` have passed, and run at least once. The data defaults to 160 MiB per
+ * minute, between 540 and 1,600 MiB. `--archive` adds continuous backup.
+ */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parseArgs, promisify } from 'node:util'
+import { MAIN } from '../../support/cli-main.ts'
+import { CAN_LIMIT_MEMORY } from '../../support/memory-cgroup.ts'
+import { LimitedCluster, MIB } from './limited-cluster.ts'
+import { MixedWorkload, type Versions } from './mixed-workload.ts'
+
+const LIMIT_MIB = 512
+const WRITERS_PER_NODE = 2
+
+const { values: flags } = parseArgs({
+  options: {
+    minutes: { type: 'string', default: '10' },
+    'data-mib': { type: 'string' },
+    archive: { type: 'boolean', default: false },
+  },
+})
+const minutes = Number(flags.minutes)
+const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(160 * minutes, 540), 1_600)) * MIB
+assert(minutes >= 0 && dataBytes > 0, '--minutes and --data-mib take numbers')
+if (!CAN_LIMIT_MEMORY) {
+  console.log('SKIPPED: the drill needs root and the memory controller of cgroup v1')
+  process.exit(0)
+}
+
+const root = await mkdtemp(join(tmpdir(), 'holdfast-drill-'))
+const backups = join(root, 'backups')
+const workload = new MixedWorkload(dataBytes)
+const cluster = new LimitedCluster(join(root, 'original'), 3, LIMIT_MIB, [
+  ...['--groups', '2'],
+  ...(flags.archive ? ['--backup-to', backups, '--archive-interval', '5s'] : []),
+])
+const restored = new LimitedCluster(join(root, 'restored'), 1, LIMIT_MIB)
+
+/** Runs a command on the data directory of the first node. */
+async function holdfast(
+  on: LimitedCluster,
+  words: string[],
+  launcher: readonly string[] = [],
+): Promise<void> {
+  const [program, ...rest] = [
+    ...launcher,
+    process.execPath,
+    MAIN,
+    ...words,
+    '--data-dir',
+    on.node().directory,
+  ]
+  await promisify(execFile)(program, rest)
+}
+
+async function phase(name: string, on: LimitedCluster, run: () => Promise<unknown>): Promise<void> {
+  const [startMs, startBytes] = [performance.now(), workload.writtenBytes]
+  let peaks = on.cgroups.map(() => 0)
+  const sampler = setInterval(() => {
+    peaks = on.cgroups.map((cgroup, at) =>
+      Math.max(peaks[at] ?? 0, Math.round(cgroup.anonymousBytes() / MIB)),
+    )
+  }, 50)
+  try {
+    await on.survive(run())
+  } finally {
+    clearInterval(sampler)
+    console.log(
+      `${name}: ${Math.round((performance.now() - startMs) / 1_000)} s, ` +
+        `${Math.round((workload.writtenBytes - startBytes) / MIB)} MiB written, peaks of ${peaks.join(', ')} MiB, ` +
+        `retries so far ${JSON.stringify(workload.retries)}`,
+    )
+  }
+}
+
+/** Runs a phase while clients write through the given nodes. */
+function underLoad(name: string, gateways: readonly number[], run: () => Promise<unknown>): Promise<void> {
+  let isDone = false
+  const write = async (gateway: number): Promise<void> => {
+    await using db = await cluster.connect(gateway)
+    await Promise.all(Array.from({ length: WRITERS_PER_NODE }, () => workload.run(db, () => isDone)))
+  }
+  const finish = (): void => {
+    isDone = true
+  }
+  return phase(name, cluster, () => Promise.all([run().finally(finish), ...gateways.map(write)]))
+}
+
+/** Waits until the node has applied what its peer has committed now. */
+async function catchUp(at: number): Promise<void> {
+  const commits = new Map((await cluster.status(at + 1)).groups.map(({ gid, commit }) => [gid, commit]))
+  await cluster.until(`${cluster.node(at).id} has caught up`, async () =>
+    (await cluster.status(at)).groups.every(
+      ({ gid, local }) => (local?.applied ?? -1) >= (commits.get(gid) ?? 0),
+    ),
+  )
+}
+
+/** Returns the writes that the round's backup must contain. */
+async function runRound(round: number): Promise<Versions> {
+  const paused = cluster.node(round + 2)
+  // Write more than the log retains, so that the node needs a Raft snapshot.
+  const resumeBytes = workload.writtenBytes + Math.min(dataBytes / 4, 240 * MIB)
+  await underLoad(`pause ${paused.id}`, [round, round + 1], async () => {
+    paused.signal('SIGSTOP')
+    await cluster.until('the writes are done', async () => workload.writtenBytes >= resumeBytes)
+    paused.signal('SIGCONT')
+    await catchUp(round + 2)
+  })
+  await underLoad('slot move', [round + 1, round + 2], () =>
+    holdfast(cluster, ['cluster', 'move', '0-16383', String(1 + (round % 2)), '--wait']),
+  )
+  const acknowledged = new Map(workload.versions)
+  await underLoad('backup', [round, round + 2], () =>
+    holdfast(cluster, ['backup', 'create', '--to', backups]),
+  )
+  return acknowledged
+}
+
+async function verify(on: LimitedCluster, gateway: number, acknowledged: Versions): Promise<void> {
+  await using db = await on.connect(gateway)
+  await workload.verify(db, acknowledged)
+}
+
+try {
+  await mkdir(backups)
+  await cluster.start(2)
+  await underLoad('fill', [0, 1], () =>
+    cluster.until('all items are written', async () => workload.versions.size === workload.items.length),
+  )
+  await underLoad('join', [0, 1], () => cluster.start(3))
+  let inBackup = await runRound(0)
+  for (let round = 1; performance.now() < minutes * 60_000; round++) inBackup = await runRound(round)
+  // Restore first: verification consumes the jobs, which the archive would record.
+  await phase('restore', restored, async () => {
+    await holdfast(restored, ['backup', 'restore', '--from', backups], restored.cgroups[0]?.launcher)
+    await restored.start()
+  })
+  await phase('verify the restored node', restored, () => verify(restored, 0, inBackup))
+  await phase('verify the cluster', cluster, () => verify(cluster, 2, workload.versions))
+  console.log(`ok: no node exited, and ${workload.items.length} items of ${dataBytes / MIB} MiB are intact`)
+} finally {
+  await cluster.close()
+  await restored.close()
+  await rm(root, { recursive: true, force: true })
+}
