@@ -7,6 +7,7 @@ import type {
   SnapshotDetails,
   SnapshotInfo,
 } from '../server/collections/snapshots/snapshot-info.ts'
+import type { Aggregates } from './aggregate-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { Keys } from './key-types.ts'
 import type { Queues } from './queue-types.ts'
@@ -348,7 +349,7 @@ export interface Collections {
 }
 
 /** A read sees every write that resolved before it started. */
-export interface Collection<R extends object = Row> extends Indexes {
+export interface Collection<R extends object = Row> extends Aggregates, Indexes {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert(rows: readonly R[], options: InsertOptions & Returning): Promise<R[]>

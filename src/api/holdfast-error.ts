@@ -6,6 +6,7 @@ export type ErrorFields = {
   readonly code: string
   readonly message: string
   readonly hint?: string | undefined
+  readonly fields?: readonly string[] | undefined
 }
 
 /**
@@ -36,6 +37,8 @@ export class HoldfastError extends Error {
   readonly code: string
   /** The remedy, if the message does not give one. */
   readonly hint: string | undefined
+  /** For `uniqueViolation`: the fields of the violated constraint, or the primary key. */
+  declare readonly fields?: readonly string[]
 
   /**
    * For `memoryExhausted`: true if the size of this call is the cause, so that it must be split or the node given more memory.
@@ -45,9 +48,10 @@ export class HoldfastError extends Error {
     return this.code === 'memoryExhausted' && this.message.includes(TOO_LARGE)
   }
 
-  constructor({ code, message, hint }: ErrorFields, options?: { readonly cause: unknown }) {
+  constructor({ code, message, hint, fields }: ErrorFields, options?: { readonly cause: unknown }) {
     super(message, options)
     this.code = code
     this.hint = hint
+    if (fields !== undefined) this.fields = fields
   }
 }

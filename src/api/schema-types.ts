@@ -1,5 +1,6 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 
+import type { Aggregates } from './aggregate-types.ts'
 import type {
   CollectionOptions,
   Explanation,
@@ -199,7 +200,9 @@ type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
  * A {@link Collection} whose rows, keys and field names the compiler checks against the options `O`. `fields` narrows the
  * type of a result. A read also rejects with `schemaMismatch` if a stored value does not fit its field.
  */
-export interface TypedCollection<O extends TypedOptions> extends Indexes<FieldOf<O>, RowOf<O>> {
+export interface TypedCollection<O extends TypedOptions>
+  extends Indexes<FieldOf<O>, RowOf<O>>,
+    Aggregates<RowOf<O>> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert<Name extends FieldOf<O> = FieldOf<O>>(

@@ -92,4 +92,6 @@ export const FEATURE_VERSIONS = {
   addedFields: 6,
   /** Log entries that carry a memory limit for their commands. */
   memoryLimit: 6,
+  /** Shard reads with sums, minimums and maximums. */
+  rowAggregates: 7,
 } as const

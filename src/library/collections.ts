@@ -10,7 +10,7 @@ import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
 import { partsOf } from '../api/write-arguments.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
-import { createRowDecoder, decodeGroups, type RowDecoder } from './row-decoder.ts'
+import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder } from './row-decoder.ts'
 import { toPlainData, trim } from './row-inputs.ts'
 import { trace, traced } from './tracing.ts'
 import type { Transport } from './transport.ts'
@@ -97,6 +97,12 @@ export function createCollection(
       } while (cursor !== null)
     },
     count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
+    aggregate: async (options?: object) =>
+      decodeAggregates(
+        name,
+        fields,
+        await abortable(thread, options).call('aggregate', name, sent(options ?? {})),
+      ) as never,
     countBy: async (field, options = {}) =>
       decodeGroups(
         name,

@@ -3,6 +3,7 @@
 import type { Row } from '../api/api.ts'
 import type { SchemaField } from '../api/field-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
+import type { AggregateResult } from '../api/operations/aggregate.ts'
 import type { GroupCount } from '../api/where-types.ts'
 
 /** Converts a row in place. `selected` is the `fields` option of the read. */
@@ -38,6 +39,29 @@ export function decodeGroups(
     if (value === undefined) throw mismatch(collection, field, 'a row', stored)
     return { value, count }
   })
+}
+
+/** Converts the result in place. */
+export function decodeAggregates(
+  collection: string,
+  fields: readonly SchemaField[],
+  result: AggregateResult,
+): AggregateResult {
+  for (const one of [result].flat())
+    for (const part of [one.min, one.max, 'group' in one ? one.group : {}, one.sum] as Row[])
+      for (const field of fields) {
+        const stored = Object.hasOwn(part, field.name) ? part[field.name] : null
+        if (stored === null) continue
+        part[field.name] = field.decode(stored)
+        if (part[field.name] !== undefined) continue
+        if (part !== one.sum || typeof stored !== 'bigint') throw mismatch(collection, field, 'a row', stored)
+        throw new HoldfastError({
+          code: 'schemaMismatch',
+          message: `the sum of '${field.name}' in '${collection}' is ${stored}, which a number cannot hold exactly`,
+          hint: "Declare the field as 'bigint', which needs no migration, or use a handle without a schema.",
+        })
+      }
+  return result
 }
 
 function mismatch(collection: string, field: SchemaField, row: string, stored: unknown): HoldfastError {

@@ -43,6 +43,7 @@ export function sampleCalls(
     page: [collection, { limit: 1, orderBy: { id: 'desc' }, after: null }],
     scan: [collection, {}, null],
     count: [collection, {}],
+    aggregate: [collection, { sum: 'id' }],
     countBy: [collection, 'id', {}],
     search: [collection, [1, 2], { limit: 1, ef: 10 }],
     hybridSearch: [collection, [[1, 2]], { weights: [1] }],

@@ -1,12 +1,16 @@
 /** Converts what an operation throws to the fields of a `HoldfastError`. */
+
 import { toStorageError } from '../../base/errors/errors.ts'
 import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import { Rejection } from '../../server/collections/service/mutation.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {
   if (error instanceof HoldfastError) return { code: error.code, message: error.message, hint: error.hint }
   if (error instanceof PermissionDenied) return { code: 'permissionDenied', message: error.message }
+  if (error instanceof Rejection && error.fields !== undefined)
+    return { code: error.kind, message: error.message, fields: error.fields }
   if (error instanceof RequestError || error instanceof ChangeRefused)
     return { code: error.kind === 'invalid' ? 'parameterInvalid' : error.kind, message: error.message }
   const { name, message, hint } = toStorageError(error)

@@ -1,4 +1,5 @@
 /** `countBy()`: merges and orders the grouped counts of a collection's shards. */
+
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
@@ -8,21 +9,13 @@ import { DataType, isComparable, type ScalarValue } from '../../collections/sche
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { type Call, requireVersion } from '../../server/collections/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
+import { compareValues } from '../../server/collections/view/aggregate-rows.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { GroupCount, Matching } from '../where-types.ts'
 import { resolveName } from './lower-where.ts'
 import { countOption, filterOf } from './read-options.ts'
 
 export type GroupOptions = Matching & { readonly limit?: number }
-
-/** Values of different types occur under a JSON path. Null sorts last. */
-const TYPE_RANKS: Readonly<Record<string, number>> = {
-  boolean: 0,
-  number: 1,
-  bigint: 1,
-  string: 2,
-  object: 3,
-}
 
 export async function countBy(
   call: Call,
@@ -56,9 +49,4 @@ export async function countBy(
       field.type === DataType.timestamptz && value !== null ? formatTimestamp(BigInt(value), zone) : value,
     count,
   }))
-}
-
-function compareValues(left: ScalarValue | null, right: ScalarValue | null): number {
-  const byType = (TYPE_RANKS[typeof left] as number) - (TYPE_RANKS[typeof right] as number)
-  return byType || ((left as number) < (right as number) ? -1 : 1)
 }

@@ -16,6 +16,7 @@ import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
+import { AGGREGATE_FUNCTIONS, type AggregateQuery, type AggregateResult, aggregate } from './aggregate.ts'
 import { countBy, type GroupOptions } from './grouped-counts.ts'
 import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
@@ -47,6 +48,7 @@ export type RowOperations = {
     mayPack?: boolean,
   ): Promise<Page<ResultRows>>
   count(name: string, options: Filter): Promise<number>
+  aggregate(name: string, options: AggregateQuery): Promise<AggregateResult>
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
 }
 
@@ -96,6 +98,10 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
       checkOptions('count()', options, FILTER_OPTIONS)
       const [row] = unpackRows(await query(name, { fields: ['count(*)'], ...options }))
       return row?.['count(*)'] as number
+    },
+    aggregate(name, options) {
+      checkOptions('aggregate()', options, [...FILTER_OPTIONS, ...AGGREGATE_FUNCTIONS, 'groupBy'])
+      return caller.read('Query', name, (call, collection) => aggregate(call, collection, options), options)
     },
     countBy(name, field, options) {
       checkOptions('countBy()', options, [...FILTER_OPTIONS, 'limit'])

@@ -149,6 +149,7 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   scan: rows('read', 'Query'),
   update: writes('UpdateRows'),
   count: rows('read', 'Query'),
+  aggregate: rows('read', 'Query'),
   countBy: rows('read', 'Query'),
   delete: writes('Delete'),
   change: writes('DescribeCollection', 'Query', ...ROW_WRITES),

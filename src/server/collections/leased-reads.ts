@@ -6,12 +6,13 @@
 import { storageError } from '../../base/errors/errors.ts'
 import { type MemoryLease, TOO_LARGE, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
 import { decodedBytes } from '../../collections/view/result-size.ts'
+import { aggregateBytes } from './view/aggregate-rows.ts'
 import { GROUP_BYTES } from './view/count-groups.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */
 const GROWTH = 1.0625
-const SIZED: ReadonlySet<ViewRequest['kind']> = new Set(['query', 'keys', 'search', 'groups'])
+const SIZED: ReadonlySet<ViewRequest['kind']> = new Set(['query', 'keys', 'search', 'groups', 'aggregate'])
 
 /** Afterwards `part` of the lease holds the memory of the reply. An allowance in `request` is a gateway's, and stays in effect. */
 export async function readLeased(
@@ -32,6 +33,7 @@ export async function readLeased(
       if (reply?.kind === 'refused' && reply.message.includes(TOO_LARGE))
         throw storageError('memoryExhausted', { message: reply.message })
       if (reply?.kind === 'rows' || reply?.kind === 'hits') usedBytes = decodedBytes(reply.rows)
+      if (reply?.kind === 'aggregates') usedBytes = aggregateBytes(reply.groups)
       if (reply?.kind === 'groups')
         for (const [value] of reply.groups)
           usedBytes += GROUP_BYTES + (typeof value === 'string' ? value.length : 0)

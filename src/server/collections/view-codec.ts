@@ -13,7 +13,7 @@ import type { Column, Rows } from '../../collections/column.ts'
 import { decodeRows, encodeRows } from '../../collections/rows-codec.ts'
 import type { TermStatistics } from '../../collections/text/bm25.ts'
 import type { ReadPlan } from '../../collections/view/read-plan.ts'
-import type { Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
+import type { AggregateGroup, Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEYS_FIELD = 0
 /** Encodes a null `expansion`. Nodes before release 0.5 ignore the flag and need a number, which is their default. */
@@ -30,6 +30,13 @@ const isStatistics = objectWith({
   documentFrequencies: listOf(tupleOf(isString, isCount)),
 })
 const isGroups = listOf(tupleOf(() => true, isCount))
+const isSubtotal = tupleOf(
+  isCount,
+  (value) => typeof value === 'bigint',
+  isString,
+  () => true,
+)
+const isAggregates = listOf(tupleOf(Array.isArray, isCount, listOf(isSubtotal)))
 const isPlan = objectWith({
   access: isString,
   indexes: listOf(isString),
@@ -80,6 +87,7 @@ const Kind = {
   termStatistics: 7,
   plan: 8,
   groups: 10,
+  aggregates: 12,
   needsMemory: 9,
 } as const
 
@@ -93,7 +101,8 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
   else if (reply.kind === 'needsMemory') writer.varint(reply.bytes)
   else if (reply.kind === 'count') writer.varint(reply.count)
   else if (reply.kind === 'termStatistics') writer.byteString(utf8ToBytes(JSON.stringify(reply.statistics)))
-  else if (reply.kind === 'groups') writer.byteString(utf8ToBytes(toWideJson(reply.groups)))
+  else if (reply.kind === 'groups' || reply.kind === 'aggregates')
+    writer.byteString(utf8ToBytes(toWideJson(reply.groups)))
   else if (reply.kind === 'living') writer.bytes(reply.bits)
   else {
     if (reply.kind === 'hits') {
@@ -130,6 +139,8 @@ function readResult(kind: number, reader: ByteReader): ViewReply {
       }
     case Kind.groups:
       return { kind: 'groups', groups: readJson(reader, isGroups) as Groups }
+    case Kind.aggregates:
+      return { kind: 'aggregates', groups: readJson(reader, isAggregates) as AggregateGroup[] }
     case Kind.living:
       return { kind: 'living', bits: new Uint8Array(reader.bytes()) }
     case Kind.rows:

@@ -91,6 +91,8 @@ type RowsQuestion =
       readonly field: number
       readonly path: OrderKey['path']
     }
+  /** Requires cluster version 7. */
+  | ({ readonly kind: 'aggregate'; readonly choice: RowChoice } & Aggregation)
   /** The rows with these keys. Missing keys are skipped. */
   | { readonly kind: 'keys'; readonly keys: Column; readonly fields: readonly number[] }
   /** Checks by key which rows of consecutive records are still live (`ShardView.livingRows`). */
@@ -117,6 +119,17 @@ type RowsQuestion =
 
 export type Groups = readonly (readonly [value: ScalarValue | null, count: number])[]
 
+export type Operand = Pick<OrderKey, 'field' | 'path'>
+export type Measure = Operand & { readonly kind: 'sum' | 'min' | 'max' }
+export type Aggregation = { readonly by: readonly Operand[]; readonly measures: readonly Measure[] }
+/** A sum has `count` values, and an exact and a floating-point part. The latter is text, because JSON lacks Infinity. */
+export type Subtotal = readonly [count: number, integer: bigint, float: string, extreme: ScalarValue | null]
+export type AggregateGroup = readonly [
+  values: readonly (ScalarValue | null)[],
+  count: number,
+  subtotals: readonly Subtotal[],
+]
+
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 
 /** A view also adds `plan` after a slow scan, which `ShardReader` logs and removes. */
@@ -126,6 +139,7 @@ type ReadResult =
   | { readonly kind: 'rows'; readonly rows: Rows }
   | { readonly kind: 'count'; readonly count: number }
   | { readonly kind: 'groups'; readonly groups: Groups }
+  | { readonly kind: 'aggregates'; readonly groups: readonly AggregateGroup[] }
   | ({ readonly kind: 'hits' } & Hits)
   | { readonly kind: 'termStatistics'; readonly statistics: TermStatistics }
   /** One bit per requested key. */

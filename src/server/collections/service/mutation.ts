@@ -84,8 +84,16 @@ export type Planner = (call: Call, collection: Collection) => Mutation
  * it is reported only after the shard has confirmed the reads and recorded it under the request's ID.
  */
 export class Rejection extends RequestError {
-  toJSON(): Pick<Rejection, 'kind' | 'message'> {
-    return { kind: this.kind, message: this.message }
+  /** The fields of a violated unique constraint. */
+  readonly fields: readonly string[] | undefined
+
+  constructor(kind: RequestError['kind'], message: string, fields?: readonly string[]) {
+    super(kind, message)
+    this.fields = fields
+  }
+
+  toJSON(): Pick<Rejection, 'kind' | 'message' | 'fields'> {
+    return { kind: this.kind, message: this.message, fields: this.fields }
   }
 }
 
@@ -103,7 +111,8 @@ export function formatNote(note: object): ByteString {
 export function parseNote<Note>(text: ByteString = ''): Partial<Note> {
   if (text === '') return {}
   const note = fromWideJson(bytesToUtf8(text)) as Partial<Note> & { readonly rejection?: Rejection }
-  if (note.rejection !== undefined) throw new Rejection(note.rejection.kind, note.rejection.message)
+  if (note.rejection !== undefined)
+    throw new Rejection(note.rejection.kind, note.rejection.message, note.rejection.fields)
   return note
 }
 

@@ -174,5 +174,6 @@ function violation(
   return new Rejection(
     'uniqueViolation',
     `duplicate value in collection '${collection.name}': ${pairs.join(', ')} must be unique`,
+    fields.map((id) => (fieldWithId(collection, id) as Field).name),
   )
 }

@@ -14,8 +14,8 @@ import type { ViewReply } from '../view-messages.ts'
 
 /** In the unit of `decodedBytes`. */
 export const GROUP_BYTES = 32
-const GROUPS_MAX = 100_000
-const VALUE_CHARS_MAX = 8_000_000
+export const GROUPS_MAX = 100_000
+export const VALUE_CHARS_MAX = 8_000_000
 
 /** A Timestamptz is returned as microseconds. */
 export function* countGroups(
@@ -52,7 +52,7 @@ export function* countGroups(
   return { kind: 'groups', groups: [...counts] }
 }
 
-function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
+export function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
   return bits === null ? consecutiveRows(0, count) : rowsOfBits(bits, count)
 }
 
@@ -60,7 +60,7 @@ function refusal(reason: string): ViewReply {
   return { kind: 'refused', message: `countBy() ${reason}` }
 }
 
-function valuesOf(field: Field, path: JsonPath, column: Column): unknown[] {
+export function valuesOf(field: Field, path: JsonPath, column: Column): unknown[] {
   if (field.type === DataType.timestamptz)
     return storedValues({ type: DataType.int64, elementType: null }, column)
   if (path.length === 0) return storedValues(field, column)

@@ -46,6 +46,7 @@ import {
   type ViewReply,
   type ViewRequest,
 } from '../view-messages.ts'
+import { aggregateRows } from './aggregate-rows.ts'
 import { countGroups } from './count-groups.ts'
 import { DeletionCounts } from './deletion-counts.ts'
 import { unexpiredRows, withoutExpired } from './expired-rows.ts'
@@ -450,6 +451,8 @@ function* answer(
   switch (request.kind) {
     case 'count':
       return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
+    case 'aggregate':
+      return yield* view.read(choiceOf(hosted, request.choice), (read) => aggregateRows(read, request))
     case 'groups': {
       const [field] = fieldsOf(hosted, [request.field], false)
       if (field === undefined)

@@ -1,0 +1,83 @@
+/** The types of `aggregate()`. Part of the public API: see docs/guide/queries.md. */
+import type { ReadOptions, Row } from './value-types.ts'
+import type { Matching, TargetOf, Targets } from './where-types.ts'
+
+/** The fields and JSON paths of `R` whose values can have the type `V`. */
+type NameOf<R, V> = string extends keyof R
+  ? string
+  : keyof {
+      [Name in keyof Targets<R> as unknown extends Targets<R>[Name]
+        ? Name
+        : [Extract<Targets<R>[Name], V>] extends [never]
+          ? never
+          : Name]: true
+    } &
+      string
+type Numeric<R> = NameOf<R, number | bigint>
+type Ordered<R> = NameOf<R, string | number | bigint | boolean | Date>
+type ValueOf<R, Name> = string extends keyof R ? unknown : TargetOf<R, Name>
+type SumOf<V> = [NonNullable<V>] extends [number]
+  ? number
+  : [NonNullable<V>] extends [bigint]
+    ? bigint
+    : number | bigint
+
+/** Each option takes a field or JSON path, or a list of them. */
+export type AggregateOptions<Sum = string, Avg = string, Min = string, Max = string> = {
+  readonly sum?: Sum | readonly Sum[]
+  readonly avg?: Avg | readonly Avg[]
+  readonly min?: Min | readonly Min[]
+  readonly max?: Max | readonly Max[]
+}
+
+/** Nulls are skipped. Without any value, a sum is 0, and an average, minimum or maximum is null. */
+export type Aggregate<
+  R = Row,
+  Sum extends string = string,
+  Avg extends string = string,
+  Min extends string = string,
+  Max extends string = string,
+> = {
+  /** The number of rows. */
+  count: number
+  sum: { [Name in Sum]: SumOf<ValueOf<R, Name>> }
+  avg: { [Name in Avg]: number | null }
+  min: { [Name in Min]: ValueOf<R, Name> | null }
+  max: { [Name in Max]: ValueOf<R, Name> | null }
+}
+
+export interface Aggregates<R = Row> {
+  /**
+   * Aggregates each group of rows with equal values in `groupBy`. The groups are ordered by those values, with null last.
+   *
+   * @example
+   * for (const { group, count } of await notes.aggregate({ groupBy: 'views' })) console.log(group.views, count)
+   * @throws `parameterInvalid` above 100,000 groups.
+   */
+  aggregate<
+    By extends Ordered<R>,
+    Sum extends Numeric<R> = never,
+    Avg extends Numeric<R> = never,
+    Min extends Ordered<R> = never,
+    Max extends Ordered<R> = never,
+  >(
+    options: AggregateOptions<Sum, Avg, Min, Max> &
+      Matching<R> &
+      ReadOptions & { readonly groupBy: By | readonly By[] },
+  ): Promise<(Aggregate<R, Sum, Avg, Min, Max> & { group: { [Name in By]: ValueOf<R, Name> } })[]>
+  /**
+   * Counts the matching rows, and computes sums, averages, minimums and maximums in the same read. Integer sums are exact.
+   *
+   * @example
+   * const { count, sum, max } = await notes.aggregate({ where: { views: { gt: 0 } }, sum: 'views', max: 'views' })
+   * @throws The errors of `count`; `schemaMismatch` if the sum of a field that is declared as `'integer'` exceeds 2^53.
+   */
+  aggregate<
+    Sum extends Numeric<R> = never,
+    Avg extends Numeric<R> = never,
+    Min extends Ordered<R> = never,
+    Max extends Ordered<R> = never,
+  >(
+    options?: AggregateOptions<Sum, Avg, Min, Max> & Matching<R> & ReadOptions,
+  ): Promise<Aggregate<R, Sum, Avg, Min, Max>>
+}

@@ -1,0 +1,114 @@
+/** `aggregate()` and `error.fields`. The expected compiler errors are type tests. */
+import assert from 'node:assert/strict'
+import type { Cases } from './suite.ts'
+
+const day = (number: number): Date => new Date(Date.UTC(2026, 0, number))
+const NONE = { sum: {}, avg: {}, min: {}, max: {} }
+
+export const AGGREGATE_CASES: Cases = {
+  async 'aggregate skips nulls, orders groups and returns the declared types'(db) {
+    const sales = await db.collections.create('aggregated_sales', {
+      schema: { shop: 'string?', isPaid: 'boolean', cents: 'integer?', kilos: 'number', at: 'date' },
+    })
+    assert.deepEqual(await sales.aggregate({ sum: 'cents', avg: 'cents', min: 'at' }), {
+      count: 0,
+      sum: { cents: 0 },
+      avg: { cents: null },
+      min: { at: null },
+      max: {},
+    })
+    assert.deepEqual(await sales.aggregate({ groupBy: 'shop' }), [])
+    await sales.insert([
+      { id: 1, shop: '😀', isPaid: true, cents: -5, kilos: 0.5, at: day(3) },
+      { id: 2, shop: '～', isPaid: true, cents: 20, kilos: 1.25, at: day(1) },
+      { id: 3, shop: '～', isPaid: false, kilos: 2, at: day(2) },
+      { id: 4, isPaid: true, cents: 3, kilos: 1, at: day(4) },
+      { id: 5, isPaid: true, cents: 1_000, kilos: 1, at: day(9) },
+    ])
+    await sales.delete([5])
+    const all = await sales.aggregate({
+      sum: ['cents', 'kilos'],
+      avg: 'cents',
+      min: ['at', 'cents'],
+      max: 'shop',
+    })
+    assert.equal(all.sum.cents + (all.min.at?.getUTCDate() ?? 0), 19)
+    assert.deepEqual(all, {
+      count: 4,
+      sum: { cents: 18, kilos: 4.75 },
+      avg: { cents: 6 },
+      min: { at: day(1), cents: -5 },
+      max: { shop: '😀' },
+    })
+    const groups = await sales.aggregate({ groupBy: ['shop', 'isPaid'], sum: 'cents' })
+    assert.deepEqual(
+      groups.map(({ group, sum }) => [group.shop, group.isPaid, sum.cents]),
+      [
+        ['～', false, 0],
+        ['～', true, 20],
+        ['😀', true, -5],
+        [null, true, 3],
+      ],
+    )
+    assert.deepEqual(await sales.aggregate({ where: { isPaid: false }, groupBy: 'at' }), [
+      { group: { at: day(2) }, count: 1, ...NONE },
+    ])
+    // @ts-expect-error -- a string has no sum
+    await assert.rejects(sales.aggregate({ sum: 'shop' }), /name a numeric field/)
+    // @ts-expect-error -- an unknown field
+    await assert.rejects(sales.aggregate({ max: 'cent' }), /not a field/)
+    // @ts-expect-error -- an unknown option
+    await assert.rejects(sales.aggregate({ average: 'cents' }), /no option 'average'/)
+  },
+
+  async 'integer sums are exact beyond 64 bits'(db) {
+    const ledger = await db.collections.create('aggregated_ledger', {
+      schema: { wide: 'bigint', safe: 'integer' },
+    })
+    const rows = Array.from({ length: 5_000 }, (_, id) => ({
+      id,
+      wide: (id % 3 === 0 ? -1n : 1n) * (2n ** 63n - 1n - BigInt(id)),
+      safe: Number.MAX_SAFE_INTEGER,
+    }))
+    await ledger.insert(rows)
+    const { sum, min } = await ledger.aggregate({ sum: 'wide', min: 'wide' })
+    assert.deepEqual(
+      [sum.wide, min.wide],
+      [rows.reduce((total, { wide }) => total + wide, 0n), 1n - 2n ** 63n],
+    )
+    await assert.rejects(ledger.aggregate({ sum: 'safe' }), { code: 'schemaMismatch', hint: /bigint/ })
+    const untyped = await db.collections.get(ledger.name).aggregate({ sum: 'safe' })
+    assert.equal(untyped.sum.safe, 5_000n * BigInt(Number.MAX_SAFE_INTEGER))
+  },
+
+  async 'a sum over a JSON path skips the values that are not numbers'(db) {
+    const events = await db.collections.create('aggregated_events', {})
+    await events.insert(
+      [-3, 2n ** 60n, 'many', null, [1]].map((size, id) => ({ id, size, meta: { half: id / 2 } })),
+    )
+    const { count, sum, min } = await events.aggregate({ sum: ['size', 'meta["half"]'], min: 'size' })
+    assert.deepEqual([count, sum, min], [5, { size: 2n ** 60n - 3n, 'meta["half"]': 5 }, { size: -3 }])
+    await assert.rejects(events.aggregate({ groupBy: 'meta' }), /cannot group by a JSON object/)
+  },
+
+  async 'a uniqueViolation names the fields of its constraint'(db) {
+    const members = await db.collections.create('violated_members', {
+      schema: { email: 'string', team: 'string', seat: 'integer' },
+      unique: ['email', ['team', 'seat']],
+    })
+    const row = { id: 1, email: 'a', team: 'x', seat: 1 }
+    await members.insert([row, { id: 2, email: 'b', team: 'x', seat: 2 }])
+    const violates = (call: Promise<unknown>, ...fields: string[]): Promise<void> =>
+      assert.rejects(call, { code: 'uniqueViolation', fields })
+    const sameEmail = [{ ...row, id: 3, seat: 3 }]
+    await violates(members.insert(sameEmail), 'email')
+    await violates(members.update([2], { seat: 1 }), 'team', 'seat')
+    await violates(members.insert([{ ...row, email: 'c', seat: 3 }], { onConflict: 'error' }), 'id')
+    await violates(db.atomic().upsertRows(members, sameEmail).commit(), 'email')
+    await violates(
+      db.transaction((tx) => tx.collection(members).insert(sameEmail)),
+      'email',
+    )
+    await violates(members.createIndex('team', { unique: true }), 'team')
+  },
+}
