@@ -36,7 +36,7 @@ function operationRows(): readonly (readonly string[])[] {
     const commands =
       privilege.commands === true ? ['The [ACL rules](../guide/redis-acl.md) for its commands'] : []
     const methods = privilege.methods === undefined ? [] : [`The privileges of ${code(privilege.methods)}`]
-    return [...commands, ...methods].join('. ')
+    return [...commands, ...methods].join('. ') || 'None'
   })
   return [...groups].map(([text, entries]) => [code(entries.map(([name]) => name)), text])
 }

@@ -10,10 +10,6 @@ export type Turn = {
 export class Latches {
   readonly #tails = new Map<string, Promise<unknown>>()
 
-  isHeld(name: string): boolean {
-    return this.#tails.has(name)
-  }
-
   /** Joins the queues of all names at once, so turns cannot deadlock. */
   acquire(names: readonly string[]): Turn {
     const ready = Promise.all(names.flatMap((name) => this.#tails.get(name) ?? []))

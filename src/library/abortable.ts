@@ -22,15 +22,24 @@ export function abortable(transport: Pick<Transport, 'call'>, options: unknown):
   const given = signalOf(options)
   if (given === undefined) return transport
   const send = transport.call.bind(transport) as (...request: unknown[]) => Promise<unknown>
-  const call = async (...request: unknown[]): Promise<unknown> => {
-    given.throwIfAborted()
-    // Many calls may share the application's signal, and listeners on it would exceed its limit.
-    const signal = AbortSignal.any([given])
-    const aborted = Promise.withResolvers<never>()
-    const result = Promise.race([aborted.promise, send(...request, signal)])
-    return onAbort(signal, () => aborted.reject(signal.reason), result)
-  }
+  const call = (...request: unknown[]): Promise<unknown> =>
+    unlessAborted(given, (signal) => send(...request, signal))
   return { call: call as CallOperation }
+}
+
+/** Settles as `work` does, or rejects as soon as `given` aborts. */
+export function unlessAborted<Result>(
+  given: AbortSignal | undefined,
+  work: (signal?: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  if (given === undefined) return work()
+  // Many calls may share the application's signal, and listeners on it would exceed its limit.
+  const signal = AbortSignal.any([given])
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted()
+    onAbort(signal, () => reject(signal.reason as Error), work(signal)).then(resolve, reject)
+    signal.throwIfAborted()
+  })
 }
 
 /** For transports: removes the signal that `abortable` has appended to the arguments of a call. */

@@ -21,7 +21,7 @@ type Fixture = {
 }
 
 /** Listing operations need no privilege on a key or collection, and return only what the user may see. */
-const LISTINGS = ['aliases', 'browse.databases', 'browse.keys', 'health', 'list']
+const LISTINGS = ['aliases', 'browse.databases', 'commandKeys', 'browse.keys', 'health', 'list']
 const ALL_COMMANDS = '+@all'
 const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'default', collection]]
 
@@ -102,6 +102,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   assert.deepEqual(await allowedOperations(await user('nobody', '-@all'), 'app:q', 'mine'), [
     'aliases',
     'browse.databases',
+    'commandKeys',
     'health',
     'list',
   ])

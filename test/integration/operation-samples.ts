@@ -19,6 +19,7 @@ export function sampleCalls(
     unorderedCommand: [['rpush', key, 'v']],
     transaction: [[['rpush', key, 'v']]],
     wait: [['blpop', key, '0'], true],
+    commandKeys: [['sadd', key, 'v']],
     revision: [key],
     commit: [
       [[`${key}:absent`, null]],

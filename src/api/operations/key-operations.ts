@@ -16,6 +16,8 @@ export type KeyOperations = {
   command(args: ByteString[]): Promise<Reply>
   /** As `command`, but outside the handle's call order, so that no slow call delays it. */
   unorderedCommand(args: ByteString[]): Promise<Reply>
+  /** The keys that a command may change. Executes nothing. */
+  commandKeys(args: ByteString[]): Promise<readonly ByteString[]>
   transaction(commands: ByteString[][]): Promise<Reply>
   /**
    * Waits until a blocking command may find data (see `KeySession.awaitData`). With `isBrief`, it checks once and does not
@@ -37,6 +39,10 @@ export function keyOperations({ keys, requestId, signal }: OperationContext): Ke
   return {
     command,
     unorderedCommand: command,
+    async commandKeys(args) {
+      const entry = resolveCommand(args)
+      return entry.kind === 'error' || entry.isRead ? [] : commandKeys(entry.info, args)
+    },
     async wait(args, isBrief) {
       const entry = resolveCommand(args)
       if (entry.kind === 'error') return entry

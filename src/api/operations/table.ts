@@ -103,6 +103,7 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   unorderedCommand: keys('once'),
   transaction: keys('once'),
   wait: keys('read'),
+  commandKeys: { retry: 'read', privilege: {}, bind: keyOperations },
   revision: { retry: 'read', privilege: { commands: true }, bind: atomicOperations },
   commit: {
     retry: 'once',

@@ -41,11 +41,10 @@ export class Attempt {
     this.#transport = transport
     this.#commit = new AtomicBuilder(transport)
     this.#rows = new TransactionRows(transport, this.touched)
-    const changes = new KeyChanges(keys, this.#commit, this.touched)
+    const changes = new KeyChanges(transport, keys, this.#commit, this.touched)
     const methods = KEY_METHODS.map((name) => [
       name,
-      async (...args: [never, never]) =>
-        this.#inTurn<unknown>(() => Reflect.apply(changes[name], changes, args)),
+      async (...args: unknown[]) => this.#inTurn(changes.bind(name, args)),
     ])
     this.tx = {
       attempt,

@@ -6,34 +6,50 @@ import { toJsonText } from '../../api/json-text.ts'
 import type { TransactionKeys } from '../../api/transaction-types.ts'
 import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
-import type { AtomicBuilder } from '../atomic.ts'
-import { createKeys, encodeArgument, parseValue } from '../keys.ts'
+import { type AtomicBuilder, copyOf } from '../atomic.ts'
+import { createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 import type { Touched } from './transaction-rows.ts'
 
-/** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. `isOpaque`: a command may have changed it. */
+/** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. */
 type OwnKey = {
   readonly text?: ByteString | null
   readonly fields?: Map<string, string>
-  readonly isOpaque?: true
 }
 
 /** The caller runs one method at a time. */
-export class KeyChanges implements TransactionKeys {
+export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
+  readonly #transport: Pick<Transport, 'call'>
   readonly #keys: Keys
   readonly #commit: AtomicBuilder
   readonly #touched: Touched
   readonly #own = new Map<ByteString, OwnKey>()
   readonly #revisions = new Map<ByteString, number | null>()
+  /** For each argument of a `tx.command()`, the commands that may have changed a key of that name. */
+  readonly #mentions = new Map<ByteString, ByteString[][]>()
+  readonly #commandKeys = new Map<ByteString[], ReadonlySet<ByteString>>()
 
-  constructor(keys: Keys, commit: AtomicBuilder, touched: Touched) {
+  constructor(transport: Pick<Transport, 'call'>, keys: Keys, commit: AtomicBuilder, touched: Touched) {
+    this.#transport = transport
     this.#keys = keys
     this.#commit = commit
     this.#touched = touched
   }
 
+  /** Copies the arguments of a call that runs later, so that the caller can reuse them. */
+  bind(name: keyof TransactionKeys, given: readonly unknown[]): () => Promise<unknown> {
+    if (name === 'setJson') return this.bind('set', [given[0], toJsonText(given[1], 'the value'), given[2]])
+    const copyBytes = (value: unknown): unknown => (ArrayBuffer.isView(value) ? copyOf(value) : value)
+    const args = given.map((one) =>
+      isPlainObject(one)
+        ? Object.fromEntries(Object.entries(one).map(([field, value]) => [field, copyBytes(value)]))
+        : copyBytes(one),
+    )
+    return () => Reflect.apply(this[name], this, args) as Promise<unknown>
+  }
+
   async getBytes(key: Argument): Promise<Uint8Array | null> {
-    const { text, fields } = this.#ownKey(key)
+    const { text, fields } = await this.#ownKey(key)
     if (fields !== undefined) throw wrongType()
     if (text === undefined) return this.#read(key, () => this.#keys.getBytes(key))
     return text === null ? null : bytesToBuffer(text)
@@ -49,24 +65,20 @@ export class KeyChanges implements TransactionKeys {
   }
 
   async getFields(key: Argument): Promise<Record<string, string>> {
-    const { text, fields = [] } = this.#ownKey(key)
+    const { text, fields = [] } = await this.#ownKey(key)
     if (typeof text === 'string') throw wrongType()
     const stored = text === null ? null : await this.#read(key, () => this.#keys.getFields(key))
     return { ...stored, ...Object.fromEntries(fields) }
   }
 
   async has(key: Argument): Promise<boolean> {
-    const { text, fields } = this.#ownKey(key)
+    const { text, fields } = await this.#ownKey(key)
     return (fields ?? (text === undefined ? await this.#read(key, async () => true) : text)) !== null
   }
 
   async set(key: Argument, value: Argument, options?: { readonly ttlMs?: number }): Promise<void> {
     this.#commit.set(key, value, options)
     this.#write(key, { text: encodeArgument(value) })
-  }
-
-  async setJson(key: Argument, value: unknown, options?: { readonly ttlMs?: number }): Promise<void> {
-    return this.set(key, toJsonText(value, 'the value'), options)
   }
 
   async setFields(key: Argument, given: Readonly<Record<string, Argument>>): Promise<void> {
@@ -97,24 +109,45 @@ export class KeyChanges implements TransactionKeys {
     return narrow(sum)
   }
 
-  /** Only the node knows which arguments of a command are keys. */
   command(name: string, args: readonly Argument[]): void {
     this.#commit.command(name, ...args)
-    for (const argument of args) this.#own.set(encodeArgument(argument), { isOpaque: true })
+    const words = encodeCommand([name, ...args])
+    for (const word of new Set(words.slice(1))) {
+      const commands = this.#mentions.get(word) ?? []
+      commands.push(words)
+      this.#mentions.set(word, commands)
+    }
+    if (this.#touched.read.has(`key ${words[1]}`)) this.#touched.written.add(`key ${words[1]}`)
   }
 
   #write(key: Argument, own: OwnKey): void {
-    this.#own.set(encodeArgument(key), own)
-    this.#touched.written.add(`key ${encodeArgument(key)}`)
+    const name = encodeArgument(key)
+    if (own.fields === undefined) this.#mentions.delete(name)
+    this.#own.set(name, own)
+    this.#touched.written.add(`key ${name}`)
   }
 
-  #ownKey(key: Argument): OwnKey {
-    const own = this.#own.get(encodeArgument(key)) ?? {}
-    if (own.isOpaque)
-      throw invalidArgument(
-        'the key is an argument of an earlier tx.command(), which runs only in the commit; read the key first',
-      )
-    return own
+  async #ownKey(key: Argument): Promise<OwnKey> {
+    const name = encodeArgument(key)
+    for (const command of this.#mentions.get(name) ?? [])
+      if ((await this.#keysOf(command)).has(name))
+        throw invalidArgument(
+          'an earlier tx.command() may change the key, and runs only in the commit; read the key first',
+        )
+    return this.#own.get(name) ?? {}
+  }
+
+  /** Only the node knows which arguments are keys. With a node before release 0.7, all of them count. */
+  async #keysOf(command: ByteString[]): Promise<ReadonlySet<ByteString>> {
+    const orAll = (error: unknown): ByteString[] => {
+      if (error instanceof HoldfastError && error.code === 'unimplemented') return command
+      throw error
+    }
+    const keys =
+      this.#commandKeys.get(command) ??
+      new Set(await this.#transport.call('commandKeys', command).catch(orAll))
+    this.#commandKeys.set(command, keys)
+    return keys
   }
 
   /** Null if the key was absent at its first read. The check of an absent key would not notice a value that came and went. */

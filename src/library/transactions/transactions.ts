@@ -8,27 +8,43 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { TransactionOptions } from '../../api/transaction-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
-import { Latches, type Turn } from '../../env/latches.ts'
-import { signalOf } from '../abortable.ts'
-import type { Transport } from '../transport.ts'
+import { signalOf, unlessAborted } from '../abortable.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import type { BatchingTransport } from '../queues/add-batches.ts'
 import { Attempt } from './attempt.ts'
+import { Callbacks } from './outside-writes.ts'
 import { unorderedKeys } from './transaction-keys.ts'
+import type { Touched } from './transaction-rows.ts'
+import { type Turn, Turns } from './turns.ts'
 
 const DEADLINE_MS = 30_000
 const DEADLINE_MS_MAX = 2 ** 31 - 1
 /** From this attempt on, a conflict reserves the transaction's rows and keys for the next one. */
 const RESERVING_ATTEMPT = 3
+/** So does a second conflict after this long, because a slow transaction has few attempts before its deadline. */
+const RESERVING_AFTER_MS = 3_000
 /** Later attempts pause at random, which separates the transactions that cannot reserve what they read. */
 const PAUSE_MS_MAX = 20
+/** A callback keeps its turn for this long, plus twice the time of its previous run. */
+const TURN_LEASE_MS_MIN = 500
+const TURN_LEASE_MS_MAX = 10_000
+const OUTSIDE_WRITES =
+  'a transaction callback wrote through db instead of tx, and repeats those writes after each conflict; the option strict refuses them'
 
-export function createTransactions(transport: Transport, keys: Keys): Database['transaction'] {
-  const { env } = transport
-  /** Transactions that have had a conflict take turns, so that each of them needs one more attempt instead of many. */
-  const queues = new Latches()
-  return async <Result>(
-    callback: (tx: Transaction) => Result | Promise<Result>,
-    options: TransactionOptions = {},
-  ): Promise<Result> => {
+type Callback = (tx: Transaction) => unknown
+type Handle = {
+  readonly transport: HandleTransport
+  readonly keys: Keys
+  readonly turns: Turns
+  readonly callbacks: Callbacks
+}
+
+export function createTransactions(
+  transport: HandleTransport & BatchingTransport,
+  keys: Keys,
+): Database['transaction'] {
+  const handle = { transport, keys, turns: new Turns(), callbacks: new Callbacks(transport) }
+  const transaction = async (callback: Callback, options: TransactionOptions = {}): Promise<unknown> => {
     if (typeof callback !== 'function') throw invalidArgument('transaction() takes a function')
     checkOptions('transaction()', options, ['deadlineMs', 'signal'])
     const { deadlineMs = DEADLINE_MS } = options
@@ -36,48 +52,72 @@ export function createTransactions(transport: Transport, keys: Keys): Database['
       throw invalidArgument(`deadlineMs must be a number from 0 to ${DEADLINE_MS_MAX}`)
     const signal = signalOf(options)
     signal?.throwIfAborted()
-    const untilMs = env.clock.monotonicMs() + deadlineMs
-    const owner = Math.floor(env.random() * 2 ** 32)
-    let turn: Turn | undefined
-    try {
-      for (let number = 1; ; number++) {
-        const startedMs = env.clock.monotonicMs()
-        const attempt = new Attempt(
-          transport,
-          number > RESERVING_ATTEMPT ? unorderedKeys(transport) : keys,
-          number,
-        )
-        const [outcome] = await Promise.allSettled([attempt.run(callback)])
-        signal?.throwIfAborted()
-        const { read, written } = attempt.touched
-        const isAborted = outcome.status === 'rejected'
-        // A first attempt must not overtake the transactions that wait for what it writes.
-        const yields = number === 1 && !isAborted && [...written].some((name) => queues.isHeld(name))
-        const priority = { owner, attemptMs: Math.ceil(env.clock.monotonicMs() - startedMs) }
-        // An error may result from reads of different moments, so it is rethrown only if they are valid.
-        if (
-          !yields &&
-          (await attempt
-            .commit({ isAborted, ...(number >= RESERVING_ATTEMPT && { priority }) })
-            .catch(unlessAborted(outcome)))
-        ) {
-          if (isAborted) throw outcome.reason
-          return outcome.value
-        }
-        turn ??= queues.acquire([...read, ...written])
-        const isReady = await waitForTurn(env, turn, untilMs, signal)
-        if (number > RESERVING_ATTEMPT) await delay(env, env.random() * Math.min(PAUSE_MS_MAX, number))
-        signal?.throwIfAborted()
-        if (!isReady || env.clock.monotonicMs() >= untilMs) throw conflictError(number, deadlineMs)
+    return handle.callbacks.refusal('db.transaction()') ?? runAttempts(handle, callback, deadlineMs, signal)
+  }
+  return transaction as Database['transaction']
+}
+
+async function runAttempts(
+  { transport, keys, turns, callbacks }: Handle,
+  callback: Callback,
+  deadlineMs: number,
+  signal: AbortSignal | undefined,
+): Promise<unknown> {
+  const { env, policy } = transport
+  const { clock } = env
+  const [beganMs, ticket] = [clock.monotonicMs(), Math.max(0, Math.floor(clock.wallMs()))]
+  const untilMs = beganMs + deadlineMs
+  const owner = Math.floor(env.random() * 2 ** 32)
+  let [attemptMs, outsideRuns, isReserving] = [0, 0, false]
+  let turn: Turn | undefined
+  const endTurn = (): void => {
+    turn?.release()
+    turn = undefined
+  }
+  const run: Callback = (tx) => unlessAborted(signal, () => callbacks.run(callback, tx, () => outsideRuns++))
+  try {
+    for (let number = 1; ; number++) {
+      const startedMs = clock.monotonicMs()
+      const attempt = new Attempt(transport, isReserving ? unorderedKeys(transport) : keys, number)
+      const lease =
+        turn && clock.setTimer(Math.min(TURN_LEASE_MS_MAX, TURN_LEASE_MS_MIN + 2 * attemptMs), endTurn)
+      const [outcome] = await Promise.allSettled([unlessAborted(signal, () => attempt.run(run))])
+      lease?.cancel()
+      signal?.throwIfAborted()
+      attemptMs = Math.ceil(clock.monotonicMs() - startedMs)
+      isReserving = number >= (clock.monotonicMs() - beganMs < RESERVING_AFTER_MS ? RESERVING_ATTEMPT : 2)
+      const { read, written } = attempt.touched
+      const isAborted = outcome.status === 'rejected'
+      // A first attempt must not overtake the transactions that wait for what it writes.
+      const yields = number === 1 && !isAborted && [...written].some((name) => turns.isHeld(name))
+      const options = { isAborted, ...(isReserving && { priority: { owner, attemptMs, ticket } }) }
+      // An error may result from reads of different moments, so it is rethrown only if they are valid.
+      if (!yields && (await attempt.commit(options).catch(preferOwnError(outcome)))) {
+        if (isAborted) throw outcome.reason
+        return outcome.value
       }
-    } finally {
-      turn?.release()
+      if (outsideRuns > 0) policy.warnOnce(OUTSIDE_WRITES)
+      const filters = number === 1 ? [] : affectedFilters(attempt.touched)
+      if (number === 2 && filters.length > 0) endTurn()
+      turn ??= turns.acquire(read, new Set([...written, ...filters]))
+      const isReady = await waitForTurn(env, turn, untilMs, signal)
+      if (number > RESERVING_ATTEMPT) await delay(env, env.random() * Math.min(PAUSE_MS_MAX, number))
+      signal?.throwIfAborted()
+      if (!isReady || clock.monotonicMs() >= untilMs) throw conflictError(number, deadlineMs, outsideRuns)
     }
+  } finally {
+    endTurn()
   }
 }
 
+/** The filters on collections that the attempt also writes. After a second conflict they count as written, as in "count, then insert". */
+function affectedFilters({ read, written }: Touched): string[] {
+  const collections = new Set(Array.from(written, (name) => name.split(' ', 1)[0]))
+  return [...read].filter((name) => collections.has(name.split(' [', 1)[0]))
+}
+
 /** If the reads of a callback that threw cannot be validated, its own error is the one to report: nothing was written either way. */
-function unlessAborted(outcome: PromiseSettledResult<unknown>): (error: unknown) => never {
+function preferOwnError(outcome: PromiseSettledResult<unknown>): (error: unknown) => never {
   return (error) => {
     throw outcome.status === 'rejected' ? outcome.reason : error
   }
@@ -99,10 +139,14 @@ async function waitForTurn(
   return waiting.signal.aborted
 }
 
-function conflictError(attempts: number, deadlineMs: number): HoldfastError {
+function conflictError(attempts: number, deadlineMs: number, outsideRuns: number): HoldfastError {
+  const outside =
+    outsideRuns === 0
+      ? ''
+      : ` through tx, but the callback's writes outside tx were applied in ${outsideRuns} of its runs`
   return new HoldfastError({
     code: 'transactionConflict',
-    message: `the transaction conflicted with other writes until its deadline of ${deadlineMs} ms, in attempt ${attempts}; nothing was written`,
+    message: `the transaction conflicted with other writes until its deadline of ${deadlineMs} ms, in attempt ${attempts}; nothing was written${outside}`,
     hint: 'Retry, shorten the callback or raise deadlineMs. Inside the callback, write through tx, not through db.',
   })
 }

@@ -1,0 +1,156 @@
+/**
+ * One run of a transaction's callback, including the work that the callback started and did not await
+ * (docs/internals/design/transactions.md).
+ *
+ * Failure model: rejects, so that nothing is written, if a call on `tx` fails and the callback cannot have handled the error.
+ */
+import type { AsyncLocalStorage } from 'node:async_hooks'
+import v8 from 'node:v8'
+import type { Transaction } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+
+/** Enough for a result to pass through nested async functions. Fake timers would stop any other way of yielding. */
+const QUIET_MICROTASKS = 32
+/** How long an unawaited function may wait for something other than `tx`. */
+const UNAWAITED_TIMEOUT_MS = 2_000
+const UNAWAITED = 'a transaction callback returned before its calls on tx had ended; await each of them'
+const HAS_PROMISE_HOOKS = !('bun' in process.versions || 'deno' in process.versions)
+
+/** The result of a call on `tx`. `await` calls `then` only on a subclass. */
+class CallPromise extends Promise<unknown> {
+  isObserved = false
+  isCaught = false
+
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise
+  }
+
+  // oxlint-disable-next-line unicorn/no-thenable -- it is a promise
+  override then<Value, Other>(onValue?: Handler<Value>, onError?: Handler<Other>): Promise<Value | Other> {
+    this.isObserved = true
+    return super.then(onValue, onError)
+  }
+
+  override catch<Other>(onError?: Handler<Other>): Promise<unknown> {
+    this.isCaught = true
+    return super.catch(onError)
+  }
+
+  /** Prevents an `unhandledRejection` for an error that the transaction reports. */
+  markHandled(): void {
+    void super.then(null, () => {})
+  }
+}
+
+type Handler<Result> = ((outcome: unknown) => Result | PromiseLike<Result>) | null
+type Method = (...args: unknown[]) => Promise<unknown>
+
+export class CallbackRun {
+  hasEnded = false
+  hasOutsideWrites = false
+  readonly #transport: HandleTransport
+  readonly #context: AsyncLocalStorage<CallbackRun | undefined>
+  readonly #calls = new Set<CallPromise>()
+  readonly #failures: { readonly call: CallPromise; readonly error: unknown; readonly isLate: boolean }[] = []
+  /** The pending promises that unawaited functions have created since the callback returned. */
+  readonly #promises = new Set<Promise<unknown>>()
+  #hasReturned = false
+  #stopHooks: (() => void) | undefined
+  #changes = 0
+  #onChange: (() => void) | undefined
+
+  constructor(transport: HandleTransport, context: AsyncLocalStorage<CallbackRun | undefined>) {
+    this.#transport = transport
+    this.#context = context
+  }
+
+  async run<Result>(
+    callback: (tx: Transaction) => Result | Promise<Result>,
+    tx: Transaction,
+  ): Promise<Result> {
+    try {
+      const result = await this.#context.run(this, callback, {
+        ...tx,
+        keys: this.#tracked(tx.keys),
+        collection: (handle: string) => this.#tracked(tx.collection(handle)),
+      } as Transaction)
+      this.#hasReturned = true
+      if (this.#calls.size > 0) this.#followUnawaited()
+      await this.#drain()
+      const failure = this.#failures.find(
+        ({ call, isLate }) => !call.isObserved || (isLate && !call.isCaught),
+      )
+      if (failure !== undefined) throw failure.error
+      return result
+    } finally {
+      this.hasEnded = true
+      this.#stopHooks?.()
+    }
+  }
+
+  #tracked<Methods extends object>(methods: Methods): Methods {
+    const handle = { ...methods } as Record<string, unknown>
+    for (const [name, method] of Object.entries(handle))
+      if (typeof method === 'function')
+        handle[name] = (...args: unknown[]) => this.#call(method as Method, args)
+    return handle as Methods
+  }
+
+  #call(method: Method, args: unknown[]): Promise<unknown> {
+    if (this.hasEnded) return method(...args)
+    if (this.#hasReturned) this.#followUnawaited()
+    const call: CallPromise = new CallPromise((resolve, reject) => {
+      const succeed = (value: unknown): void => {
+        this.#settled(this.#calls, call)
+        resolve(value)
+      }
+      const fail = (error: unknown): void => {
+        this.#settled(this.#calls, call)
+        this.#failures.push({ call, error, isLate: this.#hasReturned })
+        // A callback that catches the first error of a `Promise.all` has handled its other calls too.
+        if (!this.#hasReturned) for (const other of this.#calls) other.isCaught = true
+        call.markHandled()
+        reject(error)
+      }
+      this.#context.run(undefined, method, ...args).then(succeed, fail)
+    })
+    this.#calls.add(call)
+    return call
+  }
+
+  #settled(pending: Set<Promise<unknown>>, promise: Promise<unknown>): void {
+    if (!pending.delete(promise)) return
+    this.#changes += 1
+    this.#onChange?.()
+  }
+
+  /** Promise hooks slow down the whole process, so they start only once an `await` is known to be missing. */
+  #followUnawaited(): void {
+    if (this.#failures.length === 0) this.#transport.policy.warnOnce(UNAWAITED)
+    if (!HAS_PROMISE_HOOKS) return
+    this.#stopHooks ??= v8.promiseHooks.createHook({
+      init: (promise) => void (this.#context.getStore() === this && this.#promises.add(promise)),
+      settled: (promise) => this.#settled(this.#promises, promise),
+    }) as () => void
+  }
+
+  async #drain(): Promise<void> {
+    const { env, policy } = this.#transport
+    for (let untilMs: number | null = null; ; ) {
+      const changes = this.#changes
+      for (let turn = 0; turn < QUIET_MICROTASKS; turn++) await Promise.resolve()
+      if (changes !== this.#changes) continue
+      if (this.#calls.size + this.#promises.size === 0) return
+      const nowMs = env.clock.monotonicMs()
+      untilMs = this.#calls.size > 0 ? null : (untilMs ?? nowMs + UNAWAITED_TIMEOUT_MS)
+      if (untilMs !== null && nowMs >= untilMs) break
+      const { promise: changed, resolve } = Promise.withResolvers<void>()
+      const timer = untilMs === null ? null : env.clock.setTimer(Math.ceil(untilMs - nowMs), resolve)
+      this.#onChange = resolve
+      await changed
+      timer?.cancel()
+    }
+    if (policy.isStrict) throw invalidArgument(UNAWAITED)
+  }
+}
