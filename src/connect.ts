@@ -86,8 +86,8 @@ export type {
   TransactionOptions,
 } from './api/transaction-types.ts'
 export type { Explanation } from './api/value-types.ts'
-export type { FieldCondition, GroupCount, Matching, Where } from './api/where-types.ts'
-export type { Changes, InsertOptions, Returning } from './api/write-types.ts'
+export type { FieldCondition, FieldValues, GroupCount, Matching, Where } from './api/where-types.ts'
+export type { Changes, InsertOptions, LimitOptions, Returning } from './api/write-types.ts'
 export type {
   GarbageReport,
   RestoreInfo,

@@ -34,8 +34,8 @@ import type {
   SearchOptions,
   SearchQuery,
 } from './value-types.ts'
-import type { GroupCount, Matching } from './where-types.ts'
-import type { Changes, InsertOptions, Returning } from './write-types.ts'
+import type { FieldValues, GroupCount, Matching } from './where-types.ts'
+import type { Changes, InsertOptions, LimitOptions, Returned, Returning } from './write-types.ts'
 
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type {
@@ -352,9 +352,12 @@ export interface Collections {
 export interface Collection<R extends object = Row> extends Aggregates, Indexes {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
-  insert(rows: readonly R[], options: InsertOptions & Returning): Promise<R[]>
+  insert<Name extends string = string>(
+    rows: readonly R[],
+    options: InsertOptions & Returning,
+  ): Promise<Returned<R[], Name>>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
+  insert<_Name extends string = string>(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
   /**
    * Resolves with the primary keys. A row replaces any row with the same key.
    *
@@ -363,9 +366,9 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  insert(rows: readonly R[]): Promise<Id[]>
+  insert<_Name extends string = string>(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
-  upsert(rows: readonly R[], options: Returning): Promise<R[]>
+  upsert<Name extends string = string>(rows: readonly R[], options: Returning): Promise<Returned<R[], Name>>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *
@@ -374,9 +377,19 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  upsert(rows: readonly R[]): Promise<Id[]>
+  upsert<_Name extends string = string>(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
-  update(rows: Selection<Id, Row>, changes: Changes<R>, options: Returning): Promise<R[]>
+  update<Name extends string = string>(
+    rows: Selection<Id, Row>,
+    changes: Changes<R>,
+    options: LimitOptions & Returning,
+  ): Promise<Returned<R[], Name>>
+  /** With `limit`, updates only the selected rows with the lowest keys. */
+  update<_Name extends string = string>(
+    rows: Selection<Id, Row>,
+    changes: Changes<R>,
+    options: LimitOptions | undefined,
+  ): Promise<number>
   /**
    * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
    * field. It rewrites up to 128 MiB of rows per shard in one atomic step.
@@ -386,7 +399,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
+  update<_Name extends string = string>(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -395,6 +408,14 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released.
    */
   get(ids: readonly Id[], options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R[]>
+  /**
+   * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
+   *
+   * @example
+   * const row = await books.getBy({ year: 2010 })
+   * @throws The errors of `get`; `parameterInvalid` if a value is null, undefined, an array or an object other than a Date.
+   */
+  getBy(values: FieldValues<R>, options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R | null>
   /**
    * Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit.
    *
@@ -460,7 +481,15 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
   /** Resolves with the deleted rows, ordered by key. */
-  delete(rows: Selection<Id, Row>, options: Returning): Promise<R[]>
+  delete<Name extends string = string>(
+    rows: Selection<Id, Row>,
+    options: LimitOptions & Returning,
+  ): Promise<Returned<R[], Name>>
+  /** With `limit`, deletes only the selected rows with the lowest keys. */
+  delete<_Name extends string = string>(
+    rows: Selection<Id, Row>,
+    options: LimitOptions | undefined,
+  ): Promise<number | null>
   /**
    * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the
    * collection is not in memory (released, loading or too large), and then resolves with null.
@@ -471,7 +500,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<Id, Row>): Promise<number | null>
+  delete<_Name extends string = string>(rows: Selection<Id, Row>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

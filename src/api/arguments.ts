@@ -1,5 +1,6 @@
 /** Run-time argument checks for JavaScript callers, who get no compiler error for a misspelled option. */
 import { HoldfastError } from './holdfast-error.ts'
+import type { TypedOptions } from './schema-types.ts'
 
 export function invalidArgument(message: string): HoldfastError {
   return new HoldfastError({ code: 'parameterInvalid', message })
@@ -9,12 +10,42 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
-export function checkOptions(what: string, options: unknown, known: readonly string[]): void {
+/** A handle removes `signal` before the node checks the options. */
+type Unlisted<Options, Name> = string extends keyof Options ? never : Exclude<keyof Options, Name | 'signal'>
+
+/** A call does not compile if `known` is a list of literals that omits an option of the type `Options`. */
+export function checkOptions<Options, Name extends string>(
+  what: string,
+  options: Options,
+  known: readonly Name[] & NoInfer<Record<Unlisted<Options, Name>, 'is missing from the list'>>,
+): void {
   if (!isPlainObject(options))
     throw invalidArgument(`${what} takes an object with the options ${known.join(', ')}`)
+  const problem = unknownOptionIn(what, options, known)
+  if (problem !== null) throw invalidArgument(problem)
+}
+
+/** Describes the first unknown option. Null if there is none. */
+export function unknownOptionIn(what: string, options: object, known: readonly string[]): string | null {
   const unknown = Object.keys(options).find((name) => !known.includes(name))
-  if (unknown !== undefined)
-    throw invalidArgument(`${what} has no option '${unknown}'; its options are ${known.join(', ')}`)
+  if (unknown === undefined) return null
+  return `${what} has no option '${unknown}'; ${known.length === 0 ? 'it takes none' : `its options are ${known.join(', ')}`}`
+}
+
+/** The options of `collections.create()` and `collections.get()`. */
+export const CREATE_OPTIONS: Readonly<Record<keyof TypedOptions, true>> = {
+  dimension: true,
+  metric: true,
+  id: true,
+  analyzer: true,
+  schema: true,
+  indexes: true,
+  unique: true,
+  vectorIndex: true,
+  onDisk: true,
+  optionalVector: true,
+  longStrings: true,
+  hashTag: true,
 }
 
 /** The calls on collections in one transaction. */

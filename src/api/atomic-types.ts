@@ -3,7 +3,7 @@
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'
-import type { Changes, InsertOptions } from './write-types.ts'
+import type { Changes, InsertOptions, LimitOptions } from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
 export type Revision = number | null
@@ -77,6 +77,7 @@ export interface AtomicOperation {
     collection: C,
     rows: Selection<Id, RowOfHandle<C>>,
     changes: C extends { update(rows: never, changes: infer Given): unknown } ? Given : Changes<Row>,
+    options?: LimitOptions,
   ): this
   /**
    * A filter matches the rows as they were before the commit, so it never deletes a row that the commit writes.
@@ -87,6 +88,7 @@ export interface AtomicOperation {
   deleteRows<C extends string | { readonly name: string }>(
     collection: C,
     rows: Selection<Id, RowOfHandle<C>>,
+    options?: LimitOptions,
   ): this
   /**
    * Adds a job; its reply is the job's ID. Pass a queue handle instead of a name to have the data type-checked.

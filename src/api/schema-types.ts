@@ -13,8 +13,8 @@ import type {
   SearchQuery,
   Vector,
 } from './value-types.ts'
-import type { GroupCount, Matching, TargetOf, Targets, Where } from './where-types.ts'
-import type { Changes, InsertOptions, Returning } from './write-types.ts'
+import type { FieldValues, GroupCount, Matching, TargetOf, Targets, Where } from './where-types.ts'
+import type { Changes, InsertOptions, LimitOptions, Returned, Returning } from './write-types.ts'
 
 /**
  * Integers beyond 2^53 stay exact and are returned as bigints; smaller ones are returned as numbers. A Date is stored and
@@ -208,9 +208,12 @@ export interface TypedCollection<O extends TypedOptions>
   insert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly NewRowOf<O>[],
     options: InsertOptions & Returning<Name>,
-  ): Promise<Rows<O, Name>>
+  ): Promise<Returned<Rows<O, Name>, Name>>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert(rows: readonly NewRowOf<O>[], options: InsertOptions | undefined): Promise<IdOf<O>[]>
+  insert<_Name extends FieldOf<O> = FieldOf<O>>(
+    rows: readonly NewRowOf<O>[],
+    options: InsertOptions | undefined,
+  ): Promise<IdOf<O>[]>
   /**
    * Writes rows, replacing any with the same key, and resolves with their keys.
    *
@@ -219,12 +222,12 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
+  insert<_Name extends FieldOf<O> = FieldOf<O>>(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the stored rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
     options: Returning<Name>,
-  ): Promise<Rows<O, Name>>
+  ): Promise<Returned<Rows<O, Name>, Name>>
   /**
    * Like `insert`, but each row has its key, even with `id: 'auto'`.
    *
@@ -233,13 +236,19 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
+  upsert<_Name extends FieldOf<O> = FieldOf<O>>(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
     changes: Changes<Flatten<Content<O>>>,
-    options: Returning<Name>,
-  ): Promise<Rows<O, Name>>
+    options: LimitOptions & Returning<Name>,
+  ): Promise<Returned<Rows<O, Name>, Name>>
+  /** With `limit`, updates only the selected rows with the lowest keys. */
+  update<_Name extends FieldOf<O> = FieldOf<O>>(
+    rows: Selection<IdOf<O>, RowOf<O>>,
+    changes: Changes<Flatten<Content<O>>>,
+    options: LimitOptions | undefined,
+  ): Promise<number>
   /**
    * Sets some fields of existing rows, as {@link Collection.update} does.
    *
@@ -248,7 +257,10 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
+  update<_Name extends FieldOf<O> = FieldOf<O>>(
+    rows: Selection<IdOf<O>, RowOf<O>>,
+    changes: Changes<Flatten<Content<O>>>,
+  ): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -260,6 +272,17 @@ export interface TypedCollection<O extends TypedOptions>
     ids: readonly IdOf<O>[],
     options?: Fields<Name>,
   ): Promise<Rows<O, Name>>
+  /**
+   * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
+   *
+   * @example
+   * const row = await notes.getBy({ views: 20 })
+   * @throws The errors of `get`; `parameterInvalid` if a value is null, undefined, an array or an object other than a Date.
+   */
+  getBy<Name extends FieldOf<O> = FieldOf<O>>(
+    values: FieldValues<RowOf<O>>,
+    options?: Fields<Name>,
+  ): Promise<Rows<O, Name>[number] | null>
   /**
    * Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit.
    *
@@ -344,8 +367,13 @@ export interface TypedCollection<O extends TypedOptions>
   /** Resolves with the deleted rows, ordered by key. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
-    options: Returning<Name>,
-  ): Promise<Rows<O, Name>>
+    options: LimitOptions & Returning<Name>,
+  ): Promise<Returned<Rows<O, Name>, Name>>
+  /** With `limit`, deletes only the selected rows with the lowest keys. */
+  delete<_Name extends FieldOf<O> = FieldOf<O>>(
+    rows: Selection<IdOf<O>, RowOf<O>>,
+    options: LimitOptions | undefined,
+  ): Promise<number | null>
   /**
    * Deletes rows and counts them, as {@link Collection.delete} does.
    *
@@ -355,7 +383,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
+  delete<_Name extends FieldOf<O> = FieldOf<O>>(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

@@ -13,7 +13,7 @@ export type TransactionOptions = {
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') & keyof C
+  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') & keyof C
 >
 
 /** As the methods of `db.keys`. Reads see the transaction's own writes. */

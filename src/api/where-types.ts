@@ -116,3 +116,8 @@ export type GroupCount<V = unknown> = {
   readonly value: V extends readonly (infer Item)[] ? Item : V extends undefined ? null : V
   readonly count: number
 }
+
+/** The argument of `getBy`: the values that some fields of `R` must equal. */
+export type FieldValues<R = Row> = {
+  readonly [Name in keyof R]?: unknown extends R[Name] ? Scalar : Extract<R[Name], Scalar>
+}

@@ -17,3 +17,16 @@ export type Returning<Name extends string = string> = { readonly returning: true
 export type Changes<R> =
   | Partial<R>
   | { [Name in keyof R]?: R[Name] | (NonNullable<R[Name]> extends number | bigint ? Increment : never) }
+
+export type LimitOptions = {
+  /** Changes at most this many of the selected rows, those with the lowest keys. Requires a collection with one shard. */
+  readonly limit?: number | undefined
+}
+
+/**
+ * The rows `Rows`, for every caller. The compiler replaces `Name` with `any` when it compares a function with overloads, so a test
+ * stub of a write needs to return only keys or a count. The stub's parameters get their types only if all overloads have the same
+ * type parameters.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: see above
+export type Returned<Rows, Name> = Rows & (unknown extends Name ? any : unknown)

@@ -13,23 +13,24 @@ import type { Check } from '../api/operations/atomic-operations.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
-import type { InsertOptions } from '../api/write-types.ts'
+import type { InsertOptions, LimitOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { declaredFields } from './collections.ts'
-import { decodeReply, encodeArgument, encodeCommand, refuseTtl } from './keys.ts'
+import type { HandleTransport } from './handle-policy.ts'
+import { checkWrittenKey, decodeReply, encodeArgument, encodeCommand, refuseTtl } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
 import { addCommand, batchCommands } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
 import { type RowChanges, rowChanges } from './row-changes.ts'
 import { trace } from './tracing.ts'
-import type { Transport } from './transport.ts'
+import { reportUnknown } from './unknown-options.ts'
 
 type Named = string | { readonly name: string }
 type Send = (checks: Check[], commands: ByteString[][]) => ReturnType<Operations['commit']>
 type Expiry = { readonly ttlMs?: number }
 
 export class AtomicBuilder implements AtomicOperation {
-  readonly #transport: Pick<Transport, 'call'>
+  readonly #transport: Pick<HandleTransport, 'call' | 'policy'>
   readonly #checkedKeys: Argument[] = []
   readonly #checks: Check[] = []
   readonly #commands: ByteString[][] = []
@@ -40,7 +41,7 @@ export class AtomicBuilder implements AtomicOperation {
   /** An invalid TTL or a lack of memory rejects `commit()`, as does any command that fails. */
   #refusal: HoldfastError | null = null
 
-  constructor(transport: Pick<Transport, 'call'>) {
+  constructor(transport: Pick<HandleTransport, 'call' | 'policy'>) {
     this.#transport = transport
   }
 
@@ -52,6 +53,7 @@ export class AtomicBuilder implements AtomicOperation {
 
   set(key: Argument, value: Argument, options: Expiry = {}): this {
     checkOptions('set() of an atomic commit', options, ['ttlMs'])
+    checkWrittenKey(this.#transport.policy, key)
     if (options.ttlMs === undefined) return this.command('set', key, value)
     this.#refusal ??= refuseTtl(options.ttlMs)
     return this.command('set', key, value, 'px', options.ttlMs)
@@ -75,13 +77,14 @@ export class AtomicBuilder implements AtomicOperation {
     return this.#put(collection, 'Insert', rows, options)
   }
 
-  upsertRows(collection: Named, rows: readonly object[]): this {
+  upsertRows(collection: Named, rows: readonly object[], options?: unknown): this {
+    reportUnknown(this.#transport.policy, 'upsertRows()', options)
     return this.#put(collection, 'Upsert', rows)
   }
 
   #put(collection: Named, ...args: Parameters<RowChanges['put']>): this {
     try {
-      this.#changes.push(changesTo(collection).put(...args))
+      this.#changes.push(this.#changesTo(collection).put(...args))
     } catch (error) {
       if (!(error instanceof HoldfastError) || error.code !== 'memoryExhausted') throw error
       this.#refusal ??= error
@@ -89,14 +92,30 @@ export class AtomicBuilder implements AtomicOperation {
     return this
   }
 
-  updateRows(collection: Named, rows: readonly Id[] | Filter, changes: unknown): this {
-    this.#changes.push(changesTo(collection).update(rows, changes as object))
+  updateRows(
+    collection: Named,
+    rows: readonly Id[] | Filter,
+    changes: unknown,
+    options?: LimitOptions,
+  ): this {
+    this.#changes.push(
+      this.#changesTo(collection).update(rows, changes as object, this.#limitOf('updateRows()', options)),
+    )
     return this
   }
 
-  deleteRows(collection: Named, rows: readonly Id[] | Filter): this {
-    this.#changes.push(changesTo(collection).delete(rows))
+  deleteRows(collection: Named, rows: readonly Id[] | Filter, options?: LimitOptions): this {
+    this.#changes.push(this.#changesTo(collection).delete(rows, this.#limitOf('deleteRows()', options)))
     return this
+  }
+
+  #changesTo(collection: Named): RowChanges {
+    return rowChanges(nameOf(collection), declaredFields(collection), this.#transport.policy, copyOf)
+  }
+
+  #limitOf(what: string, options: LimitOptions | undefined): Required<LimitOptions> {
+    reportUnknown(this.#transport.policy, what, options, ['limit'])
+    return { limit: options?.limit }
   }
 
   enqueue(queue: Named, data: unknown, options?: JobOptions): this {
@@ -118,7 +137,8 @@ export class AtomicBuilder implements AtomicOperation {
     return this.command('holdfast.qcomplete', lease.queue, job.id, job.token)
   }
 
-  commit(): Promise<CommitResult> {
+  async commit(options?: unknown): Promise<CommitResult> {
+    reportUnknown(this.#transport.policy, 'commit()', options)
     const send: Send = (checks, commands) =>
       this.#transport.call('commit', checks, commands, [...this.#changes])
     return this.#track(trace('atomic.commit', undefined, () => this.#commit(send)))
@@ -162,10 +182,6 @@ export class AtomicBuilder implements AtomicOperation {
         throw errorOf(result)
     }
   }
-}
-
-function changesTo(collection: Named): RowChanges {
-  return rowChanges(nameOf(collection), declaredFields(collection), copyOf)
 }
 
 function rowResults(results: readonly unknown[] | undefined): { inserted?: Id[][]; updated?: number[] } {

@@ -1,33 +1,36 @@
 /** The application's handles on collections. The node's thread validates and executes the calls. */
 
 import type { Collection, CollectionOptions, Collections, Hit, QueryOptions, Row } from '../api/api.ts'
-import { invalidArgument, isPlainObject } from '../api/arguments.ts'
-import { parseSchema, type SchemaField } from '../api/field-types.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { type FlatHits, toHits } from '../api/flat-hits.ts'
+import { HoldfastError } from '../api/holdfast-error.ts'
 import type { Page } from '../api/operations/row-pages.ts'
 import type { ChangeResult, RowChange } from '../api/operations/write-operations.ts'
 import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
 import { partsOf } from '../api/write-arguments.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
+import { type Declaration, declarationOf, UNTYPED } from './declaration.ts'
+import type { HandleTransport } from './handle-policy.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
 import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder } from './row-decoder.ts'
 import { toPlainData, trim } from './row-inputs.ts'
+import { checkingReads, equalTo } from './strict-conditions.ts'
 import { trace, traced } from './tracing.ts'
-import type { Transport } from './transport.ts'
+import { guardOptions } from './unknown-options.ts'
 
 /** The last argument of a read, which lets the node answer with packed rows. */
 const MAY_PACK = true
 
-const schemas = new WeakMap<object, readonly SchemaField[]>()
+const schemas = new WeakMap<object, Declaration>()
 
 /** The fields that a handle's schema declares. A collection's name declares none. */
-export function declaredFields(collection: string | object): readonly SchemaField[] {
-  return schemas.get(collection as object) ?? []
+export function declaredFields(collection: string | object): Declaration {
+  return schemas.get(collection as object) ?? UNTYPED
 }
 
-export function createCollections(thread: Transport): Collections {
+export function createCollections(thread: HandleTransport): Collections {
   const get = (name: string, options?: { readonly schema?: unknown }): Collection => {
-    const fields = options?.schema === undefined ? [] : parseSchema(options.schema)
+    const fields = declarationOf(options, thread.policy)
     const handle = traced('collection', createCollection(thread, name, fields), name)
     schemas.set(handle, fields)
     return handle
@@ -40,7 +43,7 @@ export function createCollections(thread: Transport): Collections {
     return get(name, options)
   }
   // One handle serves every overload: the row types exist only for the compiler.
-  return {
+  return guardOptions<Collections>(thread.policy, 'collections', {
     get: get as Collections['get'],
     ...traced<Omit<Collections, 'get'>>('collections', {
       create: create as Collections['create'],
@@ -51,7 +54,7 @@ export function createCollections(thread: Transport): Collections {
       dropAlias: (alias) => thread.call('dropAlias', alias),
       aliases: async (options) => abortable(thread, options).call('aliases'),
     }),
-  }
+  })
 }
 
 /** A transaction sends the changes itself, and keeps a copy of their values. */
@@ -61,23 +64,30 @@ type Writer = {
 }
 
 export function createCollection(
-  thread: Pick<Transport, 'call'>,
+  transport: Pick<HandleTransport, 'call' | 'policy'>,
   name: string,
-  fields: readonly SchemaField[],
-  { send, copy }: Writer = { send: (change) => sendChange(thread, change) },
+  declaration: Declaration,
+  { send, copy }: Writer = { send: (change) => sendChange(transport, change) },
 ): Collection {
-  const decode = fields.length === 0 ? null : createRowDecoder(name, fields)
+  const { policy } = transport
+  const thread = checkingReads(transport)
+  const decode = createRowDecoder(name, declaration)
   const { rows, hits } = resultReaders(decode)
-  return {
+  const query: Collection['query'] = async (options) =>
+    rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options)
+  return guardOptions<Collection>(policy, 'collection', {
     name,
-    ...createWrites(rowChanges(name, fields, copy), send, decode),
+    ...createWrites(rowChanges(name, declaration, policy, copy), send, decode),
     get: async (ids, options = {}) =>
       rows(
         abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK),
         options,
       ),
-    query: async (options) =>
-      rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
+    async getBy(values, options = {}) {
+      checkOptions('getBy()', options, ['fields', 'signal'])
+      return (await query({ where: equalTo(values), limit: 1, ...options }))[0] ?? null
+    },
+    query,
     async page(options = {}) {
       const page = await abortable(thread, options).call('page', name, sent(options))
       return { rows: await rows(Promise.resolve(page.rows), options), next: page.next }
@@ -106,7 +116,7 @@ export function createCollection(
     countBy: async (field, options = {}) =>
       decodeGroups(
         name,
-        fields.find((each) => each.name === field),
+        declaration.fields.find((each) => each.name === field),
         await abortable(thread, options).call('countBy', name, field, sent(options)),
       ),
     search: async (vector, options = {}) =>
@@ -118,16 +128,31 @@ export function createCollection(
         options,
       )
     },
+    ...createIndexes(transport, name),
+    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
+    load: () => thread.call('load', name),
+    release: () => thread.call('release', name),
+  })
+}
+
+function createIndexes(
+  thread: Pick<HandleTransport, 'call' | 'policy'>,
+  name: string,
+): Pick<Collection, 'createIndex' | 'dropIndex' | 'listIndexes'> {
+  return {
     async createIndex(field: string | readonly string[], options?: unknown) {
       const unique = (isPlainObject(options) ? options['unique'] : null) ?? false
       if (typeof unique !== 'boolean') throw invalidArgument('unique must be a boolean')
       return thread.call(unique ? 'createUnique' : 'createIndex', name, field)
     },
-    dropIndex: (field) => thread.call('dropIndex', name, field),
+    async dropIndex(field) {
+      const reordered = await thread.call('dropIndex', name, field)
+      if (reordered !== undefined)
+        thread.policy.warnOnce(
+          `dropIndex() dropped nothing: '${name}' indexes these fields in another order, as ${reordered}`,
+        )
+    },
     listIndexes: async (options) => abortable(thread, options).call('listIndexes', name),
-    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
-    load: () => thread.call('load', name),
-    release: () => thread.call('release', name),
   }
 }
 
@@ -157,8 +182,14 @@ function createWrites(
 ): Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'> {
   const write = async (change: RowChange): Promise<never> => {
     const [result, returning] = [await send(change), partsOf(change).options.returning]
-    if (returning !== undefined)
-      for (const row of result as Row[]) decode?.(row, returning === true ? undefined : returning)
+    try {
+      if (returning !== undefined)
+        for (const row of result as Row[]) decode?.(row, returning === true ? undefined : returning)
+    } catch (error) {
+      if (!(error instanceof HoldfastError)) throw error
+      const { code, message, hint } = error
+      throw new HoldfastError({ code, message: `the write was executed, but ${message}`, hint })
+    }
     return result as never
   }
   return {

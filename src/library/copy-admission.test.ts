@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AtomicBuilder } from './atomic.ts'
 import { admitCopy, limitCopies } from './copy-admission.ts'
+import { createPolicy } from './handle-policy.ts'
 
 const MIB = 2 ** 20
 
@@ -20,6 +21,9 @@ test('arguments that the process cannot copy are refused, after a garbage collec
 
   const vector = new Float32Array(1_024)
   const rows = Array.from({ length: 10_000 }, (_, id) => ({ id, vector }))
-  const builder = new AtomicBuilder({ call: () => assert.fail('the commit was sent') })
+  const builder = new AtomicBuilder({
+    policy: createPolicy({}),
+    call: () => assert.fail('the commit was sent'),
+  })
   await assert.rejects(builder.set('key', 1).upsertRows('rows', rows).commit(), { code: 'memoryExhausted' })
 })

@@ -11,6 +11,8 @@ export type HandlePolicy = {
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
+  /** Reports an argument that only a strict handle refuses. */
+  readonly refuseOrWarn: (problem: string) => void
 }
 
 /** The transport that the parts of one `Database` share. */
@@ -23,7 +25,7 @@ export function createPolicy({
   if (typeof strict !== 'boolean') throw invalidArgument('strict must be a boolean')
   if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
   const logged = new Set<string>()
-  return {
+  const policy: HandlePolicy = {
     isStrict: strict,
     onLog,
     warnOnce(message, fields = {}) {
@@ -31,7 +33,12 @@ export function createPolicy({
       logged.add(message)
       onLog({ level: 'warning', message, fields })
     },
+    refuseOrWarn(problem) {
+      if (strict) throw invalidArgument(problem)
+      policy.warnOnce(problem, { hint: 'A handle with strict: true refuses this call.' })
+    },
   }
+  return policy
 }
 
 function logToStandardError({ level, message, fields }: LogEntry): void {

@@ -15,6 +15,7 @@ import { subscribe } from './subscription.ts'
 import { traced } from './tracing.ts'
 import { createTransactions } from './transactions/transactions.ts'
 import type { Transport } from './transport.ts'
+import { guardOptions } from './unknown-options.ts'
 
 export function createDatabase(node: Transport, endpoints: Endpoints, policy: HandlePolicy): Database {
   const transport = Object.assign(batchAdds(orderCommits(node)), { policy })
@@ -29,13 +30,19 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
   // Handlers use the database until their workers have stopped.
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
-  return {
+  return guardOptions<Database>(policy, 'db', {
     endpoints,
-    keys: traced('keys', { ...keys, bytes: traced('keys.bytes', keys.bytes) }),
+    keys: traced(
+      'keys',
+      guardOptions(policy, 'keys', {
+        ...keys,
+        bytes: traced('keys.bytes', guardOptions(policy, 'keys.bytes', { ...keys.bytes })),
+      }),
+    ),
     queues,
     atomic: () => new AtomicBuilder(transport),
     collections: createCollections(transport),
-    snapshots: traced('snapshots', createSnapshots(transport)),
+    snapshots: traced('snapshots', guardOptions(policy, 'snapshots', createSnapshots(transport))),
     ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe' | 'transaction'>>('db', {
       transaction: createTransactions(transport, keys),
       health: (options = {}) => readHealth(transport, options),
@@ -45,5 +52,5 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
     }),
     close,
     [Symbol.asyncDispose]: close,
-  }
+  })
 }

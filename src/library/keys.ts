@@ -11,18 +11,20 @@ import { parseExactJson } from '../collections/values/exact-json.ts'
 import { isError, type Reply } from '../kv/reply.ts'
 import { abortable, signalOf } from './abortable.ts'
 import { runCommand } from './blocking-commands.ts'
+import type { HandlePolicy, HandleTransport } from './handle-policy.ts'
 import { errorOf } from './reply-error.ts'
 import { trace } from './tracing.ts'
 import type { Transport } from './transport.ts'
 
 const SCAN_PAGE_KEYS = 5_000
 
-export function createKeys(thread: Transport): Keys {
+export function createKeys(thread: HandleTransport): Keys {
+  const written = (key: Argument): Argument => checkWrittenKey(thread.policy, key)
   const send = (args: readonly Argument[]): Promise<Reply> => sendCommand(thread, args)
   const run = async <Result extends CommandReply>(args: readonly Argument[]): Promise<Result> =>
     decodeReply(await send(args)) as Result
   const set: Keys['set'] = async (key, value, options = {}) =>
-    (await send(['set', key, value, ...setFlags(options)])) !== null
+    (await send(['set', written(key), value, ...setFlags(options)])) !== null
   const texts = createKeyReplies(thread, bytesToUtf8)
   const bytes = createKeyReplies<Uint8Array>(thread, bytesToBuffer)
   return {
@@ -38,12 +40,13 @@ export function createKeys(thread: Transport): Keys {
       (await sendCommand(thread, ['exists', key], options)) === 1,
     revision: async (key: Argument, options?: ReadOptions) =>
       orThrow(await abortable(thread, options).call('revision', encodeArgument(key))) as number | null,
-    increment: async (key, by = 1) => run<number | bigint>(['incrby', key, integer('the increment', by)]),
+    increment: async (key, by = 1) =>
+      run<number | bigint>(['incrby', written(key), integer('the increment', by)]),
     expire: async (key, ttlMs) => (await send(['pexpire', key, integer('ttlMs', ttlMs)])) === 1,
     async setFields(key, fields) {
       if (!isPlainObject(fields)) throw invalidArgument('setFields() takes an object of fields')
       const pairs = Object.entries(fields).flat()
-      return pairs.length === 0 ? 0 : run<number>(['hset', key, ...pairs])
+      return pairs.length === 0 ? 0 : run<number>(['hset', written(key), ...pairs])
     },
   }
 }
@@ -101,6 +104,15 @@ async function sendCommand(
   options?: ReadOptions,
 ): Promise<Reply> {
   return orThrow(await abortable(thread, options).call('command', encodeCommand(args)))
+}
+
+/** Returns the key. Like other Redis clients, the library encodes every unpaired surrogate as U+FFFD. */
+export function checkWrittenKey(policy: HandlePolicy, key: Argument): Argument {
+  if (typeof key === 'string' && !key.isWellFormed())
+    policy.refuseOrWarn(
+      'a key has an unpaired surrogate, which UTF-8 cannot encode, so it may overwrite another key',
+    )
+  return key
 }
 
 export function parseValue(text: string | null): unknown {

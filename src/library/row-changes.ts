@@ -1,10 +1,12 @@
 /** Builds the `RowChange` of each kind of write, for collection handles, commits and transactions. */
 import type { Filter, Id, Row } from '../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
-import type { SchemaField } from '../api/field-types.ts'
 import { isIncrement } from '../api/increment.ts'
 import type { ChangeOptions, ChangeResult, RowChange } from '../api/operations/write-operations.ts'
+import type { Declaration } from './declaration.ts'
+import type { HandlePolicy } from './handle-policy.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
+import { refuseNullOperands } from './strict-conditions.ts'
 import type { Transport } from './transport.ts'
 
 type Selection = readonly Id[] | Filter
@@ -18,21 +20,30 @@ export type RowChanges = {
 /** `copy` is applied to each value, if the change is kept after the call has returned. */
 export function rowChanges(
   name: string,
-  fields: readonly SchemaField[],
+  { fields, strictFields }: Declaration,
+  { isStrict }: HandlePolicy,
   copy?: (value: unknown) => unknown,
 ): RowChanges {
   const required = requiredNames(fields)
   const selected = (rows: Selection): Selection => {
     const plain = toPlainData(rows, 'IDs and filter values')
+    if (isStrict) refuseNullOperands(plain)
     return (copy?.(plain) ?? plain) as Selection
+  }
+  const converted = (rows: readonly object[]): Row[] => {
+    const plain = plainRows(rows, fields, copy)
+    if (strictFields !== null) for (const row of plain) refuseUndeclared(row, strictFields)
+    return plain
   }
   return {
     put: (method, rows, options) => [
       method,
       name,
-      plainRows(rows, fields, copy),
+      converted(rows),
       required,
-      optionsOf(options),
+      method === 'Upsert' && strictFields !== null
+        ? { strictFields, ...optionsOf(options) }
+        : optionsOf(options),
     ],
     update(rows, given, options) {
       if (!isPlainObject(given)) throw invalidArgument('update() takes an object with the new values')
@@ -44,14 +55,26 @@ export function rowChanges(
         increments.length === 0
           ? given
           : Object.fromEntries(entries.filter(([, value]) => !isIncrement(value)))
-      const changes = plainRows([values], fields, copy)[0] as Row
-      return ['Update', name, selected(rows), required, { changes, increments, ...optionsOf(options) }]
+      if (strictFields !== null) refuseUndeclared(Object.fromEntries(increments), strictFields)
+      const changes = converted([values])[0] as Row
+      return ['Update', name, selected(rows), required, { changes, increments, ...withLimit(options) }]
     },
-    delete: (rows, options) => ['Delete', name, selected(rows), [], optionsOf(options)],
+    delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
   }
 }
 
-/** Ignores any other argument, such as the index that `batches.map(books.insert)` passes. */
+function refuseUndeclared(row: Row, declared: readonly string[]): void {
+  const name = Object.keys(row).find((each) => !declared.includes(each) && row[each] !== undefined)
+  if (name !== undefined) throw invalidArgument(`the schema of this strict handle has no field '${name}'`)
+}
+
+function withLimit(options: unknown): ChangeOptions {
+  if (!isPlainObject(options)) return {}
+  const { limit, ...others } = options
+  return { ...optionsOf(others), ...(limit !== undefined && { limit: limit as number }) }
+}
+
+/** Ignores any other argument. unknown-options.ts has reported it. */
 function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
   checkOptions('a write', options, ['onConflict', 'returning'])
@@ -63,8 +86,17 @@ export async function sendChange(
   transport: Pick<Transport, 'call'>,
   change: RowChange,
 ): Promise<ChangeResult> {
-  const [method, name, rows, required, { changes = {}, increments = [], returning, onConflict } = {}] = change
-  if (increments.length > 0 || returning !== undefined || onConflict !== undefined)
+  const [
+    method,
+    name,
+    rows,
+    required,
+    { changes = {}, increments = [], returning, onConflict, limit, strictFields } = {},
+  ] = change
+  if (
+    increments.length > 0 ||
+    [returning, onConflict, limit, strictFields].some((option) => option !== undefined)
+  )
     return transport.call('change', change)
   if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)
   if (method === 'Update') return transport.call('update', name, rows, changes, required)

@@ -5,16 +5,23 @@ import type { SchemaField } from '../api/field-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import type { AggregateResult } from '../api/operations/aggregate.ts'
 import type { GroupCount } from '../api/where-types.ts'
+import type { Declaration } from './declaration.ts'
 
 /** Converts a row in place. `selected` is the `fields` option of the read. */
 export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => Row
 
 /**
  * The decoder checks every row against the declared TypeScript types, because other clients can write any value that the
- * column accepts.
+ * column accepts. Null if the handle returns rows as they are.
  */
-export function createRowDecoder(collection: string, fields: readonly SchemaField[]): RowDecoder {
+export function createRowDecoder(
+  collection: string,
+  { fields, strictFields }: Declaration,
+): RowDecoder | null {
+  if (fields.length === 0 && strictFields === null) return null
   return (row, selected) => {
+    if (strictFields !== null)
+      for (const name of Object.keys(row)) if (!strictFields.includes(name)) Reflect.deleteProperty(row, name)
     for (const field of fields) {
       const { name } = field
       if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue

@@ -6,11 +6,11 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import { delay } from '../client/client-env.ts'
 import { abortable } from './abortable.ts'
 import { createCollections } from './collections.ts'
-import type { Transport } from './transport.ts'
+import type { HandleTransport } from './handle-policy.ts'
 
 const POLL_MS = 25
 
-export function createSnapshots(thread: Transport): Snapshots {
+export function createSnapshots(thread: HandleTransport): Snapshots {
   return {
     create: (collection, name, options) => thread.call('snapshots.create', collection, name, options),
     list: async (collection?: string, options?: ReadOptions) =>
@@ -38,7 +38,7 @@ export function createSnapshots(thread: Transport): Snapshots {
 }
 
 async function waitForJob(
-  thread: Transport,
+  thread: HandleTransport,
   id: number,
   onProgress: NonNullable<RestoreOptions['onProgress']>,
 ): Promise<void> {

@@ -13,6 +13,7 @@ import {
   dynamicFieldOf,
   type Field,
   fieldNamed,
+  isVector,
   primaryKeyOf,
   type Schema,
 } from '../../collections/schema.ts'
@@ -58,7 +59,7 @@ export type CollectionOperations = {
   createIndex(name: string, field: string | readonly string[]): Promise<void>
   createUnique(name: string, field: string | readonly string[]): Promise<void>
   listIndexes(name: string): Promise<string[]>
-  dropIndex(name: string, field: string | readonly string[]): Promise<void>
+  dropIndex(name: string, field: string | readonly string[]): Promise<string | undefined>
 }
 
 export function collectionOperations(caller: ServiceClient): CollectionOperations {
@@ -155,7 +156,9 @@ function requireVector(
   { schema }: Collection,
   { dimension, optionalVector }: Definition,
 ): void {
-  const vector = fieldNamed(schema, 'vector')
+  const found = fieldNamed(schema, 'vector')
+  // A table can have a scalar field of this name.
+  const vector = found !== null && isVector(found.type) ? found : null
   // The previous release of an application still starts after a later one has added the vector.
   if (dimension === undefined && vector?.isNullable === true) return
   requireSame(name, 'dimension', vector?.dimension, dimension)

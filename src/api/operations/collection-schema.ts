@@ -19,24 +19,10 @@ import {
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
 } from '../../collections/schema.ts'
-import { checkOptions, invalidArgument } from '../arguments.ts'
+import { CREATE_OPTIONS, checkOptions, invalidArgument } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
 import type { CollectionOptions } from '../value-types.ts'
 
-const OPTIONS = [
-  'dimension',
-  'metric',
-  'id',
-  'analyzer',
-  'schema',
-  'indexes',
-  'unique',
-  'vectorIndex',
-  'onDisk',
-  'optionalVector',
-  'longStrings',
-  'hashTag',
-]
 const METRICS = ['COSINE', 'IP', 'L2']
 const ID_TYPES = ['integer', 'string', 'auto']
 
@@ -50,7 +36,7 @@ export type Definition = CollectionOptions &
   }
 
 export function parseDefinition(options: CreateOptions): Definition {
-  checkOptions('create()', options, OPTIONS)
+  checkOptions('create()', options, Object.keys(CREATE_OPTIONS))
   const { dimension, metric = 'COSINE', id = 'integer', indexes = [], analyzer, hashTag } = options
   for (const flag of ['onDisk', 'optionalVector', 'longStrings'] as const)
     if (options[flag] !== undefined && typeof options[flag] !== 'boolean')

@@ -54,6 +54,7 @@ function canJoin(earlier: RowChange, later: RowChange): boolean {
     first.method === next.method &&
     (first.method === 'Insert' || first.method === 'Upsert') &&
     String(first.required) === String(next.required) &&
+    String(first.options?.strictFields) === String(next.options?.strictFields) &&
     first.options?.onConflict === next.options?.onConflict &&
     // The result of such an insert does not show which rows it has skipped.
     first.options?.onConflict !== 'ignore'

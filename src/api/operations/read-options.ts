@@ -22,10 +22,10 @@ import type { Filter, Id, QueryOptions } from '../value-types.ts'
 import type { Matching } from '../where-types.ts'
 import { refuseMistakes } from './filter-mistakes.ts'
 import { lowerWhere } from './lower-where.ts'
-import { isInt64, withoutDate } from './row-encoding.ts'
+import { isInt64, refuseIllFormedIds, withoutDate } from './row-encoding.ts'
 
-export const FILTER_OPTIONS = ['where', 'filter', 'values']
-export const QUERY_OPTIONS: readonly string[] = [...FILTER_OPTIONS, 'limit', 'offset', 'fields']
+export const FILTER_OPTIONS = ['where', 'filter', 'values'] as const
+export const QUERY_OPTIONS = ['where', 'filter', 'values', 'limit', 'offset', 'fields'] as const
 
 /** The conjunction of `where` and `filter`. Every library call that selects rows gets its filter here. */
 export function filterOf(schema: Schema, options: Matching): BoundFilter {
@@ -122,7 +122,10 @@ function checkIds(schema: Schema, ids: readonly Id[]): void {
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */
 export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | Matching): BoundFilter {
-  if (Array.isArray(rows)) return bindValues(byIds(schema, rows))
+  if (Array.isArray(rows)) {
+    refuseIllFormedIds(rows)
+    return bindValues(byIds(schema, rows))
+  }
   checkOptions(what, rows, FILTER_OPTIONS)
   const filter = filterOf(schema, rows as Matching)
   if (filter.expression === '' && Object.hasOwn(rows, 'where'))

@@ -14,7 +14,7 @@ import {
   vectorBytes,
 } from '../../collections/schema.ts'
 import { typeName } from '../../collections/type-names.ts'
-import { BadValue } from '../../collections/values/bad-value.ts'
+import { BadValue, showValue } from '../../collections/values/bad-value.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
 import { rowsFromValues } from '../../collections/values/value-columns.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
@@ -45,6 +45,7 @@ export function rowSource(rows: readonly Row[], required: readonly string[] = []
         if (!rules.isPartial && !required.includes(field.name)) refuseUndeclared(field)
         continue
       }
+      if (field.isPrimaryKey) refuseIllFormedIds(values)
       const what = field.isDynamic ? 'every extra field' : `field '${field.name}'`
       const encode = isVector(field.type) ? encodeVector : encodeScalar
       const encoded = values.map((value, row) =>
@@ -188,4 +189,13 @@ export function withoutDate(value: unknown, what: string): unknown {
 
 export function isInt64(value: unknown): value is number | bigint {
   return typeof value === 'bigint' ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value)
+}
+
+/** UTF-8 encodes every unpaired surrogate as U+FFFD, so writes to different IDs would change one row. */
+export function refuseIllFormedIds(ids: readonly unknown[]): void {
+  const id = ids.find((each) => typeof each === 'string' && !each.isWellFormed())
+  if (id !== undefined)
+    throw invalidArgument(
+      `the ID ${showValue(id)} has an unpaired surrogate, which UTF-8 cannot encode; toWellFormed() replaces it`,
+    )
 }

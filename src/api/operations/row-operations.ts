@@ -38,12 +38,17 @@ type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?
 type ResultPage = { readonly rows: ResultRows; readonly next: RowPage<Row>['next'] }
 
 export type RowOperations = {
-  get(name: string, ids: readonly Id[], options?: QueryOptions, mayPack?: boolean): Promise<ResultRows>
-  query(name: string, options: OrderedQuery, mayPack?: boolean): Promise<ResultRows>
-  page(name: string, options: OrderedQuery): Promise<ResultPage>
+  get(
+    name: string,
+    ids: readonly Id[],
+    options?: Pick<QueryOptions, 'fields'>,
+    mayPack?: boolean,
+  ): Promise<ResultRows>
+  query(name: string, options: Omit<OrderedQuery, 'after'>, mayPack?: boolean): Promise<ResultRows>
+  page(name: string, options: Omit<OrderedQuery, 'offset'>): Promise<ResultPage>
   scan(
     name: string,
-    options: QueryOptions,
+    options: Omit<QueryOptions, 'limit' | 'offset'>,
     cursor: Cursor | null,
     mayPack?: boolean,
   ): Promise<Page<ResultRows>>
@@ -52,7 +57,10 @@ export type RowOperations = {
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
 }
 
-export const ORDERED_QUERY_OPTIONS: readonly string[] = [...QUERY_OPTIONS, 'orderBy']
+export const ORDERED_QUERY_OPTIONS: readonly ((typeof QUERY_OPTIONS)[number] | 'orderBy')[] = [
+  ...QUERY_OPTIONS,
+  'orderBy',
+]
 
 const DEFAULT_PAGE_ROWS = 100
 

@@ -47,7 +47,12 @@ export async function createScalarIndex(call: Call, target: OfCollection, fields
   })
 }
 
-export async function dropScalarIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+/** If the index does not exist, resolves with the name of one that has its fields in another order. */
+export async function dropScalarIndex(
+  call: Call,
+  target: OfCollection,
+  fields: unknown,
+): Promise<string | undefined> {
   const collection = await describedCollection(call, target)
   const [wanted, name] = [parseIndex(collection.schema, fields), nameOf(call, target)]
   const unique = uniqueOn(
@@ -66,6 +71,20 @@ export async function dropScalarIndex(call: Call, target: OfCollection, fields: 
       remove: [wanted.property],
       description: null,
     })
+  return 'field' in wanted ? undefined : reorderedIndex(collection, wanted)
+}
+
+function reorderedIndex(collection: Collection, { columns }: CompoundIndex): string | undefined {
+  const wanted = `(${columns.map(({ field, path }) => formatPath(collection.schema, field, path)).join(', ')})`
+  const sorted = (name: string): string =>
+    (name.slice(1, -1).match(LISTED_FIELD) ?? [])
+      .map((part) => part.trim())
+      .sort()
+      .join()
+  const names = indexedPaths(collection)
+  return names.includes(wanted)
+    ? undefined
+    : names.find((name) => name.startsWith('(') && sorted(name) === sorted(wanted))
 }
 
 export function fieldsOfIndex(index: NewIndex | CompoundIndex): readonly Field[] {

@@ -39,7 +39,7 @@ import type { ServiceClient } from './service-client.ts'
 const SEARCH_LIMIT = 10
 const ALL_FIELDS = ['*']
 const CANDIDATES_MIN = 50
-const SEARCH_OPTIONS = [...QUERY_OPTIONS, 'vectorField', 'ef']
+const SEARCH_OPTIONS = [...QUERY_OPTIONS, 'vectorField', 'ef'] as const
 
 export type SearchOperations = {
   search(name: string, query: unknown, options: SearchOptions, mayPack?: boolean): Promise<FlatHits>

@@ -162,7 +162,9 @@ function preview(
       await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
     const output: RowRequest['output'] = (_, changed, effects) => {
-      const whole = statement[0] === 'Update' &&
+      const keepsFields =
+        statement[0] === 'Update' || (statement[0] === 'Upsert' && effects[0]?.rows !== undefined)
+      const whole = keepsFields &&
         changed.rows !== null && { rows: objectsOf(collection, changed.rows, true) }
       written = {
         key: key.name,

@@ -9,7 +9,8 @@ import {
   withPrimaryKey,
 } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
-import { primaryKeyOf } from '../../collections/schema.ts'
+import { dynamicFieldOf, fieldNamed, primaryKeyOf } from '../../collections/schema.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
 import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import type { Action, OfCollection } from '../../server/collections/service/call.ts'
@@ -19,8 +20,9 @@ import { deleteRows } from '../../server/collections/service/delete-rows.ts'
 import type { Changed, Planner } from '../../server/collections/service/mutation.ts'
 import { keyColumnOf, withFields } from '../../server/collections/service/staged-rows.ts'
 import { type UpdateOptions, updateRows } from '../../server/collections/service/update-rows.ts'
+import { upsertDeclared } from '../../server/collections/service/upsert-declared.ts'
 import { writeOnce } from '../../server/collections/service/write-once.ts'
-import { insertRows, upsertRows } from '../../server/collections/service/write-rows.ts'
+import { insertRows, type RowSource, upsertRows } from '../../server/collections/service/write-rows.ts'
 import type { Filter, Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { partsOf } from '../write-arguments.ts'
@@ -34,7 +36,12 @@ type Required = readonly string[] | undefined
 type Returned = Returning['returning']
 
 export type ChangeOptions = InsertOptions &
-  Pick<UpdateOptions, 'increments'> & { readonly returning?: Returned | undefined; readonly changes?: Row }
+  Pick<UpdateOptions, 'increments' | 'limit'> & {
+    readonly returning?: Returned | undefined
+    readonly changes?: Row
+    /** An upsert replaces only these fields. */
+    readonly strictFields?: readonly string[]
+  }
 
 export type RowChange =
   | readonly [
@@ -71,9 +78,9 @@ export type Use = {
 
 const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Insert', ['returning', 'onConflict']],
-  ['Upsert', ['returning']],
-  ['Update', ['returning', 'changes', 'increments']],
-  ['Delete', ['returning']],
+  ['Upsert', ['returning', 'strictFields']],
+  ['Update', ['returning', 'changes', 'increments', 'limit']],
+  ['Delete', ['returning', 'limit']],
 ])
 
 export function writeOperations(caller: ServiceClient): WriteOperations {
@@ -86,7 +93,8 @@ export function writeOperations(caller: ServiceClient): WriteOperations {
     } = requestOf(caller, change, { kind: 'single' })
     if (planner === undefined) return caller.describe(name).then(() => [] as ChangeResult as Result)
     const write: Action<OfCollection, Result> = async (call, target) => {
-      if (hasOptions) requireTransactions(call, 'a write with onConflict, returning or increment()')
+      if (hasOptions)
+        requireTransactions(call, 'a write with onConflict, returning, limit, a strict handle or increment()')
       const written = await writeOnce(call, target, planner)
       return resultOf(change, written.collection, written) as Result
     }
@@ -110,18 +118,21 @@ export function requestOf(caller: ServiceClient, change: RowChange, use: Use): R
   const { method: kind, collection: name, options } = partsOf(change)
   const what = `${kind.toLowerCase()}${use.kind === 'commit' ? 'Rows' : ''}()`
   checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
-  const { returning = true, onConflict = 'replace' } = options
-  if (
-    returning !== true &&
-    !(Array.isArray(returning) && returning.every((field) => typeof field === 'string'))
-  )
+  const { returning = true, onConflict = 'replace', limit = 1, strictFields = [] } = options
+  if (returning !== true && !isNameList(returning))
     throw invalidArgument('returning must be true or an array of field names')
   if (!['error', 'ignore', 'replace'].includes(onConflict))
     throw invalidArgument("onConflict must be 'error', 'ignore' or 'replace'")
+  if (!Number.isSafeInteger(limit) || limit < 1)
+    throw invalidArgument(`limit must be a positive integer, not ${showValue(limit)}`)
+  if (!isNameList(strictFields)) throw invalidArgument('strictFields must be an array of field names')
   const method = kind === 'Update' ? 'UpdateRows' : kind
   return {
     method,
-    revealsRows: kind === 'Delete' && (options.returning !== undefined || use.kind === 'transaction'),
+    revealsRows:
+      kind === 'Delete'
+        ? options.returning !== undefined || use.kind === 'transaction'
+        : options.strictFields !== undefined && use.kind === 'transaction',
     planner: plannerOf(what, change, use),
     ...caller.targetOf(method, name),
   }
@@ -133,14 +144,15 @@ function plannerOf(
   [kind, , rows, required, options = {}]: RowChange,
   use: Use,
 ): Planner | undefined {
-  const { returning, onConflict, changes, increments = [] } = options
+  const { returning, onConflict, changes, increments = [], limit, strictFields } = options
   if (kind === 'Insert' || kind === 'Upsert') {
     if (!Array.isArray(rows) || !rows.every(isPlainObject))
       throw invalidArgument('rows must be an array of objects')
     if (rows.length === 0) return undefined
-    const source = rowSource(rows, required)
     const planner =
-      kind === 'Upsert' ? upsertRows(source) : insertRows(source, { onConflict, firstKey: use.firstKey })
+      kind === 'Upsert'
+        ? upsertOf(rows, required, strictFields, use)
+        : insertRows(rowSource(rows, required), { onConflict, firstKey: use.firstKey })
     return (call, collection) => {
       // A misspelt field must fail before the write.
       if (returning !== undefined) outputOf(collection, returning)
@@ -152,7 +164,7 @@ function plannerOf(
     const filter = selectionOf(what, collection.schema, rows as Selection)
     const returned = wanted && outputOf(collection, wanted).fields
     if (kind === 'Delete')
-      return deleteRows(filter, { returned, countsRows: use.kind === 'single' })(call, collection)
+      return deleteRows(filter, { returned, limit, countsRows: use.kind === 'single' })(call, collection)
     if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
     if (
       !Array.isArray(increments) ||
@@ -162,8 +174,30 @@ function plannerOf(
     const key = primaryKeyOf(collection.schema).name
     if (changes[key] !== undefined)
       throw invalidArgument(`${what} cannot change the primary key '${key}'; insert a new row instead`)
-    return updateRows(filter, rowSource([changes], required), { increments, returned })(call, collection)
+    return updateRows(filter, rowSource([changes], required), { increments, returned, limit })(
+      call,
+      collection,
+    )
   }
+}
+
+function upsertOf(rows: readonly Row[], required: Required, strictFields: Required, use: Use): Planner {
+  if (strictFields === undefined) return upsertRows(rowSource(rows, required))
+  const source: RowSource = (schema, rules) => {
+    // The dynamic field is merged key by key, so only an explicit null clears a declared key.
+    const keys =
+      dynamicFieldOf(schema) === null ? [] : strictFields.filter((name) => fieldNamed(schema, name) === null)
+    const withNulls = (row: Row): Row => ({
+      ...row,
+      ...Object.fromEntries(keys.map((key) => [key, (Object.hasOwn(row, key) ? row[key] : null) ?? null])),
+    })
+    return rowSource(keys.length === 0 ? rows : rows.map(withNulls), required)(schema, rules)
+  }
+  return upsertDeclared(source, strictFields, use.kind === 'transaction')
+}
+
+function isNameList(value: unknown): boolean {
+  return Array.isArray(value) && value.every((name) => typeof name === 'string')
 }
 
 export function resultOf(change: RowChange, collection: Collection, { count, rows }: Changed): ChangeResult {

@@ -20,7 +20,7 @@ import type { Transport } from '../transport.ts'
 
 /** Keeps the apply time of one command to a few milliseconds. */
 export const BATCH_JOBS = 256
-const SHARED_OPTIONS = ['delayMs', 'runAt', 'priority', 'maxAttempts', 'orderKey', 'group']
+const SHARED_OPTIONS = ['delayMs', 'runAt', 'priority', 'maxAttempts', 'orderKey', 'group'] as const
 
 /** Sends a command for one queue. `command` is its name without `holdfast.`. */
 export type QueueCall = <Result>(command: string, ...args: Argument[]) => Promise<Result>

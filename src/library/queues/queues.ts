@@ -16,10 +16,12 @@ import {
 } from '../../kv/types/queue/queue-stats.ts'
 import { abortable, signalOf } from '../abortable.ts'
 import { AtomicBuilder } from '../atomic.ts'
+import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
 import { queueControlsMissing } from '../reply-error.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
+import { guardOptions } from '../unknown-options.ts'
 import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
 import { Isolation } from './isolation.ts'
@@ -46,7 +48,7 @@ export type QueueHandles = {
 }
 
 /** Workers use `node`, which bypasses the commit order of `transport`, so that claims and commits do not wait for each other. */
-export function createQueues(transport: BatchingTransport, node: Transport): QueueHandles {
+export function createQueues(transport: BatchingTransport & HandleTransport, node: Transport): QueueHandles {
   const workers = new Set<JobWorker>()
   const isolation = new Isolation()
   let isClosing = false
@@ -54,7 +56,11 @@ export function createQueues(transport: BatchingTransport, node: Transport): Que
     ...traced<Omit<Queue<unknown>, 'work'>>(
       'queue',
       {
-        ...createQueue(transport, checkText('the name of a queue', name)),
+        ...guardOptions(
+          transport.policy,
+          'queue',
+          createQueue(transport, checkText('the name of a queue', name)),
+        ),
         name,
         add: async (data, options) =>
           decodeReply(await transport.addJob(addCommand(name, data, options).map(encodeArgument))) as string,
@@ -78,7 +84,10 @@ export function createQueues(transport: BatchingTransport, node: Transport): Que
   }
 }
 
-function createQueue(transport: Transport, queue: string): Omit<Queue<unknown>, 'name' | 'add' | 'work'> {
+function createQueue(
+  transport: HandleTransport,
+  queue: string,
+): Omit<Queue<unknown>, 'name' | 'add' | 'work'> {
   const call = queueCall(transport, queue)
   const reader = (options?: ReadOptions): QueueCall => queueCall(abortable(transport, options), queue)
   return {

@@ -26,7 +26,7 @@ export type RemoteSettings = {
 
 const URL_PATTERN = /^holdfast(s?):\/\/(?:([^:/]*):([^/]*)@)?([^/?#@]+)(?:\/([^/?#@]*))?$/
 const REDIS_PORT = 6379
-const POLICY_OPTIONS = ['deadlineMs', 'attemptTimeoutMs', 'hedgeAfterMs']
+const POLICY_OPTIONS = ['deadlineMs', 'attemptTimeoutMs', 'hedgeAfterMs'] as const
 
 export function resolveSettings(url: string, options: ConnectOptions): RemoteSettings {
   const match = typeof url === 'string' ? URL_PATTERN.exec(url) : null

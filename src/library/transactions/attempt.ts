@@ -8,7 +8,8 @@ import type { TransactionCollection, TransactionKeys } from '../../api/transacti
 import { takeSignal } from '../abortable.ts'
 import { AtomicBuilder, copyOf, nameOf } from '../atomic.ts'
 import { createCollection, declaredFields } from '../collections.ts'
-import type { Transport } from '../transport.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { guardOptions } from '../unknown-options.ts'
 import { KeyChanges } from './transaction-keys.ts'
 import { type Touched, TransactionRows } from './transaction-rows.ts'
 
@@ -28,7 +29,7 @@ const KEY_METHODS = [
 export class Attempt {
   readonly touched: Touched = { read: new Set(), written: new Set() }
   readonly tx: Transaction
-  readonly #transport: Transport
+  readonly #transport: HandleTransport
   readonly #commit: AtomicBuilder
   readonly #rows: TransactionRows
   /** Calls run one at a time, in call order. Resolves when the last one has ended. */
@@ -37,7 +38,7 @@ export class Attempt {
   /** The calls that return no promise. One that fails rejects the commit. */
   readonly #unawaited: Promise<unknown>[] = []
 
-  constructor(transport: Transport, keys: Keys, attempt: number) {
+  constructor(transport: HandleTransport, keys: Keys, attempt: number) {
     this.#transport = transport
     this.#commit = new AtomicBuilder(transport)
     this.#rows = new TransactionRows(transport, this.touched)
@@ -48,7 +49,7 @@ export class Attempt {
     ])
     this.tx = {
       attempt,
-      keys: Object.fromEntries(methods) as TransactionKeys,
+      keys: guardOptions(transport.policy, 'tx.keys', Object.fromEntries(methods) as TransactionKeys),
       collection: (handle: string | { readonly name: string }) => this.#collection(handle) as never,
       command: (name, ...given) => {
         const args = given.map(copyOf) as typeof given
@@ -86,11 +87,16 @@ export class Attempt {
       takeSignal(args)
       return run(['Query', name, operation, copyOf(args) as unknown[]])
     }
-    const whole = createCollection({ call: call as CallOperation }, nameOf(handle), declaredFields(handle), {
-      send: (change) => run(change) as Promise<ChangeResult>,
-      copy: copyOf,
-    })
-    const names = ['name', 'get', 'query', 'count', 'insert', 'upsert', 'update', 'delete'] as const
+    const whole = createCollection(
+      { call: call as CallOperation, policy: this.#transport.policy },
+      nameOf(handle),
+      declaredFields(handle),
+      {
+        send: (change) => run(change) as Promise<ChangeResult>,
+        copy: copyOf,
+      },
+    )
+    const names = ['name', 'get', 'getBy', 'query', 'count', 'insert', 'upsert', 'update', 'delete'] as const
     return Object.fromEntries(names.map((name) => [name, whole[name]])) as TransactionCollection<Collection>
   }
 

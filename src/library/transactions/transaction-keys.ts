@@ -7,8 +7,8 @@ import type { TransactionKeys } from '../../api/transaction-types.ts'
 import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { type AtomicBuilder, copyOf } from '../atomic.ts'
+import type { HandleTransport } from '../handle-policy.ts'
 import { createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
-import type { Transport } from '../transport.ts'
 import type { Touched } from './transaction-rows.ts'
 
 /** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. */
@@ -172,7 +172,7 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
  * Reads for an attempt that has reserved keys. In the handle's call order they could queue behind a write that waits for that
  * reservation, so they keep only their own order.
  */
-export function unorderedKeys(transport: Transport): Keys {
+export function unorderedKeys(transport: HandleTransport): Keys {
   let idle: Promise<unknown> = Promise.resolve()
   const call = (operation: 'revision' | 'command', argument: never): Promise<unknown> => {
     const reply = idle.then(() =>
@@ -183,7 +183,7 @@ export function unorderedKeys(transport: Transport): Keys {
     idle = Promise.allSettled([reply])
     return reply
   }
-  return createKeys({ ...transport, call: call as unknown as Transport['call'] })
+  return createKeys({ ...transport, call: call as unknown as HandleTransport['call'] })
 }
 
 function wrongType(): HoldfastError {

@@ -84,7 +84,8 @@ export class TransactionRows {
     own.index.add(written.ids.map(String), (field) => written.hashes.find(([id]) => id === field)?.[1])
     const skipped = new Set(written.skipped)
     const rows =
-      method === 'Insert' || method === 'Upsert' ? given.filter((_, at) => !skipped.has(at)) : written.rows
+      written.rows ??
+      (method === 'Insert' || method === 'Upsert' ? given.filter((_, at) => !skipped.has(at)) : undefined)
     for (const [at, id] of written.ids.entries()) {
       own.rows.set(String(id), { id, row: rows === undefined ? null : { ...rows[at], [written.key]: id } })
       this.#touched.written.add(`${collection} ${id}`)
@@ -95,7 +96,9 @@ export class TransactionRows {
 /** The keys of the only rows on which the statement's result can depend. Null if it may depend on any. */
 function idsReadBy(statement: Statement): readonly string[] | null {
   if (statement[0] === 'Insert' || statement[0] === 'Upsert')
-    return (statement[4]?.onConflict ?? 'replace') === 'replace' ? [] : null
+    return (statement[4]?.onConflict ?? 'replace') === 'replace' && statement[4]?.strictFields === undefined
+      ? []
+      : null
   const ids: unknown = statement[0] === 'Query' ? statement[3][0] : statement[2]
   const isCanonical = (id: unknown): boolean =>
     typeof id === 'string' ? id.isWellFormed() : typeof id === 'bigint' || Number.isSafeInteger(id)

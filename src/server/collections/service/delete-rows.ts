@@ -26,21 +26,29 @@ export type DeleteOptions = {
   readonly partitionName?: string
   /** The delete and its count are exact. By default, as in Milvus, listed keys count even without a row. */
   readonly countsRows?: boolean
+  /** Changes only this many of the matching rows, those with the lowest keys. */
+  readonly limit?: number | undefined
   /** The fields to return, including the primary key. */
   readonly returned?: readonly Field[] | undefined
 }
 
 export function deleteRows(
   given: Filter,
-  { partitionName = '', countsRows = false, returned }: DeleteOptions = {},
+  { partitionName = '', countsRows = false, returned, limit }: DeleteOptions = {},
 ): Planner {
   return (call, collection) => {
-    const { filter, named, common } = selectRows('a delete', collection, given)
+    const { filter, named, common } = selectRows('a delete', collection, given, limit)
     const content = {
-      parameters: ['Delete', partitionName, filter.expression, [...filter.values]],
+      parameters: [
+        'Delete',
+        partitionName,
+        filter.expression,
+        [...filter.values],
+        ...(limit === undefined ? [] : [limit]),
+      ],
       rows: null,
     }
-    if (named !== null && partitionName === '' && returned === undefined)
+    if (named !== null && partitionName === '' && returned === undefined && limit === undefined)
       return { content, ...deleteKeys(call, collection, named, countsRows) }
     // As in Milvus, keys can be deleted from a partition that is not loaded. A tombstone applies to the whole shard, so they are
     // looked up first: in the view, which holds every partition, or else in the shard's records.
@@ -57,7 +65,7 @@ export function deleteRows(
         kind: 'query',
         choice,
         fields: returned?.map(({ id }) => id) ?? [],
-        limit: Number.MAX_SAFE_INTEGER,
+        limit: limit ?? Number.MAX_SAFE_INTEGER,
         ...(collection.loaded === null && { isStored: true }),
       })
       return {
@@ -117,6 +125,7 @@ export function selectRows(
   write: string,
   collection: Collection,
   given: Filter,
+  limit: number | undefined,
 ): {
   readonly filter: Filter
   readonly named: Rows | null
@@ -125,6 +134,11 @@ export function selectRows(
   const { id, schema, properties } = collection
   if (given.expression === '')
     throw new RequestError('parameterMissing', `${write} requires a filter expression`)
+  if (limit !== undefined && collection.shardCount > 1)
+    throw new RequestError(
+      'parameterInvalid',
+      `${write} with a limit requires one shard, but collection '${collection.name}' has ${collection.shardCount}`,
+    )
   const filter = withTimeZone(given, timeZoneOf(properties))
   const keys = parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))
   const named = keys && rowsOfKeys(schema, keys)

@@ -28,6 +28,8 @@ import type { RowSource } from './write-rows.ts'
 
 export type UpdateOptions = {
   readonly increments?: readonly (readonly [name: string, by: Amount])[]
+  /** Changes only this many of the matching rows, those with the lowest keys. */
+  readonly limit?: number | undefined
   /** The fields to return, including the primary key. */
   readonly returned?: readonly Field[] | undefined
 }
@@ -36,7 +38,7 @@ export type UpdateOptions = {
 export function updateRows(
   given: Filter,
   source: RowSource,
-  { increments: amounts = [], returned }: UpdateOptions = {},
+  { increments: amounts = [], returned, limit }: UpdateOptions = {},
 ): Planner {
   return (_call, collection) => {
     const { schema, properties } = collection
@@ -46,10 +48,10 @@ export function updateRows(
     )
     const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
     const assigned = [...changes.columns.keys(), ...increments.map(({ field }) => field.id)]
-    const { filter, named, common } = selectRows('an update', collection, given)
+    const { filter, named, common } = selectRows('an update', collection, given, limit)
     const key = named?.count === 1 ? keyColumnOf(schema, named) : null
     const plan: Mutation['plan'] = async (draft) => {
-      const stored = await readKept(draft, filter, key, changes)
+      const stored = await readKept(draft, filter, key, changes, limit)
       const [storedBytes, changedBytes] = [rowsBytes(stored), rowsBytes(changes)]
       checkSize(stored.count, storedBytes + changedBytes * stored.count)
       // The rows share the headers of the columns.
@@ -65,7 +67,13 @@ export function updateRows(
         },
       }
     }
-    const parameters = ['UpdateRows', filter.expression, [...filter.values], ...amounts]
+    const parameters = [
+      'UpdateRows',
+      filter.expression,
+      [...filter.values],
+      ...amounts,
+      ...(limit === undefined ? [] : [limit]),
+    ]
     return {
       content: { parameters, rows: changes },
       plan,
@@ -77,14 +85,20 @@ export function updateRows(
 }
 
 /** Reads the fields that `changes` does not replace, by the schema of this attempt. `key` is set if the filter names one row. */
-async function readKept(draft: ShardDraft, filter: Filter, key: Column | null, changes: Rows): Promise<Rows> {
+async function readKept(
+  draft: ShardDraft,
+  filter: Filter,
+  key: Column | null,
+  changes: Rows,
+  limit = Number.MAX_SAFE_INTEGER,
+): Promise<Rows> {
   const { call, collection } = draft
   requireLoaded(collection)
   const fields = storedFields(collection, changes).map(({ id }) => id)
   const matching = {
     kind: 'query',
     choice: choiceOf(call, collection, filter, []),
-    limit: Number.MAX_SAFE_INTEGER,
+    limit,
   } as const
   // Only a read by key returns the partition of each row, and only a query omits released partitions.
   const needsPartitions = !collection.hasPartitionKey && collection.partitions.length > 1

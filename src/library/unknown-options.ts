@@ -1,0 +1,160 @@
+/**
+ * Detects unknown options of the calls that released versions let pass: a strict handle refuses them, and any other warns once.
+ * The other calls refuse them for every handle, with `checkOptions`.
+ */
+import type { Collection, Collections, Database, KeyReplies, Keys, Snapshots } from '../api/api.ts'
+import { CREATE_OPTIONS, isPlainObject, unknownOptionIn } from '../api/arguments.ts'
+import type { Queue } from '../api/queue-types.ts'
+import type { TransactionKeys } from '../api/transaction-types.ts'
+import type { HandlePolicy } from './handle-policy.ts'
+
+/** The parameters of up to four overloads. */
+type ParametersOf<Method> = Method extends {
+  (...args: infer A): unknown
+  (...args: infer B): unknown
+  (...args: infer C): unknown
+  (...args: infer D): unknown
+}
+  ? A | B | C | D
+  : never
+type NamesAt<Args, At extends number> = Args extends { readonly [Key in `${At}`]?: infer Options }
+  ? keyof NonNullable<Options>
+  : never
+type Rule<Method, At extends number = 0 | 1 | 2 | 3> = At extends unknown
+  ? readonly [position: At, known: Record<NamesAt<ParametersOf<Method>, At>, true>]
+  : never
+/** A rule does not compile unless it lists every option that the method's type has at that position. */
+type Rules<Handle> = { readonly [Name in keyof Handle]?: Rule<Handle[Name]> }
+type AnyRules = Readonly<Record<string, readonly [position: number, known: object]>>
+
+const NONE = {}
+const READ = { signal: true } as const
+const REPLIES: Rules<KeyReplies<string>> = {
+  get: [1, READ],
+  getFields: [1, READ],
+  scan: [1, READ],
+  transaction: [1, NONE],
+}
+
+type Handles = {
+  db: Database
+  keys: Keys
+  'keys.bytes': KeyReplies<string>
+  'tx.keys': TransactionKeys
+  collections: Collections
+  collection: Collection
+  queue: Queue
+  snapshots: Snapshots
+}
+
+const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
+  db: { publish: [2, NONE] },
+  keys: {
+    ...REPLIES,
+    getBytes: [1, READ],
+    getJson: [1, READ],
+    has: [1, READ],
+    revision: [1, READ],
+    increment: [2, NONE],
+    expire: [2, NONE],
+    setFields: [2, NONE],
+  },
+  'keys.bytes': REPLIES,
+  'tx.keys': {
+    get: [1, NONE],
+    getBytes: [1, NONE],
+    getJson: [1, NONE],
+    getFields: [1, NONE],
+    has: [1, NONE],
+    increment: [2, NONE],
+    setFields: [2, NONE],
+  },
+  collections: {
+    get: [1, CREATE_OPTIONS],
+    list: [0, READ],
+    aliases: [0, READ],
+    drop: [1, NONE],
+    setAlias: [2, NONE],
+    dropAlias: [1, NONE],
+  },
+  collection: {
+    insert: [1, { onConflict: true, returning: true }],
+    upsert: [1, { returning: true }],
+    update: [2, { limit: true, returning: true }],
+    delete: [1, { limit: true, returning: true }],
+    createIndex: [1, { unique: true }],
+    dropIndex: [1, NONE],
+    listIndexes: [0, READ],
+    load: [0, NONE],
+    release: [0, NONE],
+  },
+  queue: {
+    get: [1, READ],
+    scan: [1, READ],
+    settings: [0, READ],
+    stats: [0, READ],
+    schedules: [0, READ],
+    retry: [1, NONE],
+    remove: [1, NONE],
+    clear: [1, NONE],
+    unschedule: [1, NONE],
+  },
+  snapshots: {
+    list: [1, READ],
+    describe: [2, READ],
+    job: [1, READ],
+    jobs: [0, READ],
+    drop: [2, NONE],
+    unpin: [1, NONE],
+    startRestore: [2, NONE],
+    cancel: [1, NONE],
+  },
+}
+
+/** These return no promise, so they throw. */
+const SYNCHRONOUS = /\.scan$|^collections\.get$/
+
+const GUARDS = new Map(
+  Object.entries(RULES).map(([kind, rules]) => [
+    kind,
+    Object.entries(rules as AnyRules).map(([name, [position, known]]) => ({
+      name,
+      position,
+      known: Object.keys(known),
+    })),
+  ]),
+)
+
+/** Wraps the methods of `handle` in place. */
+export function guardOptions<Handle extends object>(
+  policy: HandlePolicy,
+  kind: keyof Handles,
+  handle: Handle,
+): Handle {
+  const methods = handle as Record<string, (...args: unknown[]) => unknown>
+  for (const { name, position, known } of GUARDS.get(kind) ?? []) {
+    const method = methods[name]
+    if (method === undefined) continue
+    methods[name] = (...args) => {
+      try {
+        if (args.length > position) reportUnknown(policy, `${name}()`, args[position], known)
+      } catch (error) {
+        if (SYNCHRONOUS.test(`${kind}.${name}`)) throw error
+        return Promise.reject(error)
+      }
+      return method(...args)
+    }
+  }
+  return handle
+}
+
+/** Ignores an argument that is not an object, such as the index that `batches.map(books.insert)` passes. */
+export function reportUnknown(
+  policy: HandlePolicy,
+  what: string,
+  options: unknown,
+  known: readonly string[] = [],
+): void {
+  const problem = isPlainObject(options) ? unknownOptionIn(what, options, known) : null
+  if (problem !== null) policy.refuseOrWarn(problem)
+}

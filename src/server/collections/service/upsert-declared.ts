@@ -1,0 +1,52 @@
+/**
+ * The upsert of a strict handle: replaces the fields that the handle declares, and keeps the stored values of all others. It reads
+ * the rows only if the collection has other fields.
+ */
+
+import { gatherRows } from '../../../collections/gather-rows.ts'
+import { type Field, fieldNamed, storedSchema } from '../../../collections/schema.ts'
+import { spreadRows } from '../../../collections/spread.ts'
+import type { Mutation, Planner } from './mutation.ts'
+import { keyColumnOf, withFields } from './staged-rows.ts'
+import { type RowSource, upsertRows } from './write-rows.ts'
+
+/** With `returnsKept`, the rows of the result also have the kept fields. */
+export function upsertDeclared(source: RowSource, names: readonly string[], returnsKept: boolean): Planner {
+  return (call, collection) => {
+    const { schema } = collection
+    const declared = new Set(names.map((name) => fieldNamed(schema, name)?.id))
+    const isReplaced = ({ id, isPrimaryKey }: Field): boolean => isPrimaryKey || declared.has(id)
+    const stored = storedSchema(schema).fields
+    const fields = stored.filter((field) => isReplaced(field) || field.isDynamic)
+    // A declared field that the rows omit is cleared, so it needs a column.
+    const replaced: RowSource = (_, rules) =>
+      withFields(source({ ...schema, fields }, { ...rules, isPartial: false }), fields)
+    const isPartial = !stored.every(isReplaced)
+    const planned = upsertRows(isPartial ? replaced : source, { isPartial })(call, collection)
+    // A retry must have the same request tag after another handle has added a field.
+    const { rows: given } = planned.content
+    const mutation = {
+      ...planned,
+      content: { parameters: ['UpsertDeclared'], rows: given && withFields(given, fields) },
+    }
+    if (!isPartial || !returnsKept || given === null) return mutation
+    const plan: Mutation['plan'] = async (draft) => {
+      const { change, effect } = await mutation.plan(draft)
+      return { change, effect: { ...effect, rows: change.rows } }
+    }
+    const summarize: Mutation['summarize'] = (effects) => {
+      // Each shard has its rows in the order of the request.
+      const positions = spreadRows(keyColumnOf(schema, given), collection.shardCount).flatMap((own) => [
+        ...own,
+      ])
+      const places = new Uint32Array(given.count)
+      for (const [place, position] of positions.entries()) places[position] = place
+      const whole = concatRows(
+        schema,
+        effects.flatMap(({ rows }) => rows ?? []),
+      )
+      return { count: given.count, rows: gatherRows(whole, places) }
+    }
+    return { ...mutation, plan, summarize }
+  }
+}
