@@ -2,12 +2,14 @@
  * An application that embeds Holdfast and ends abruptly in the middle of its work. exits.ts runs it with a `Plan` as JSON.
  * After each acknowledged batch it prints the database's number and how many rows that database holds.
  */
+
 import { existsSync, readdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BroadcastChannel, isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { type Collection, type Database, HoldfastError, open } from '../../../src/index.ts'
 import { createCollections } from '../../../src/library/collections.ts'
+import { createPolicy } from '../../../src/library/handle-policy.ts'
 import { NodeThread } from '../../../src/library/node-thread.ts'
 import { EXIT_CODE, FAULT_CHANNEL, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
 
@@ -74,7 +76,10 @@ async function openFaulty(dataDir: string): Promise<Opened> {
     if (message.includes('fatal error')) failure.resolve()
   })
   await thread.call('start', { dataDir })
-  return { collections: createCollections(thread), close: () => thread.close() }
+  return {
+    collections: createCollections(Object.assign(thread, { policy: createPolicy({}) })),
+    close: () => thread.close(),
+  }
 }
 
 async function work(db: Opened, number: number): Promise<void> {

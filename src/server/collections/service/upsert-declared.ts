@@ -4,6 +4,7 @@
  */
 
 import { gatherRows } from '../../../collections/gather-rows.ts'
+import { joinRows } from '../../../collections/join-rows.ts'
 import { type Field, fieldNamed, storedSchema } from '../../../collections/schema.ts'
 import { spreadRows } from '../../../collections/spread.ts'
 import type { Mutation, Planner } from './mutation.ts'
@@ -41,10 +42,7 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
       ])
       const places = new Uint32Array(given.count)
       for (const [place, position] of positions.entries()) places[position] = place
-      const whole = concatRows(
-        schema,
-        effects.flatMap(({ rows }) => rows ?? []),
-      )
+      const whole = joinRows(effects.flatMap(({ rows }) => rows ?? []))
       return { count: given.count, rows: gatherRows(whole, places) }
     }
     return { ...mutation, plan, summarize }

@@ -1,0 +1,91 @@
+/** Calls that select few rows: `getBy`, and writes with a `limit`. */
+import assert from 'node:assert/strict'
+import type { Cases } from './suite.ts'
+
+const INVALID = { code: 'parameterInvalid' }
+const TASKS = { schema: { owner: 'integer?' } } as const
+const FREE = { where: { owner: null } }
+
+const descending = (length: number): { id: number }[] =>
+  Array.from({ length }, (_, at) => ({ id: length - at }))
+
+export const SELECTION_CASES: Cases = {
+  async 'getBy returns one row or null, and accepts only plain values'(db) {
+    const users = await db.collections.create('sel_users', { schema: { email: 'string?', at: 'date' } })
+    const at = new Date(5)
+    await users.insert([
+      { id: 2, email: 'a', at },
+      { id: 1, at },
+    ])
+    assert.deepEqual(await users.getBy({ email: 'a' }), { id: 2, email: 'a', at })
+    assert.deepEqual(await users.getBy({ at }, { fields: [] }), { id: 1 })
+    assert.equal(await users.getBy({ email: 'a', id: 1 }), null)
+    const values = [null, undefined, { ne: '' }, ['a'], 1, { toJSON: () => null }].map((email) => ({ email }))
+    for (const bad of [...values, {}, null, 'a', { not: { email: '' } }, { and: '' }])
+      await assert.rejects(users.getBy(bad as never), INVALID)
+    // @ts-expect-error null is not a plain value.
+    await assert.rejects(users.getBy({ email: null }), INVALID)
+    await db.transaction(async (tx) => {
+      await tx.collection(users).update([2], { email: 'b' })
+      assert.equal(await tx.collection(users).getBy({ email: 'a' }), null)
+      assert.equal((await tx.collection(users).getBy({ email: 'b' }))?.id, 2)
+    })
+  },
+
+  async 'limit restricts an update or delete to the rows with the lowest keys'(db) {
+    const tasks = await db.collections.create('sel_limit', TASKS)
+    await tasks.insert(descending(10))
+    for (const limit of [0, -1, 1.5, null, '1', Number.NaN] as number[])
+      await assert.rejects(tasks.delete(FREE, { limit }), INVALID)
+    assert.equal(await tasks.delete(FREE, { limit: 1 }), 1)
+    assert.equal(await tasks.delete([3, 2, 1], { limit: 1 }), 1)
+    assert.equal(await tasks.update(FREE, { owner: 1 }, { limit: 2 }), 2)
+    await db
+      .atomic()
+      .deleteRows(tasks, FREE, { limit: 1 })
+      .updateRows(tasks, FREE, { owner: 2 }, { limit: 1 })
+      .commit()
+    await db.transaction(async (tx) => {
+      assert.equal(await tx.collection(tasks).update([8, 7], { owner: 3 }, { limit: 1 }), 1)
+      assert.deepEqual(await tx.collection(tasks).delete(FREE, { limit: 1, returning: [] }), [{ id: 8 }])
+      await tx.collection(tasks).get([9, 10])
+      assert.equal(await tx.collection(tasks).delete([9, 10], { limit: 1 }), 1)
+    })
+    const left = await tasks.delete({ where: { id: { gt: 0 } } }, { limit: 100_000, returning: true })
+    assert.equal(left.map(({ id, owner }) => `${id}:${owner}`).join(' '), '3:1 4:1 6:2 7:3 10:null')
+  },
+
+  async 'concurrent writes with a limit take different rows'(db) {
+    const tasks = await db.collections.create('sel_claims', TASKS)
+    await tasks.insert(descending(20))
+    const one = { limit: 1, returning: true } as const
+    const taken = await Promise.all(
+      descending(20).map(({ id }) =>
+        id % 2 === 0 ? tasks.update(FREE, { owner: id }, one) : tasks.delete(FREE, one),
+      ),
+    )
+    assert.equal(new Set(taken.flat().map(({ id }) => id)).size, 20)
+  },
+
+  async 'writes refuse an ID with an unpaired surrogate'(db) {
+    const rows = await db.collections.create('sel_ids', { id: 'string', ...TASKS })
+    await rows.insert([{ id: 'a\ufffd', owner: 1 }, { id: 'a😀' }])
+    const id = 'a\ud83d'
+    for (const write of [
+      () => rows.insert([{ id }]),
+      () => rows.update([id], { owner: 2 }),
+      () => rows.delete([id]),
+      () => db.atomic().upsertRows(rows, [{ id }]).commit(),
+      () => db.transaction((tx) => tx.collection(rows).upsert([{ id }])),
+    ])
+      await assert.rejects(write(), { ...INVALID, message: /unpaired surrogate/ })
+    assert.equal(await rows.count({ where: { owner: 1 } }), 1)
+  },
+
+  async 'a table can have a scalar field named vector'(db) {
+    const options = { schema: { vector: 'string' } } as const
+    await (await db.collections.create('sel_vector', options)).insert([{ id: 1, vector: 'network' }])
+    const rows = await db.collections.create('sel_vector', options)
+    assert.deepEqual(await rows.getBy({ vector: 'network' }), { id: 1, vector: 'network' })
+  },
+}
