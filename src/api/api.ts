@@ -480,6 +480,10 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws The errors of `search`.
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
+  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
+  delete<_Name extends string = string>(rows: Selection<number>): Promise<number | null>
+  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
+  delete<_Name extends string = string>(rows: Selection<string>): Promise<number | null>
   /** Resolves with the deleted rows, ordered by key. */
   delete<Name extends string = string>(
     rows: Selection<Id, Row>,

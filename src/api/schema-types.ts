@@ -364,13 +364,15 @@ export interface TypedCollection<O extends TypedOptions>
     queries: readonly SearchQuery[],
     options?: Omit<HybridSearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
   ): Promise<Hits<O, Name>>
+  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
+  delete<_Name extends string = string>(rows: Selection<IdOf<O>>): Promise<number | null>
   /** Resolves with the deleted rows, ordered by key. */
-  delete<Name extends FieldOf<O> = FieldOf<O>>(
+  delete<Name extends string = string>(
     rows: Selection<IdOf<O>, RowOf<O>>,
-    options: LimitOptions & Returning<Name>,
+    options: LimitOptions & Returning<Name> & Returning<FieldOf<O>>,
   ): Promise<Returned<Rows<O, Name>, Name>>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
-  delete<_Name extends FieldOf<O> = FieldOf<O>>(
+  delete<_Name extends string = string>(
     rows: Selection<IdOf<O>, RowOf<O>>,
     options: LimitOptions | undefined,
   ): Promise<number | null>
@@ -383,7 +385,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete<_Name extends FieldOf<O> = FieldOf<O>>(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
+  delete<_Name extends string = string>(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

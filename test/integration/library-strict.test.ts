@@ -1,8 +1,10 @@
 /** Strict handles, beside a default handle on the same database. */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { after, describe, it } from 'node:test'
 import { checkOptions } from '../../src/api/arguments.ts'
 import { connect, type Database, increment, type LogEntry, open } from '../../src/index.ts'
@@ -37,7 +39,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       for (const call of [
         () => users.query({ where }),
         () => users.page({ where }),
-        () => Array.fromAsync(users.scan({ where })),
+        () => Readable.from(users.scan({ where })).toArray(),
         () => users.count({ where }),
         () => users.countBy('email', { where }),
         () => users.search([1, 0], { where }),
@@ -49,7 +51,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
         () => strict.transaction((tx) => tx.collection(users).update({ where }, { email: 'b' })),
       ])
         await assert.rejects(call(), invalid(/token\.(eq|in\[1\]|contains) .*null/))
-    assert.equal(await users.count({ where: { token: null, email: 'a', id: { ne: null } } }), 1)
+    assert.equal(await users.count({ where: { token: null, email: 'a', not: { token: { ne: null } } } }), 1)
     assert.equal(await lax.collections.get(name).count({ where: missing }), 1)
   },
 
@@ -103,7 +105,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       await older.get([1]),
       [await older.getBy({ email: 'a' })],
       (await older.page()).rows,
-      await Array.fromAsync(older.scan()),
+      await Readable.from(older.scan()).toArray(),
       (await older.search('word')).map((hit) => hit.row),
       await older.update([1], { email: 'a' }, { returning: true }),
       await strict.transaction((tx) => tx.collection(older).get([1])),

@@ -28,8 +28,15 @@ export const STUB_CASES: Cases = {
   async 'a stub of a write stands in for a handle, and returned rows keep their types'(db) {
     const notes = await db.collections.create('stubs', NOTES)
     const note = { id: 1, title: 'a' }
-    for (const each of [notes, typed, untyped])
-      assert.deepEqual([await each.insert([note]), await each.delete([1])], [[1], 1])
+    const other = await db.collections.create('stubs_other', { schema: { n: 'integer' } })
+    assert.deepEqual(
+      [await notes.insert([note]), await typed.insert([note]), await untyped.insert([note])],
+      [[1], [1], [1]],
+    )
+    for (const each of [notes, typed, untyped]) assert.equal(await each.delete([1]), 1)
+    for (const each of [notes, other]) assert.equal(await each.delete({ filter: 'id > 0' }), 0)
+    // @ts-expect-error The row has no such field.
+    await assert.rejects(notes.delete([1], { returning: ['other'] }), { code: 'parameterInvalid' })
     const plain = db.collections.get<Note>('stubs')
     assert.deepEqual(await save(plain, note, { returning: true }), [note])
     // @ts-expect-error The field was not selected.
