@@ -38,6 +38,7 @@ import type { FieldValues, GroupCount, Matching } from './where-types.ts'
 import type { Changes, InsertOptions, LimitOptions, Returned, Returning } from './write-types.ts'
 
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
+export type { ConnectOptions, LogEntry, OpenOptions, TlsOptions } from './open-types.ts'
 export type {
   Argument,
   CollectionOptions,
@@ -53,83 +54,6 @@ export type {
   SearchQuery,
   Vector,
 } from './value-types.ts'
-
-export type OpenOptions = {
-  /**
-   * The data directory, which is created if it does not exist. Without `shared`, only one process at a time can use it; calls to
-   * `open()` within that process share one database. `:memory:` opens a new temporary database, which `close()` deletes.
-   */
-  readonly dataDir: string
-  /**
-   * Lets several processes or threads of one user on one host open the directory. One of them runs the node, and another
-   * takes over when it closes the database or dies. All must pass this option, and the same `listen`, `password` and
-   * `settings`. It has no effect on `:memory:`.
-   */
-  readonly shared?: boolean | undefined
-  /**
-   * Recommended. The handle refuses null in `eq` and `in`, unknown options, and writes outside `tx` in a transaction's callback.
-   * Its typed collections return and replace only their declared fields. Other handles on the database are not affected.
-   */
-  readonly strict?: boolean | undefined
-  /** The ports to open for Redis, Milvus and HTTP clients; 0 picks a free port. A port that is omitted stays closed. */
-  readonly listen?: {
-    /** Default: 127.0.0.1. Any address other than loopback requires `password`. */
-    readonly host?: string
-    readonly redis?: number
-    readonly milvus?: number
-    readonly http?: number
-  }
-  /** The password that Redis and Milvus clients must present. The library's own calls do not need it. */
-  readonly password?: string | undefined
-  /** Server options for limits, backups, scrubbing, alerts and client TLS, for example `{ 'max-memory': '512MiB' }`. */
-  readonly settings?: Readonly<Record<string, string | number | boolean | undefined>>
-  /**
-   * Receives all audit events, and the log entries at or above the `log-level` setting (default `warning`). By default they
-   * are written to standard error.
-   */
-  readonly onLog?: (entry: LogEntry) => void
-}
-
-export type ConnectOptions = {
-  /**
-   * `username` and `password` override the credentials in the URL. The default user is the built-in one that authenticates
-   * with the node's password.
-   */
-  readonly username?: string | undefined
-  readonly password?: string | undefined
-  /** For a `holdfasts://` URL. Default: the CAs of Node.js, and no client certificate. */
-  readonly tls?: TlsOptions
-  /** The numbered database of `keys`, as in SELECT. Default: 0. */
-  readonly redisDatabase?: number
-  /** How long a call is retried, at most 540,000. Default: 15,000. */
-  readonly deadlineMs?: number
-  /**
-   * If a node has not replied after this long, the client probes it and the other nodes, and fails over if only another one
-   * responds. Default: 1,000.
-   */
-  readonly attemptTimeoutMs?: number
-  /** A search or query without a reply after this long is also sent to another node. Default: 50. */
-  readonly hedgeAfterMs?: number
-  /** Recommended. As {@link OpenOptions.strict}. */
-  readonly strict?: boolean | undefined
-  /** Receives the handle's warnings, such as that of an ignored option. By default they are written to standard error. */
-  readonly onLog?: (entry: LogEntry) => void
-}
-
-/** `ca`, `cert` and `key` are the contents of PEM files. */
-export type TlsOptions = {
-  readonly ca?: string | Uint8Array | undefined
-  readonly cert?: string | Uint8Array | undefined
-  readonly key?: string | Uint8Array | undefined
-  /** The name that every node's certificate must have. Default: the host in the URL. */
-  readonly serverName?: string | undefined
-}
-
-export type LogEntry = {
-  readonly level: 'debug' | 'info' | 'warning' | 'error'
-  readonly message: string
-  readonly fields: Readonly<Record<string, unknown>>
-}
 
 export type Endpoint = { readonly host: string; readonly port: number }
 export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoint | null }

@@ -28,5 +28,5 @@ export type LimitOptions = {
  * stub of a write needs to return only keys or a count. The stub's parameters get their types only if all overloads have the same
  * type parameters.
  */
-// biome-ignore lint/suspicious/noExplicitAny: see above
+// oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts the result of a stub
 export type Returned<Rows, Name> = Rows & (unknown extends Name ? any : unknown)

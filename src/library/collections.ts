@@ -106,19 +106,7 @@ export function createCollection(
         cursor = page.next
       } while (cursor !== null)
     },
-    count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
-    aggregate: async (options?: object) =>
-      decodeAggregates(
-        name,
-        fields,
-        await abortable(thread, options).call('aggregate', name, sent(options ?? {})),
-      ) as never,
-    countBy: async (field, options = {}) =>
-      decodeGroups(
-        name,
-        declaration.fields.find((each) => each.name === field),
-        await abortable(thread, options).call('countBy', name, field, sent(options)),
-      ),
+    ...createCounts(thread, name, declaration),
     search: async (vector, options = {}) =>
       hits(abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK), options),
     async hybridSearch(queries, options = {}) {
@@ -133,6 +121,28 @@ export function createCollection(
     load: () => thread.call('load', name),
     release: () => thread.call('release', name),
   })
+}
+
+function createCounts(
+  thread: Pick<HandleTransport, 'call'>,
+  name: string,
+  { fields }: Declaration,
+): Pick<Collection, 'count' | 'aggregate' | 'countBy'> {
+  return {
+    count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
+    aggregate: async (options?: object) =>
+      decodeAggregates(
+        name,
+        fields,
+        await abortable(thread, options).call('aggregate', name, sent(options ?? {})),
+      ) as never,
+    countBy: async (field, options = {}) =>
+      decodeGroups(
+        name,
+        fields.find((each) => each.name === field),
+        await abortable(thread, options).call('countBy', name, field, sent(options)),
+      ),
+  }
 }
 
 function createIndexes(

@@ -140,7 +140,7 @@ export function guardOptions<Handle extends object>(
         if (args.length > position) reportUnknown(policy, `${name}()`, args[position], known)
       } catch (error) {
         if (SYNCHRONOUS.test(`${kind}.${name}`)) throw error
-        return Promise.reject(error)
+        return Promise.reject(error as Error)
       }
       return method(...args)
     }

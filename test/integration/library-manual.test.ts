@@ -19,6 +19,7 @@ for (const page of [
   'deploying.md',
   'library.md',
   'queries.md',
+  'user-input.md',
   'indexes.md',
   'atomic.md',
   'transactions.md',

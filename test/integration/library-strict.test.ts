@@ -41,6 +41,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
         () => users.page({ where }),
         () => Readable.from(users.scan({ where })).toArray(),
         () => users.count({ where }),
+        () => users.aggregate({ where }),
         () => users.countBy('email', { where }),
         () => users.search([1, 0], { where }),
         () => users.hybridSearch([[1, 0]], { where }),

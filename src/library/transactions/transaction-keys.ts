@@ -19,7 +19,7 @@ type OwnKey = {
 
 /** The caller runs one method at a time. */
 export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
-  readonly #transport: Pick<Transport, 'call'>
+  readonly #transport: Pick<HandleTransport, 'call'>
   readonly #keys: Keys
   readonly #commit: AtomicBuilder
   readonly #touched: Touched
@@ -29,7 +29,7 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
   readonly #mentions = new Map<ByteString, ByteString[][]>()
   readonly #commandKeys = new Map<ByteString[], ReadonlySet<ByteString>>()
 
-  constructor(transport: Pick<Transport, 'call'>, keys: Keys, commit: AtomicBuilder, touched: Touched) {
+  constructor(transport: Pick<HandleTransport, 'call'>, keys: Keys, commit: AtomicBuilder, touched: Touched) {
     this.#transport = transport
     this.#keys = keys
     this.#commit = commit

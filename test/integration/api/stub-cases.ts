@@ -33,6 +33,7 @@ export const STUB_CASES: Cases = {
       [await notes.insert([note]), await typed.insert([note]), await untyped.insert([note])],
       [[1], [1], [1]],
     )
+    assert.equal(await notes.count(), 1)
     for (const each of [notes, typed, untyped]) assert.equal(await each.delete([1]), 1)
     for (const each of [notes, other]) assert.equal(await each.delete({ filter: 'id > 0' }), 0)
     // @ts-expect-error The row has no such field.
