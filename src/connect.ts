@@ -27,6 +27,7 @@ export type {
   Message,
   OpenOptions,
   QueryOptions,
+  ReadOnlyTransaction,
   ReadOptions,
   RestoreFrom,
   RestoreOptions,
@@ -80,6 +81,7 @@ export type {
   WithTextDates,
 } from './api/schema-types.ts'
 export type {
+  ReadOnlyCollection,
   TransactionCollection,
   TransactionCommands,
   TransactionKeys,

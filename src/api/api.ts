@@ -21,7 +21,12 @@ import type {
   TypedCollection,
   TypedOptions,
 } from './schema-types.ts'
-import type { TransactionCollection, TransactionCommands, TransactionOptions } from './transaction-types.ts'
+import type {
+  ReadOnlyCollection,
+  TransactionCollection,
+  TransactionCommands,
+  TransactionOptions,
+} from './transaction-types.ts'
 import type {
   Argument,
   CollectionOptions,
@@ -92,6 +97,21 @@ export interface Database extends AsyncDisposable {
    */
   atomic(): AtomicOperation
   /**
+   * Runs `callback` once, on the collections of one group as they are at its first read. It delays no writer.
+   *
+   * @example
+   * const views = await db.transaction(async (tx) => {
+   *   let sum = 0
+   *   for await (const note of tx.collection(notes).scan()) sum += note.views
+   *   return sum
+   * }, { readOnly: true })
+   * @throws The callback's error; `transactionExpired` if the snapshot is lost; `crossGroup`.
+   */
+  transaction<Result>(
+    callback: (tx: ReadOnlyTransaction) => Result | Promise<Result>,
+    options: TransactionOptions & { readonly readOnly: true },
+  ): Promise<Result>
+  /**
    * Runs `callback` as a serializable transaction, and resolves with its value once its writes are durable. After a conflict the
    * callback runs again, so it must have no effects outside `tx`. If it throws, nothing is written.
    *
@@ -139,6 +159,13 @@ export interface Transaction extends TransactionCommands {
   /** The collection of a handle or name, inside the transaction. */
   collection<C extends { readonly name: string }>(handle: C): TransactionCollection<C>
   collection<R extends object = Row>(name: string): TransactionCollection<Collection<R>>
+}
+
+/** A snapshot of the collections of one group. */
+export interface ReadOnlyTransaction {
+  /** The collection of a handle or name, in the snapshot. */
+  collection<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
+  collection<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
 }
 
 /** `code` is that of a `HoldfastError`, such as `diskFull` or `deadlineExceeded`. */

@@ -4,11 +4,19 @@ import type { Json } from './schema-types.ts'
 import type { Argument } from './value-types.ts'
 
 export type TransactionOptions = {
-  /** No further attempt starts after this long. Default: 30,000. */
+  /** No further attempt starts after this long. Default: 30,000. A read-only transaction ends after this long, and has no default. */
   readonly deadlineMs?: number | undefined
   /** Abandons the transaction, unless its commit has been sent. */
   readonly signal?: AbortSignal | undefined
+  /** Runs the callback once, on a snapshot of the collections. Default: false. */
+  readonly readOnly?: boolean | undefined
 }
+
+/** The methods of the collection handle `C` that a read-only transaction has. */
+export type ReadOnlyCollection<C> = Pick<
+  C,
+  ('name' | 'get' | 'getBy' | 'query' | 'page' | 'scan' | 'count' | 'countBy' | 'aggregate') & keyof C
+>
 
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<

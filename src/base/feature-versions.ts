@@ -94,4 +94,6 @@ export const FEATURE_VERSIONS = {
   memoryLimit: 6,
   /** Shard reads with sums, minimums and maximums. */
   rowAggregates: 7,
+  /** Shard reads that name the snapshot of a read-only transaction. */
+  readSnapshots: 7,
 } as const

@@ -57,6 +57,8 @@ export type ToCollectionsThread =
       readonly batches: readonly Uint8Array<ArrayBuffer>[]
     }
   | { readonly call: 'close'; readonly shard: ByteString }
+  | { readonly call: 'pin'; readonly id: string; readonly loading: readonly ByteString[] }
+  | { readonly call: 'unpin'; readonly id: string }
   | { readonly call: 'stop' }
   | Question
 /** A request that the worker replies to. The reply repeats `number`, which for a read is also its cancellation flag. */
@@ -162,6 +164,14 @@ export class ThreadViews implements CollectionViews {
 
   close(shard: ByteString): void {
     if (this.#worker !== null) this.#post({ call: 'close', shard })
+  }
+
+  pin(id: string, loading: readonly ByteString[]): void {
+    this.#post({ call: 'pin', id, loading })
+  }
+
+  unpin(id: string): void {
+    if (this.#worker !== null) this.#post({ call: 'unpin', id })
   }
 
   async ask(

@@ -274,6 +274,10 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
       return guard.measure(host, message.pressure)
     case 'close':
       return host.close(message.shard)
+    case 'pin':
+      return host.pins.pin(message.id, message.loading)
+    case 'unpin':
+      return host.pins.unpin(message.id)
     case 'settled':
       return null
     case 'status':

@@ -38,6 +38,7 @@ export function sampleCalls(
     change: [['Update', collection, [1], [], { changes: {}, increments: [['views', 1]], returning: true }]],
     preview: [['Query', collection, 'get', [[1]]], [row], [2]],
     transact: [[], [['rpush', key, 'v']], [[['Upsert', collection, [row]], { digest: '' }]], {}],
+    ...readSamples(key, collection),
     createUnique: [collection, 'id'],
     get: [collection, [1], { fields: ['id'] }],
     query: [collection, { filter: 'id >= {id}', values: { id: 0 }, limit: 1, orderBy: { id: 'asc' } }],
@@ -52,12 +53,6 @@ export function sampleCalls(
     listIndexes: [collection],
     explain: [collection, { filter: 'id > 0' }],
     dropIndex: [collection, 'note'],
-    'browse.keys': [{ pattern: `${key}*`, limit: 1 }],
-    'browse.value': [key, { limit: 1 }],
-    'browse.databases': [],
-    'browse.describe': [collection],
-    'browse.rows': [collection, { filter: 'id > 0', after: '0', limit: 1 }],
-    'browse.search': [collection, { like: '1', limit: 1 }],
     backup: [{ full: false }],
     'snapshots.create': [collection, 's', { description: 'd' }],
     'snapshots.list': [collection],
@@ -102,4 +97,18 @@ export async function withUncheckedCalls(url: string, use: (call: RawCall) => Pr
     if (verdict === 'answered') return result
     throw new HoldfastError(result)
   }).finally(() => host.close())
+}
+
+function readSamples(key: string, collection: string) {
+  return {
+    openRead: [collection],
+    readAt: [{ id: '', name: collection, collection: -1 }, 'count', collection, [{}]],
+    closeRead: [{ id: '', name: collection, collection: 1 }],
+    'browse.keys': [{ pattern: `${key}*`, limit: 1 }],
+    'browse.value': [key, { limit: 1 }],
+    'browse.databases': [],
+    'browse.describe': [collection],
+    'browse.rows': [collection, { filter: 'id > 0', after: '0', limit: 1 }],
+    'browse.search': [collection, { like: '1', limit: 1 }],
+  } satisfies Partial<ReturnType<typeof sampleCalls>>
 }

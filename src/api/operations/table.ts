@@ -10,6 +10,7 @@ import { type CollectionOperations, collectionOperations } from './collection-op
 import type { AdminContext, OperationContext } from './context.ts'
 import { type KeyOperations, keyOperations } from './key-operations.ts'
 import { type NameOperations, nameOperations } from './name-operations.ts'
+import { type ReadOnlyOperations, readOnlyOperations } from './read-only-operations.ts'
 import { type RowOperations, rowOperations } from './row-operations.ts'
 import { type SearchOperations, searchOperations } from './search-operations.ts'
 import { type SnapshotOperations, snapshotOperations } from './snapshot-operations.ts'
@@ -24,6 +25,7 @@ export type Operations = KeyOperations &
   RowOperations &
   WriteOperations &
   TransactionOperations &
+  ReadOnlyOperations &
   SearchOperations &
   BrowseOperations &
   BackupOperations &
@@ -116,6 +118,9 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
     privilege: { commands: true, methods: ['Query', ...ROW_WRITES] },
     bind: transactionOperations,
   },
+  openRead: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },
+  readAt: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },
+  closeRead: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },
 
   create: collections(
     'idempotent',

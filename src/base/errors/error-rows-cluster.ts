@@ -139,6 +139,15 @@ export const CLUSTER_ERRORS = {
     what: 'The keys and collections of an atomic commit are in different groups, so nothing was written.',
     hint: "Co-locate them: name every key with one hash tag, as in '{app}:doc:7', and create each collection with hashTag: 'app' (the property hash_tag).",
   },
+  transactionExpired: {
+    code: 8016,
+    type: 'permanent',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 410,
+    what: 'A read-only transaction has lost its snapshot, so it cannot read any further.',
+    hint: 'Run the transaction again. If this recurs, shorten it or give the node more memory.',
+  },
   leaseLost: {
     code: 8020,
     type: 'permanent',

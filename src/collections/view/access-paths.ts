@@ -41,8 +41,8 @@ export type AccessSources = {
   readonly columnOf: (target: IndexTarget) => KeyColumn
   /** Whether any index has the column. */
   readonly wantIndex: (column: KeyColumn, use: ColumnUse) => boolean
-  /** The positions of the rows with these primary keys. */
-  readonly placesOf: (keys: Column) => Uint32Array
+  /** The positions of the rows with these primary keys. Null if only their ordered index can find them. */
+  readonly placesOf: (keys: Column) => Uint32Array | null
 }
 
 const UNKNOWN: Restriction = { kind: 'unknown' }
@@ -64,7 +64,8 @@ export function restrictionOf(condition: Condition, sources: AccessSources): Res
   }
   const isOnKey = targetOf(condition, Number.POSITIVE_INFINITY)?.field === sources.keyField.id
   const keys = isOnKey ? listedKeys(condition) : null
-  if (keys !== null) return { kind: 'keys', places: sources.placesOf(keys), isExact: true }
+  const places = keys && sources.placesOf(keys)
+  if (places !== null) return { kind: 'keys', places, isExact: true }
   const target = targetOf(condition, sources.membersMax)
   if (target === null) return UNKNOWN
   const column = sources.columnOf(target)

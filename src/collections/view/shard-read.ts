@@ -27,6 +27,9 @@ export type ReadSources = {
   readonly placesOf: (keys: Column) => Uint32Array
 }
 
+/** With `pinned`, the read uses these earlier snapshots, which the caller keeps open. */
+export type PinnedChoice = Choice & { readonly pinned?: readonly SegmentSnapshot[] | undefined }
+
 /** Up to this many rows, every plan is cheap. */
 export const FEW_ROWS = 1_024
 /** Above this share of the rows, a sequential scan costs less than visiting index entries. */
@@ -44,7 +47,7 @@ export class ShardRead {
   readonly snapshots: readonly SegmentSnapshot[]
   /** Includes dead rows. */
   readonly rowCount: number
-  readonly choice: Choice
+  readonly choice: PinnedChoice
   readonly trace: ReadTrace
   readonly indexes: readonly ScalarIndex[]
   restriction: Restriction = { kind: 'and', operands: [] }
@@ -55,13 +58,15 @@ export class ShardRead {
   readonly #wanted = new Map<string, KeyColumn>()
 
   /** The caller must call `close`. */
-  constructor(sources: ReadSources, choice: Choice) {
-    const { schema, keyField, segments } = sources
+  constructor(sources: ReadSources, choice: PinnedChoice) {
+    const { schema, keyField } = sources
+    const { pinned } = choice
+    const segments = pinned?.map(({ segment }) => segment) ?? sources.segments
     this.schema = schema
     this.keyField = keyField
     this.segments = [...segments]
     this.texts = sources.texts
-    this.rowCount = segments.reduce((sum, { count }) => sum + count, 0)
+    this.rowCount = (pinned ?? segments).reduce((sum, { count }) => sum + count, 0)
     this.choice = choice
     this.trace = choice.trace ?? new ReadTrace()
     this.indexes = sources.scalarIndexes
@@ -73,14 +78,15 @@ export class ShardRead {
           membersMax: Math.max(FEW_ROWS, this.rowCount / LOOKUP_COST_ROWS),
           columnOf: (target) => this.columnOf(target),
           wantIndex: (column, use) => this.wantIndex(column, use),
-          placesOf: (keys) => sources.placesOf(keys),
+          placesOf: (keys) => (pinned === undefined ? sources.placesOf(keys) : null),
         }),
       )
-    this.snapshots = segments.map((segment) => segment.openSnapshot())
+    this.snapshots = pinned ?? segments.map((segment) => segment.openSnapshot())
   }
 
   close(): void {
-    for (const snapshot of this.snapshots) snapshot.segment.closeSnapshot(snapshot)
+    if (this.choice.pinned === undefined)
+      for (const snapshot of this.snapshots) snapshot.segment.closeSnapshot(snapshot)
     const { indexes: used, unindexed } = this.trace
     for (const { id, name } of this.#wanted.values()) {
       const serves = (index: ScalarIndex): boolean =>

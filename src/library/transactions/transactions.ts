@@ -3,6 +3,7 @@
  *
  * Failure model: nothing was written unless it resolves, or rejects with `outcomeUnknown`.
  */
+
 import type { Database, Keys, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -13,6 +14,7 @@ import type { HandleTransport } from '../handle-policy.ts'
 import type { BatchingTransport } from '../queues/add-batches.ts'
 import { Attempt } from './attempt.ts'
 import { Callbacks } from './outside-writes.ts'
+import { runReadOnly } from './read-only.ts'
 import { unorderedKeys } from './transaction-keys.ts'
 import type { Touched } from './transaction-rows.ts'
 import { type Turn, Turns } from './turns.ts'
@@ -46,12 +48,14 @@ export function createTransactions(
   const handle = { transport, keys, turns: new Turns(), callbacks: new Callbacks(transport) }
   const transaction = async (callback: Callback, options: TransactionOptions = {}): Promise<unknown> => {
     if (typeof callback !== 'function') throw invalidArgument('transaction() takes a function')
-    checkOptions('transaction()', options, ['deadlineMs', 'signal'])
-    const { deadlineMs = DEADLINE_MS } = options
+    checkOptions('transaction()', options, ['deadlineMs', 'signal', 'readOnly'])
+    const { deadlineMs = DEADLINE_MS, readOnly = false } = options
+    if (typeof readOnly !== 'boolean') throw invalidArgument('readOnly must be a boolean')
     if (typeof deadlineMs !== 'number' || !(deadlineMs >= 0 && deadlineMs <= DEADLINE_MS_MAX))
       throw invalidArgument(`deadlineMs must be a number from 0 to ${DEADLINE_MS_MAX}`)
     const signal = signalOf(options)
     signal?.throwIfAborted()
+    if (readOnly) return runReadOnly(transport, callback as () => unknown, options)
     return handle.callbacks.refusal('db.transaction()') ?? runAttempts(handle, callback, deadlineMs, signal)
   }
   return transaction as Database['transaction']

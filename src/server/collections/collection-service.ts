@@ -23,6 +23,7 @@ import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
 import { FieldExpiry } from './compaction/field-expiry.ts'
 import type { DiskPressure } from './compaction/shard-compaction.ts'
 import { DroppedCollections } from './dropped-collections.ts'
+import { ReadSnapshots } from './read-snapshots.ts'
 import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
@@ -63,6 +64,7 @@ export class CollectionService {
   readonly #merges: CompactionScheduler
   readonly #expiry: FieldExpiry
   readonly #storedCounts: StoredCounts
+  readonly #readSnapshots: ReadSnapshots
   readonly #abandoned: AbandonedIndexes
   #catalogRetry: Timer | null = null
 
@@ -106,6 +108,7 @@ export class CollectionService {
       workingMemory: sources.workingMemory,
     })
     this.#storedCounts = this.#createStoredCounts(sources)
+    this.#readSnapshots = new ReadSnapshots(this)
     this.reader = this.#createReader(sources, supportsGuards)
     const { router, feeds, catalog, reader, writer } = this
     this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
@@ -153,6 +156,7 @@ export class CollectionService {
       feeds: this.feeds,
       router: this.router,
       storedCounts: this.#storedCounts,
+      readSnapshots: this.#readSnapshots,
       supportsCancellation,
       workingMemory: sources.workingMemory,
       isLoaded: (shard) => {
@@ -185,6 +189,7 @@ export class CollectionService {
   stop(): void {
     this.#catalogRetry?.cancel()
     this.reader.stop()
+    this.#readSnapshots.stop()
     this.feeds.stop()
     this.#dropped.stop()
     this.#merges.stop()

@@ -22,6 +22,9 @@ export interface CollectionViews {
    */
   finishLoad(shard: ByteString): Promise<void>
   close(shard: ByteString): void
+  /** Keeps the current rows of all views, except those of `loading`, for the reads that name `id`. */
+  pin(id: string, loading: readonly ByteString[]): void
+  unpin(id: string): void
   /** Covers every batch applied before the call. */
   measureMemory(pressure: MemoryPressure): Promise<ViewMemory>
   /**
@@ -55,6 +58,8 @@ export function createLocalViews(
     },
     finishLoad: (shard) => host.finishLoad(shard),
     close: (shard) => host.close(shard),
+    pin: (id, loading) => host.pins.pin(id, loading),
+    unpin: (id) => host.pins.unpin(id),
     ask: async (shard, request, sinceSeconds, signal) =>
       host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
     settled: async () => {},

@@ -89,6 +89,12 @@ export class ShardFeeds {
     return [...this.#feeds.values()].filter(({ isLoaded }) => !isLoaded)
   }
 
+  /** The `unloaded` feeds of a replica, after every known catalog change has reached the feeds. */
+  unloadedOf(group: AnyGroup): readonly ShardFeed[] {
+    for (const id of this.#pending) this.#reconcileIfPending(id)
+    return this.unloaded.filter((feed) => feed.group === group)
+  }
+
   /** Calls `listener` for a local shard, loaded or not, whose records, definition, replica or leader may have changed. */
   onChange(listener: (shard: ByteString) => void): void {
     this.#listeners.push(listener)

@@ -187,6 +187,7 @@ function createNode(
   }
   const log = createSimLog(scheduler)
   const reader = new ShardReader({
+    readSnapshots: { serve: async () => null },
     clock,
     logger: log.logger('node'),
     transport,

@@ -13,6 +13,7 @@ import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard
 import { TEXT_INDEX_SHORTAGE } from '../../collections/view/text-indexer.ts'
 import { sleep } from '../../env/clock.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { NO_HOLDER, type ReadSnapshots } from './read-snapshots.ts'
 import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
 import type { ShardFeed } from './shard-feed.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
@@ -28,6 +29,8 @@ const PAUSE_MS = 20
 const WAIT_MS = 500
 /** How long the first deletes during a load wait for their counts. A small collection loads in this time after a start. */
 const COUNT_WAIT_MS = 2_000
+/** How long a read looks for the node that holds its snapshot. A peer reconnects in this time. */
+const HOLDER_TIMEOUT_MS = 2_000
 
 export const NOT_YET_LOADED = 'the collection is not yet loaded on any reachable node'
 
@@ -35,6 +38,7 @@ export type ShardReaderSources = RemoteReadSources & {
   readonly views: CollectionViews
   readonly feeds: ShardFeeds
   readonly router: ShardRouter
+  readonly readSnapshots: Pick<ReadSnapshots, 'serve'>
   readonly storedCounts: Pick<StoredCounts, 'ask'>
   /** Whether the shard's collection exists and is marked as loaded. */
   readonly isLoaded: (shard: ByteString) => boolean
@@ -83,6 +87,8 @@ export class ShardReader {
 
   /** Reads a view that has applied at least every record batch below `next`. */
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+    if (request.snapshot?.step === 'open') return this.#askUntilServed(shard, request, next, signal)
+    if (request.snapshot !== undefined) return this.#askHolder({ shard, request, next, signal })
     const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
     if (feed?.hasReached(next) === true && !awaitsIndex(feed, request))
       return this.#askView(feed, shard, request, signal).then(
@@ -149,6 +155,16 @@ export class ShardReader {
     })
   }
 
+  async #askHolder(read: ShardRead): Promise<ViewReply> {
+    const { clock } = this.#sources
+    const untilMs = clock.monotonicMs() + (read.request.snapshot?.step === 'read' ? HOLDER_TIMEOUT_MS : 0)
+    for (; !this.#isStopped; await sleep(clock, PAUSE_MS)) {
+      const reply = await this.#askAnyReplica(read)
+      if (reply !== null || clock.monotonicMs() >= untilMs) return reply ?? NO_HOLDER
+    }
+    throw storageError('nodeDraining')
+  }
+
   /** Prefers other replicas while the local view is loading, lagging or building an index that the read needs. */
   async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
     if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
@@ -156,14 +172,18 @@ export class ShardReader {
   }
 
   #isHere({ shard, request, next }: ShardRead): boolean {
-    if (isStored(request)) return true
+    if (isStored(request) || request.snapshot !== undefined) return true
     const feed = this.#sources.feeds.feedOf(shard)
     return feed?.isCloseTo(next) === true && !awaitsIndex(feed, request)
   }
 
   /** Null if the local view is absent or has not reached `next`. */
   async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
-    const { feeds, storedCounts } = this.#sources
+    const { feeds, storedCounts, readSnapshots } = this.#sources
+    if (request.snapshot !== undefined)
+      return readSnapshots.serve(shard, request.snapshot, (feed, wallMs) =>
+        this.#askView(feed, shard, request, signal, wallMs),
+      )
     if (isStored(request)) return storedCounts.ask({ shard, question: request, next, signal })
     const feed = feeds.feedOf(shard)
     const waitMs = request.kind === 'deleted' && feed?.isLoaded === false ? COUNT_WAIT_MS : WAIT_MS
@@ -180,10 +200,10 @@ export class ShardReader {
     shard: ByteString,
     request: ViewRequest,
     signal?: AbortSignal,
+    nowMs = this.#sources.clock.wallMs(),
   ): Promise<ViewReply | null> {
-    const { clock, views } = this.#sources
+    const { views } = this.#sources
     const { lifeSeconds, expiryField } = feed.definition
-    const nowMs = clock.wallMs()
     const asked =
       expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
     const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)

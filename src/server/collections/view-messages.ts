@@ -49,7 +49,21 @@ export type Expiry = { readonly field: number; readonly nowMs: number }
  */
 export const PARTITION_FIELD = 2
 
+/** `open` and `close` ignore the rest of their request. A read names its collection as the client did (read-snapshots.ts). */
+export type SnapshotUse = { readonly id: string } & (
+  | { readonly step: 'open' | 'close' }
+  | { readonly step: 'read'; readonly database: string; readonly name: string; readonly fingerprint: string }
+)
+
+export const SNAPSHOT_LOST = 'the read-only transaction has expired: '
+
+export function snapshotLost(reason: string): ViewReply {
+  return { kind: 'refused', message: SNAPSHOT_LOST + reason }
+}
+
 export type ViewRequest = RowsQuestion & {
+  /** Requires cluster version 7. */
+  readonly snapshot?: SnapshotUse
   /** The node that serves the request sets this from its own catalog and clock. */
   readonly expiry?: Expiry
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */

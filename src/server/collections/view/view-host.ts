@@ -7,6 +7,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors/errors.ts'
 import { unreachable } from '../../../base/unreachable.ts'
@@ -19,7 +20,6 @@ import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index
 import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { cancellable, finish, finishWithin, type Task } from '../../../collections/task.ts'
 import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
-import type { Choice } from '../../../collections/view/choice.ts'
 import { searchGroups } from '../../../collections/view/group-hits.ts'
 import { LiveRows } from '../../../collections/view/live-rows.ts'
 import { ReadTrace } from '../../../collections/view/read-plan.ts'
@@ -34,7 +34,7 @@ import {
   type SearchRequest,
 } from '../../../collections/view/search-segment.ts'
 import { shardStatistics } from '../../../collections/view/search-sparse.ts'
-import type { ShardRead } from '../../../collections/view/shard-read.ts'
+import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import {
@@ -57,9 +57,12 @@ import type { SegmentIndexes } from './segment-indexes.ts'
 import type { SpillFiles } from './spill-files.ts'
 import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
+import { RELOADED, ViewPins } from './view-pins.ts'
 
 /** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */
 const PREPARE_STEPS_MAX = 16
+/** The share of the memory limit that read-only transactions may pin. */
+const PINNED_SHARE = 1 / 4
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 type Hosted = {
@@ -119,6 +122,7 @@ export class ViewHost {
   readonly #indexes: SegmentIndexes | null
   readonly #files: SpillFiles | null
   readonly #hasMemoryFor: MemoryCheck | undefined
+  readonly pins: ViewPins
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
   readonly maintenance: ViewMaintenance = new ViewMaintenance()
 
@@ -134,6 +138,7 @@ export class ViewHost {
     this.#files = files
     this.#arena = new VectorArena(scanPool, memoryLimitBytes)
     this.#indexes = indexes
+    this.pins = new ViewPins(PINNED_SHARE * (memoryLimitBytes ?? Number.POSITIVE_INFINITY))
   }
 
   /** Opens an empty view, replacing any existing view of the shard. */
@@ -160,6 +165,8 @@ export class ViewHost {
   change(shard: ByteString, definition: ShardDefinition): void {
     const { schema, graphs, scalarIndexes = [] } = definition
     const hosted = this.#hosted(shard)
+    if (!isDeepStrictEqual(schema, hosted.schema))
+      this.pins.invalidate(shard, 'the schema changed after it began')
     this.#indexes?.change(shard, graphs)
     hosted.schema = schema
     hosted.definition = definition
@@ -173,6 +180,7 @@ export class ViewHost {
   apply(shard: ByteString, batches: readonly Uint8Array[]): void {
     const hosted = this.#hosted(shard)
     const { view, liveRows } = hosted
+    this.pins.capture(shard, view)
     for (const batch of batches) {
       const stored = decodeStoredBatch(batch)
       this.#deletions.record(shard, view, hosted.definition, stored)
@@ -190,6 +198,7 @@ export class ViewHost {
 
   *#maintain(shard: ByteString, task: Task<void>): Task<void> {
     yield* task
+    this.pins.evict(false)
     const hosted = this.#shards.get(shard)
     if (hosted !== undefined) this.#changed(hosted)
   }
@@ -221,7 +230,8 @@ export class ViewHost {
       return footprint
     })
     const isCompacting = [...this.#shards.values()].some(({ view }) => view.compactor.isActive)
-    return sumFootprints(footprints, this.#indexes?.buildingBytes ?? null, isCompacting)
+    const memory = sumFootprints(footprints, this.#indexes?.buildingBytes ?? null, isCompacting)
+    return { ...memory, heldBytes: memory.heldBytes + this.pins.heldBytes }
   }
 
   /** The memory allocated for vectors, including free blocks. */
@@ -231,6 +241,7 @@ export class ViewHost {
 
   /** Frees dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
   reclaimMemory(movedBytesMax: number): void {
+    this.pins.evict(true)
     for (const { view } of this.#shards.values()) view.compactor.reclaimMemory()
     this.#arena.evacuate(movedBytesMax, (region) => {
       for (const { view } of this.#shards.values())
@@ -250,6 +261,7 @@ export class ViewHost {
   }
 
   close(shard: ByteString): void {
+    this.pins.invalidate(shard, RELOADED)
     this.#indexes?.close(shard)
     this.scalarBuilds.close(shard)
     const view = this.#shards.get(shard)?.view
@@ -311,6 +323,7 @@ export class ViewHost {
     { expiry, resultBytesMax }: ViewRequest,
     sinceSeconds: number,
     checkCancelled: () => void,
+    pinned?: PinnedChoice['pinned'],
   ): Asked {
     checkCancelled()
     const { view, schema, filters } = this.#hosted(shard)
@@ -325,6 +338,7 @@ export class ViewHost {
       expiry,
       resultBytesMax,
       checkCancelled,
+      pinned,
       trace: new ReadTrace(),
     }
   }
@@ -344,9 +358,21 @@ export class ViewHost {
    * Reads the view as it is at the first step; any other call may come between the steps. Omits rows written before
    * `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them.
    */
-  *read({ shard, request, sinceSeconds, checkCancelled }: Read, prepared?: Prepared): Task<ViewReply> {
+  read(read: Read, prepared?: Prepared): Task<ViewReply> {
+    const { shard, request } = read
+    if (request.snapshot === undefined) return this.#read(read, prepared)
+    return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
+      this.#read(read, undefined, pinned),
+    )
+  }
+
+  *#read(
+    { shard, request, sinceSeconds, checkCancelled }: Read,
+    prepared?: Prepared,
+    pinned?: PinnedChoice['pinned'],
+  ): Task<ViewReply> {
     if (request.kind === 'deleted') return this.#deletions.sum(shard, request.first, request.next)
-    const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled)
+    const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled, pinned)
     try {
       const reply = yield* cancellable(answer(hosted, request, prepared), checkCancelled)
       const { trace } = hosted
@@ -425,6 +451,7 @@ type Asked = Hosted & {
   readonly sinceSeconds: number
   readonly expiry: Expiry | undefined
   readonly resultBytesMax: number | undefined
+  readonly pinned: PinnedChoice['pinned']
   readonly trace: ReadTrace
   readonly checkCancelled: () => void
 }
@@ -533,7 +560,7 @@ function search(
   return searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer)
 }
 
-function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): Choice {
+function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): PinnedChoice {
   const filter = expression === '' ? null : hosted.filters.compile(expression, hosted.schema, values)
   return {
     filter: hosted.expiry === undefined ? filter : withoutExpired(filter, hosted.expiry),
@@ -542,6 +569,7 @@ function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice):
     resultBytesMax: hosted.resultBytesMax,
     checkCancelled: hosted.checkCancelled,
     trace: hosted.trace,
+    pinned: hosted.pinned,
   }
 }
 

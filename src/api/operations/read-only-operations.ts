@@ -1,0 +1,125 @@
+/** The gateway's side of a read-only transaction. One replica holds its snapshot (read-snapshots.ts), and any node serves its calls. */
+import { storageError } from '../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import { primaryKeyOf, type ScalarValue } from '../../collections/schema.ts'
+import { shardId } from '../../collections/shard/shard-records.ts'
+import { randomHex } from '../../env/random.ts'
+import { fingerprintOf } from '../../server/collections/read-snapshots.ts'
+import {
+  type Call,
+  databaseOf,
+  describedCollection,
+  requireVersion,
+} from '../../server/collections/service/call.ts'
+import { requireLoaded } from '../../server/collections/service/read-rows.ts'
+import { scalarsOf } from '../../server/collections/service/staged-rows.ts'
+import { SNAPSHOT_LOST, type SnapshotUse, type ViewRequest } from '../../server/collections/view-messages.ts'
+import { invalidArgument } from '../arguments.ts'
+import type { OperationContext } from './context.ts'
+import { type RowOperations, rowOperations } from './row-operations.ts'
+import type { ServiceClient } from './service-client.ts'
+
+const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
+
+/** `name` and `collection` are those of the first read, which chose the group. */
+export type ReadToken = { readonly id: string; readonly name: string; readonly collection: number }
+
+export type ReadOnlyOperations = {
+  /** Takes a snapshot of all collections in the group of this one. */
+  openRead(name: string): Promise<ReadToken>
+  /** `args` are those of `operation` after the name. */
+  readAt(
+    token: ReadToken,
+    operation: keyof RowOperations,
+    name: string,
+    args: readonly unknown[],
+  ): Promise<unknown>
+  closeRead(token: ReadToken): Promise<void>
+}
+
+export function readOnlyOperations({ collections: caller }: OperationContext): ReadOnlyOperations {
+  return {
+    openRead: (name) =>
+      caller.run('Query', name, async (call, target) => {
+        const collection = await describedCollection(call, target)
+        requireLoaded(collection)
+        const token = { id: randomHex(call.random, 16), name, collection: collection.id }
+        await control(call, token, 'open')
+        return token
+      }),
+    async readAt(token, operation, name, args) {
+      const read: ServiceClient['read'] = (method, _name, action, input) =>
+        caller.run(
+          method,
+          name,
+          async (call, target) => {
+            const collection = await describedCollection(call, target)
+            const [database, fingerprint] = [databaseOf(call, target), fingerprintOf(collection)]
+            const use = { step: 'read', id: token?.id, database, name, fingerprint } as const
+            return action({ ...call, reader: snapshotReader(call, token, collection, use) }, collection)
+          },
+          input,
+        )
+      const operations = rowOperations({ read })
+      if (!Object.hasOwn(operations, operation) || !Array.isArray(args))
+        throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
+      return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
+    },
+    closeRead: (token) => caller.run('Query', token?.name, (call) => control(call, token, 'close')),
+  }
+}
+
+function firstShard(call: Call, token: ReadToken): string {
+  // An earlier release would ignore the snapshot, and answer with the current rows.
+  requireVersion(call, FEATURE_VERSIONS.readSnapshots, 'a read-only transaction')
+  if (typeof token?.id !== 'string' || !Number.isSafeInteger(token.collection) || token.collection < 0)
+    throw invalidArgument('the token of a read-only transaction is not valid')
+  return shardId({ collection: token.collection, number: 0 })
+}
+
+async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {
+  const shard = firstShard(call, token)
+  await call.reader.ask(
+    shard,
+    { kind: 'count', choice: ALL_ROWS, snapshot: { id: token.id, step } },
+    false,
+    call.signal,
+  )
+}
+
+function snapshotReader(
+  call: Call,
+  token: ReadToken,
+  collection: Collection,
+  snapshot: SnapshotUse,
+): Call['reader'] {
+  const { reader, router, signal } = call
+  const first = firstShard(call, token)
+  const ask: Call['reader']['ask'] = async (shard, request) => {
+    if (router.groupOf(shard) !== router.groupOf(first))
+      throw storageError('crossGroup', {
+        message: `a read-only transaction reads one group, but ${token.name} and ${collection.name} span several`,
+      })
+    const reply = await reader.ask(
+      shard,
+      { ...withoutKeyLookup(collection, request), snapshot },
+      false,
+      signal,
+    )
+    if (reply.kind === 'refused' && reply.message.startsWith(SNAPSHOT_LOST))
+      throw storageError('transactionExpired', { message: reply.message })
+    return reply
+  }
+  // Row operations use no other method.
+  return { ask } as Call['reader']
+}
+
+/** A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index. */
+function withoutKeyLookup({ schema }: Collection, request: ViewRequest): ViewRequest {
+  if (request.kind !== 'keys') return request
+  const { keys, ...rest } = request
+  const values = new Map([['ids', scalarsOf(keys) as ScalarValue[]]])
+  const choice = { expression: `${primaryKeyOf(schema).name} in {ids}`, values, partitions: null }
+  return { ...rest, kind: 'query', choice, limit: Math.max(1, keys.length) }
+}

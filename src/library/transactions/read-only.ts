@@ -1,0 +1,67 @@
+/** `db.transaction(callback, { readOnly: true })`: runs the callback once, on a snapshot that its first read takes. */
+import type { ReadOnlyTransaction } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { ReadToken } from '../../api/operations/read-only-operations.ts'
+import type { CallOperation } from '../../api/operations/table.ts'
+import type { TransactionOptions } from '../../api/transaction-types.ts'
+import { abortable, takeSignal, unlessAborted } from '../abortable.ts'
+import { copyOf, nameOf } from '../atomic.ts'
+import { createCollection, declaredFields } from '../collections.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+
+const READS: readonly string[] = ['get', 'query', 'page', 'scan', 'count', 'countBy', 'aggregate']
+
+export async function runReadOnly(
+  transport: HandleTransport,
+  callback: (tx: ReadOnlyTransaction) => unknown,
+  { deadlineMs, signal }: TransactionOptions,
+): Promise<unknown> {
+  let token: Promise<ReadToken> | undefined
+  let hasEnded = false
+  const open = async (name: string): Promise<ReadToken> => {
+    if (hasEnded)
+      throw new HoldfastError({
+        code: 'closed',
+        message: 'the transaction has ended; await every call on tx inside its callback',
+      })
+    // The error of an earlier read may concern only its own collection.
+    token = token?.catch(() => transport.call('openRead', name)) ?? transport.call('openRead', name)
+    return token
+  }
+  const call = async (operation: 'get', name: string, ...given: unknown[]): Promise<unknown> => {
+    if (!READS.includes(operation)) refuse()
+    const reader = abortable(transport, { signal: takeSignal(given) ?? signal })
+    const args = copyOf(given) as unknown[]
+    return reader.call('readAt', await open(name), operation, name, args)
+  }
+  const tx = {
+    attempt: 1,
+    collection: (handle: string) =>
+      createCollection({ ...transport, call: call as CallOperation }, nameOf(handle), declaredFields(handle)),
+    // The type omits these, but JavaScript callers need an explanation.
+    keys: new Proxy({}, { get: () => refuse }),
+    ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),
+  } as unknown as ReadOnlyTransaction
+  const { promise: expired, reject } = Promise.withResolvers<never>()
+  const expire = (): void =>
+    reject(
+      new HoldfastError({
+        code: 'transactionExpired',
+        message: `the read-only transaction exceeded its deadline of ${deadlineMs} ms`,
+      }),
+    )
+  const timer = deadlineMs === undefined ? null : transport.env.clock.setTimer(deadlineMs, expire)
+  try {
+    return await unlessAborted(signal, () => Promise.race([callback(tx), expired]))
+  } finally {
+    hasEnded = true
+    timer?.cancel()
+    // If this fails, the snapshot ends by its idle timeout.
+    void Promise.allSettled([token?.then((opened) => transport.call('closeRead', opened))])
+  }
+}
+
+function refuse(): never {
+  throw invalidArgument(`a read-only transaction can only read collections, with ${READS.join(', ')}`)
+}
