@@ -52,7 +52,7 @@ export type Field = {
   readonly isAutoId: boolean
   readonly isPartitionKey: boolean
   readonly isNullable: boolean
-  /** `isClusteringKey` and `hints` are stored for DescribeCollection. Only `COLUMN_HINT` affects a result. */
+  /** `isClusteringKey` and `hints` are stored for DescribeCollection. Only the `holdfast.` hints affect results. */
   readonly isClusteringKey?: true
   readonly hints?: Readonly<Record<string, string>>
   /** Marks the JSON field that holds all values not declared in the schema. */
@@ -138,6 +138,13 @@ export function dynamicFieldOf({ fields }: Schema): Field | null {
 
 /** The hint with the name of the imported column, if that name is beyond ASCII (filter/imported-columns.ts). */
 export const COLUMN_HINT = 'holdfast.column'
+
+/** Marks an imported timestamp field whose values are finer than a `Date`. There, a `Date` in `where` stands for its whole millisecond. */
+export const MICROSECONDS_HINT = 'holdfast.microseconds'
+
+export function hasMicroseconds({ hints }: Field): boolean {
+  return hints?.[MICROSECONDS_HINT] === 'true'
+}
 
 export function fieldOfColumn({ fields }: Schema, column: string): Field | null {
   return fields.find(({ hints }) => hints?.[COLUMN_HINT] === column) ?? null

@@ -13,6 +13,7 @@ import {
   dynamicFieldOf,
   type Field,
   fieldNamed,
+  hasMicroseconds,
   isComparable,
   type ScalarValue,
   type Schema,
@@ -36,6 +37,8 @@ type Target = {
   readonly kind: Kind
   readonly isArray: boolean
   readonly ignoresCase: boolean
+  /** Stored times are finer than a `Date`, which therefore stands for its whole millisecond. */
+  readonly hasMicroseconds: boolean
 }
 
 /** The expression is empty if `where` has no condition. */
@@ -90,6 +93,7 @@ class Lowering {
       kind: kindOfField(field),
       isArray: field.type === DataType.array && path.length === 0,
       ignoresCase: false,
+      hasMicroseconds: field.type === DataType.timestamptz && hasMicroseconds(field),
     }
     if (!isPlainObject(condition)) return this.#equals(target, condition, what)
     const { ignoreCase = false, ...operators } = condition
@@ -118,7 +122,7 @@ class Lowering {
       case 'lte':
         if (isArray || ignoresCase)
           throw invalidArgument(`${what} applies neither to arrays nor with ignoreCase`)
-        return `${text} ${RANGES[operator]} ${this.#bind(scalar(kind, value, what))}`
+        return this.#range(target, operator, value, what)
       case 'startsWith':
       case 'endsWith':
         return this.#substring(target, operator, value, what)
@@ -136,15 +140,26 @@ class Lowering {
     }
   }
 
+  #range(target: Target, operator: keyof typeof RANGES, value: unknown, what: string): string {
+    const bound = scalar(target.kind, value, what)
+    const isEnd = target.hasMicroseconds && isDate(value) && (operator === 'gt' || operator === 'lte')
+    return `${target.text} ${RANGES[operator]} ${this.#bind(isEnd ? narrow(BigInt(bound) + 999n) : bound)}`
+  }
+
   #equals(target: Target, value: unknown, what: string): string {
     const { text, kind, isArray, ignoresCase } = target
     if (value === null) return `${text} is null`
     if (ignoresCase) return this.#substring(target, 'eq', value, what)
+    if (target.hasMicroseconds && isDate(value))
+      return `${this.#range(target, 'gte', value, what)} and ${this.#range(target, 'lte', value, what)}`
     const isList = isArray || (kind === 'json' && Array.isArray(value))
     return `${text} == ${isList ? this.#list(kind, value, what) : this.#bind(scalar(kind, value, what))}`
   }
 
-  #member({ text, kind, isArray, ignoresCase }: Target, list: unknown, what: string): string {
+  #member(target: Target, list: unknown, what: string): string {
+    const { text, kind, isArray, ignoresCase } = target
+    if (target.hasMicroseconds)
+      return anyOf(mapList(list, what, (item, at) => this.#equals(target, item, at)))
     if (isArray) throw invalidArgument(`${what} does not apply to arrays; use containsAny`)
     const items = mapList(list, what, (item, at) =>
       item === null ? null : scalar(ignoresCase ? 'string' : kind, item, at),

@@ -22,8 +22,10 @@ export type Checkpoint = {
   readonly processId: number
   readonly version: string
   readonly position: Position
-  /** Rows written before `position`. */
+  /** Rows sent before `position`. */
   readonly rows: number
+  /** Those of `rows` that a unique constraint refused. */
+  readonly duplicates?: number
   /**
    * The first key of each reserved block of generated keys. With blocks of `size` keys, row n gets the key at offset n %
    * size in block n / size.

@@ -3,6 +3,7 @@
  * columns of each page are forwarded as they arrive, in several batches if the page is large.
  */
 import { Buffer } from 'node:buffer'
+import { readFittingPage } from '../../api/fitting-page.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Column } from '../../collections/column.ts'
 import { gatherRows } from '../../collections/gather-rows.ts'
@@ -34,7 +35,8 @@ export type MilvusImportFlags = ImportFlags & {
   readonly sourceDatabase: string
 }
 
-const FIRST_PAGE_ROWS = 100
+const FIRST_PAGE_ROWS = 4
+const PAGE_GROWTH_MAX = 16
 const STRONG = 0
 /** The query parameters that Milvus' own iterators send. They end a page before any segment could hold an unread smaller key. */
 const ITERATOR_PARAMETERS = ['iterator', 'reduce_stop_for_best'].map((key) => ({ key, value: 'True' }))
@@ -140,10 +142,10 @@ async function* readPages(scan: Scan, from: Position): AsyncGenerator<Batch> {
     const partition = partitions[part] as string
     let offset = part === from.part ? from.offset : null
     for (;;) {
-      const page = await readPage(scan, partition, offset, limit)
+      const page = await readFittingPage(limit, readPage.bind(null, scan, partition, offset))
       if (page.keys.length === 0) break
       const fitting = Math.ceil((BATCH_BYTES * page.keys.length) / Math.max(1, bytesIn(page.columns)))
-      limit = Math.min(BATCH_ROWS_MAX, fitting)
+      limit = Math.min(BATCH_ROWS_MAX, fitting, PAGE_GROWTH_MAX * page.keys.length)
       for (const { columns, keys } of splitPage(scan.fields, page, Math.min(BATCH_ROWS_MAX, 2 * fitting))) {
         offset = String(keys.at(-1))
         rows += keys.length

@@ -5,6 +5,7 @@
  * existing collection, rows before the invalid one may remain.
  */
 import { StorageError, storageError } from '../../base/errors/errors.ts'
+import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
 import { RequestError } from '../../collections/request/request-error.ts'
 import { checkName } from '../../collections/request/schema-rules.ts'
@@ -30,7 +31,14 @@ import { MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
-import { countRows, createStaging, listStaging, publishStaging, type Reporter } from './staging.ts'
+import {
+  countRows,
+  createStaging,
+  listStaging,
+  publishStaging,
+  type Reporter,
+  raiseKeyFloor,
+} from './staging.ts'
 import { type Destination, deleteGeneratedRows, writeBatches } from './write-batches.ts'
 
 /** The refusals of a schema by a cluster that is not fully upgraded, and by a node of an earlier release. */
@@ -42,6 +50,7 @@ export type ImportFlags = OpenNodeFlags & {
   readonly database: string
   readonly restart?: boolean
   readonly load: boolean
+  readonly maxBadRows?: number
 }
 
 type Run = {
@@ -135,7 +144,7 @@ async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection |
   if (existing !== null && source.requiresNewCollection) throw collectionExists()
   const target =
     existing === null
-      ? { schema: { ...(await define(run)).schema, name: flags.collection }, acceptsKeys: true }
+      ? { schema: { ...(await define(run)).schema, name: flags.collection }, exists: false }
       : await open({ ...run, connection: existing }, flags.collection)
   let [rows, badRows] = [0, 0]
   for await (const { count, next, progress } of source.batches(target, { part: 0, offset: null, badRows })) {
@@ -195,18 +204,22 @@ async function importIntoExisting(run: Run): Promise<string> {
   const before = isCurrent ? null : await countIfAllowed(opened)
   const order = { isAscending: true }
   const done = await write(run, opened, isCurrent ? earlier : startCheckpoint(source.version, []), order)
+  await raiseKeyFloor(opened.connection, opened.collection, done.keyMax).catch((error: unknown) => {
+    if (!(error instanceof StorageError)) throw error
+    reporter.warn(`generated keys may be lower than the imported ones: ${error.message}`)
+  })
   await complete(opened, done)
+  const rows = done.rows - (done.duplicates ?? 0)
   // Skip the count if no row can have been replaced, because counting an unloaded collection reads all its keys.
   const isDistinct = done.keyBlocks.length > 0 || (before === 0 && order.isAscending)
   const after = before === null || isDistinct ? null : await countIfAllowed(opened)
-  const added =
-    after === null || before === null ? done.rows : Math.max(0, Math.min(done.rows, after - before))
-  const replaced = done.rows - added
+  const added = after === null || before === null ? rows : Math.max(0, Math.min(rows, after - before))
+  const replaced = rows - added
   return summarize(
     done,
     replaced === 0
       ? rowsText(added)
-      : `${rowsText(done.rows)}: ${countText(added)} new, ${countText(replaced)} replaced`,
+      : `${rowsText(rows)}: ${countText(added)} new, ${countText(replaced)} replaced`,
   )
 }
 
@@ -257,19 +270,22 @@ async function findStaging(run: Run): Promise<[Opened, Checkpoint] | null> {
 async function startStaging(run: Run): Promise<[Opened, Checkpoint]> {
   const { connection, flags, reporter } = run
   let definition = await define(run)
-  const staging = await createStaging(connection, flags.collection, definition).catch(
+  const staging = await createStaging(connection, flags.collection, definition, reporter).catch(
     async (error: unknown) => {
       if (!(error instanceof MilvusRefusal) || !NEEDS_UPGRADE.test(error.message)) throw error
       reporter.warn(`${error.message}\nretrying with a schema for the older cluster version`)
       definition = await define(run, true)
-      return createStaging(connection, flags.collection, definition)
+      return createStaging(connection, flags.collection, definition, reporter)
     },
   )
   const opened = await open(run, staging)
   return [opened, startCheckpoint(run.source.version, definition.indexes)]
 }
 
-async function open({ connection, source, flags, context }: Run, collection: string): Promise<Opened> {
+async function open(
+  { connection, source, flags, context, reporter }: Run,
+  collection: string,
+): Promise<Opened> {
   const described = await connection.retry<Description>('DescribeCollection', { collection_name: collection })
   const { schema, collectionID, created_timestamp, properties } = described
   const path = checkpointPath(context, [source.identity, collectionID, created_timestamp])
@@ -280,15 +296,23 @@ async function open({ connection, source, flags, context }: Run, collection: str
       hint: 'Wait for it. If that process is not an import, pass --restart.',
     })
   const key = primaryKeyOf({ fields: writableFields(schema) })
-  const acceptsKeys =
-    !key.isAutoId ||
-    collection !== flags.collection ||
-    properties.some(({ key: name, value }) => name === 'allow_insert_auto_id' && value === 'true')
-  return { connection, collection, key, schema, acceptsKeys, properties, checkpoint, checkpointPath: path }
+  return {
+    connection,
+    collection,
+    key,
+    schema,
+    properties,
+    checkpoint,
+    checkpointPath: path,
+    exists: collection === flags.collection,
+    hasUnique: properties.some((property) => property.key === UNIQUE_PROPERTY),
+    maxBadRows: flags.maxBadRows ?? 0,
+    warn: reporter.warn,
+  }
 }
 
 async function write(
-  { source, flags, reporter }: Run,
+  { source, reporter }: Run,
   opened: Opened,
   start: Checkpoint,
   order = { isAscending: true },
@@ -296,11 +320,10 @@ async function write(
   if (start.rows > 0) reporter.warn(`resuming after ${rowsText(start.rows)}`)
   await saveCheckpoint(opened.checkpointPath, start)
   const read = watchOrder(source.batches(opened, start.position), order)
-  const isNew = opened.collection !== flags.collection
   return writeBatches(
     opened,
     start,
-    isNew ? withoutHiddenValues(read, opened, reporter.warn) : read,
+    opened.exists ? read : withoutHiddenValues(read, opened, reporter.warn),
     (rows, progress) => reporter.progress(rowsText(rows), progress),
   )
 }
@@ -334,7 +357,8 @@ function complete({ checkpointPath: path }: Opened, done: Checkpoint): Promise<v
     : removeCheckpoint(path)
 }
 
-function summarize({ position: { badRows } }: Checkpoint, rows: string): string {
+function summarize({ position, duplicates = 0 }: Checkpoint, rows: string): string {
+  const badRows = position.badRows + duplicates
   return `imported ${rows}${badRows > 0 ? `; skipped ${badRows} bad` : ''}`
 }
 

@@ -2,12 +2,13 @@
 
 import { type Field, isVector } from '../../collections/schema.ts'
 import { typeName } from '../../collections/type-names.ts'
+import { fromMilvusField } from '../../collections/values/bytes-fields.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
 import type { Definition } from './source.ts'
 
 export function showSchema({ schema }: Definition, name: string): string[] {
   const { fields } = decodeSchema({ ...schema, name }).schema
-  return fields.map((field) => `${field.name}: ${showType(field, fields)}`)
+  return fields.map((field) => `${field.name}: ${showType(fromMilvusField(field), fields)}`)
 }
 
 function showType(field: Field, fields: readonly Field[]): string {

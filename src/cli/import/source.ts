@@ -1,4 +1,4 @@
-/** The interface of an import source: files, or a collection of a Milvus server. */
+/** The interface of an import source: files, a collection of a Milvus server, or a table of a SQL database. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 
@@ -24,8 +24,8 @@ export type Definition = {
 
 export type Target = {
   readonly schema: CollectionSchemaMessage
-  /** False if the collection generates its keys and accepts no others. */
-  readonly acceptsKeys: boolean
+  /** False if the schema comes from the source. */
+  readonly exists: boolean
 }
 
 /** The position at which a source resumes: a file or partition, and the number of rows or the last key read from it. */
@@ -38,6 +38,8 @@ export type Position = {
 
 export type Batch = {
   readonly columns: readonly FieldDataMessage[]
+  /** The columns of some rows. Without it, a duplicate unique value fails the whole batch. */
+  readonly slice?: (start: number, end: number) => readonly FieldDataMessage[]
   readonly count: number
   /** The primary keys of the rows, or null if the importer generates them. */
   readonly keys: readonly (bigint | string)[] | null

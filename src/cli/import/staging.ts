@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
+import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../server/collections/service/auto-ids.ts'
 import type { Checkpoint } from './checkpoint.ts'
@@ -10,6 +11,8 @@ import type { Definition, IndexDefinition } from './source.ts'
 
 const NAME_CHARS_MAX = 200
 const LOAD_POLL_MS = 100
+/** The refusals of long strings below cluster version 6, and by a node of an earlier release. */
+const NO_LONG_STRINGS = /long strings.*requires cluster version|has max_length/
 
 export type Reporter = {
   readonly warn: (message: string) => void
@@ -25,10 +28,19 @@ export async function createStaging(
   connection: MilvusConnection,
   collection: string,
   { indexes: _, partitions = [], ...definition }: Definition,
+  { warn }: Reporter,
 ): Promise<string> {
   const collection_name = stagingPrefix(collection) + randomBytes(4).toString('hex')
   const schema = { ...definition.schema, name: collection }
-  await connection.call('CreateCollection', { ...definition, schema, collection_name })
+  const create = (fields: typeof schema.fields): Promise<unknown> =>
+    connection.call('CreateCollection', { ...definition, schema: { ...schema, fields }, collection_name })
+  await create(schema.fields).catch(async (error: unknown) => {
+    if (!(error instanceof MilvusRefusal) || !NO_LONG_STRINGS.test(error.message)) throw error
+    await create(
+      schema.fields.map((field) => ({ ...field, type_params: field.type_params.map(withShortStrings) })),
+    )
+    warn(`strings are limited to ${SHORT_STRING_BYTES_MAX} bytes, because the cluster is not upgraded`)
+  })
   try {
     for (const partition_name of partitions)
       await connection.retry('CreatePartition', { collection_name, partition_name })
@@ -39,6 +51,29 @@ export async function createStaging(
   return collection_name
 }
 
+function withShortStrings({ key, value }: KeyValue): KeyValue {
+  return {
+    key,
+    value: key === 'max_length' && Number(value) === VALUE_BYTES_MAX ? String(SHORT_STRING_BYTES_MAX) : value,
+  }
+}
+
+/** Makes generated keys start above `keyMax`. */
+export async function raiseKeyFloor(
+  connection: MilvusConnection,
+  collection_name: string,
+  keyMax: number,
+): Promise<void> {
+  if (keyMax === 0) return
+  const described = await connection.retry<{ properties: KeyValue[] }>('DescribeCollection', {
+    collection_name,
+  })
+  if (described.properties.some(({ key, value }) => key === AUTO_ID_MIN_PROPERTY && Number(value) > keyMax))
+    return
+  const properties = [{ key: AUTO_ID_MIN_PROPERTY, value: String(keyMax + 1) }]
+  await connection.retry('AlterCollection', { collection_name, properties })
+}
+
 /** Indexes, loads and renames the collection. Returns its number of rows. */
 export async function publishStaging(
   connection: MilvusConnection,
@@ -47,10 +82,7 @@ export async function publishStaging(
   reporter: Reporter,
 ): Promise<number> {
   const collection_name = names.staging
-  if (keyMax > 0) {
-    const properties = [{ key: AUTO_ID_MIN_PROPERTY, value: String(keyMax + 1) }]
-    await connection.retry('AlterCollection', { collection_name, properties })
-  }
+  await raiseKeyFloor(connection, collection_name, keyMax)
   const { unique = [], plain = [] } = Object.groupBy(indexes, ({ params }) =>
     params.some(({ value }) => value === UNIQUE_PROPERTY) ? 'unique' : 'plain',
   )

@@ -13,6 +13,7 @@ import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { BATCH_ROWS_MAX, type Batch, invalidInput } from './source.ts'
 
 const KEY_BLOCK = 10 * BATCH_ROWS_MAX
+const UNIQUE_VIOLATION = 'unique constraint violated'
 const IN_FLIGHT_MAX = 4
 const SAVE_INTERVAL_MS = 1_000
 const SAVE_INTERVAL_ROWS = 50_000
@@ -22,6 +23,9 @@ export type Destination = {
   readonly collection: string
   readonly key: Field
   readonly checkpointPath: string
+  readonly hasUnique: boolean
+  readonly maxBadRows: number
+  readonly warn: (message: string) => void
 }
 
 type Write = {
@@ -41,13 +45,24 @@ export async function writeBatches(
   const inFlight: Write[] = []
   let checkpoint = start
   let sentRows = start.rows
+  let { duplicates = 0 } = start
+  // Of two rows with one unique value, the later must be the bad row, so such batches are written in order.
+  const inFlightMax = destination.hasUnique ? 1 : IN_FLIGHT_MAX
   let saved = { timeMs: performance.now(), rows: start.rows }
   const settle = async (): Promise<void> => {
     const { batch, outcome } = inFlight.shift() as Write
     const error = await outcome
     if (error !== null) throw locateRefusal(error, batch)
+    if (batch.next.badRows + duplicates > destination.maxBadRows && duplicates > 0)
+      throw invalidInput(`more than ${destination.maxBadRows} rows are bad`)
     const keyMax = key.isAutoId ? largestKey(batch.keys ?? [], checkpoint.keyMax) : 0
-    checkpoint = { ...checkpoint, position: batch.next, rows: checkpoint.rows + batch.count, keyMax }
+    checkpoint = {
+      ...checkpoint,
+      position: batch.next,
+      rows: checkpoint.rows + batch.count,
+      keyMax,
+      duplicates,
+    }
     onProgress(checkpoint.rows, batch.progress)
     if (
       performance.now() - saved.timeMs < SAVE_INTERVAL_MS &&
@@ -58,23 +73,27 @@ export async function writeBatches(
     saved = { timeMs: performance.now(), rows: checkpoint.rows }
   }
   try {
-    for await (const { columns, ...batch } of batches) {
+    for await (const { columns, slice, ...batch } of batches) {
       // Wait for in-flight batches that share a key with this one, so that the later of two rows with the same key wins.
       const isBlocked = (): boolean => inFlight.some(({ hasKey }) => batch.keys?.some(hasKey))
-      while (inFlight.length >= IN_FLIGHT_MAX || isBlocked()) await settle()
-      const fields_data = [...columns]
-      if (batch.keys === null) {
-        checkpoint = await reserveKeys(destination, checkpoint, sentRows + batch.count)
-        const keys = generatedKeys(checkpoint, sentRows, batch.count)
-        const isText = key.type !== DataType.int64
-        fields_data.push(columnMessage(key, isText ? keys.map((one) => Buffer.from(String(one))) : keys))
-      }
+      while (inFlight.length >= inFlightMax || isBlocked()) await settle()
+      if (batch.keys === null) checkpoint = await reserveKeys(destination, checkpoint, sentRows + batch.count)
+      const generated = batch.keys === null ? generatedKeys(checkpoint, sentRows, batch.count) : null
       sentRows += batch.count
-      inFlight.push({
-        batch,
-        hasKey: keyTest(batch.keys ?? []),
-        outcome: upsert(destination, batch, fields_data),
-      })
+      const skip = (message: string): void => {
+        if (batch.next.badRows + ++duplicates > destination.maxBadRows) throw invalidInput(message)
+        destination.warn(`skipped ${message}`)
+      }
+      const outcome = upsert(
+        destination,
+        { ...batch, columns, ...(destination.hasUnique && slice && { slice }) },
+        generated,
+        skip,
+      ).then(
+        () => null,
+        (error: unknown) => error,
+      )
+      inFlight.push({ batch, hasKey: keyTest(batch.keys ?? []), outcome })
     }
     while (inFlight.length > 0) await settle()
   } catch (error) {
@@ -99,19 +118,39 @@ export async function deleteGeneratedRows(destination: Destination, checkpoint: 
   }
 }
 
+/** A unique violation writes nothing and names no row, so the batch is bisected until each duplicate is alone. */
 function upsert(
-  { connection, collection }: Destination,
-  { count, partition, keys }: Write['batch'],
-  fields_data: Batch['columns'],
-): Promise<unknown> {
-  if (count === 0) return Promise.resolve(null)
-  const request = { collection_name: collection, partition_name: partition, fields_data, num_rows: count }
-  return connection
-    .retry('Upsert', request, 'milvus', keys === null ? { [RESERVED_KEYS_HEADER]: 'true' } : {})
-    .then(
-      () => null,
-      (error: unknown) => error,
-    )
+  { connection, collection, key }: Destination,
+  { columns, slice, count, partition, locate }: Batch,
+  generated: readonly bigint[] | null,
+  skip: (message: string) => void,
+): Promise<void> {
+  const keys = key.type === DataType.int64 ? generated : generated?.map((one) => Buffer.from(String(one)))
+  const send = async (start: number, end: number, some: Batch['columns']): Promise<void> => {
+    if (start === end) return
+    const fields_data = keys ? [...some, columnMessage(key, keys.slice(start, end))] : some
+    const request = {
+      collection_name: collection,
+      partition_name: partition,
+      fields_data,
+      num_rows: end - start,
+    }
+    try {
+      await connection.retry('Upsert', request, 'milvus', keys ? { [RESERVED_KEYS_HEADER]: 'true' } : {})
+    } catch (error) {
+      if (
+        slice === undefined ||
+        !(error instanceof MilvusRefusal) ||
+        error.status.detail !== UNIQUE_VIOLATION
+      )
+        throw error
+      if (end - start === 1) return skip(`${locate(start)}: ${error.message}`)
+      const middle = (start + end) >> 1
+      await send(start, middle, slice(start, middle))
+      await send(middle, end, slice(middle, end))
+    }
+  }
+  return send(0, count, columns)
 }
 
 async function reserveKeys(destination: Destination, from: Checkpoint, rows: number): Promise<Checkpoint> {

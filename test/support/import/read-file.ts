@@ -62,7 +62,7 @@ export async function importFile(
   }
   const all = writableFields(schema)
   const from = { part: 0, offset: String(skip), badRows: 0 }
-  for await (const { columns, count } of source.batches({ schema, acceptsKeys: true }, from)) {
+  for await (const { columns, count } of source.batches({ schema, exists: false }, from)) {
     if (count === 0) continue
     const rows = decodeRows(
       { fields: all },

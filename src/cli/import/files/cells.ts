@@ -6,6 +6,7 @@ import { NUMBER_TEXT } from '../../../collections/values/scalar-values.ts'
 import { parseJson } from '../readers/json-parser.ts'
 import { evidentMark, parseNumber, scanFloats } from '../readers/numbers.ts'
 import type { DecimalMark } from '../readers/reader.ts'
+import { parsePostgresArray } from './declared-text.ts'
 import { pythonToJson, withoutNumpyTypes } from './python-literals.ts'
 
 /** Cell texts that mean null in any column that does not hold text. */
@@ -54,7 +55,7 @@ export function parseCell(field: Field, cell: string, mark: DecimalMark | null):
   }
   const text = cell.trim()
   if (NULL_TEXT.test(text)) return null
-  if (type === DataType.bool) return BOOLEANS.get(text.toLowerCase()) ?? text
+  if (type === DataType.bool) return parseBoolean(text)
   if (type === DataType.timestamptz || type === DataType.geometry) return text
   if (holdsStructure(field)) return parseEmbedded(field, text)
   const number = plainNumber(text, mark ?? '.', mark !== null)
@@ -65,16 +66,25 @@ export function parseCell(field: Field, cell: string, mark: DecimalMark | null):
   return Number.isSafeInteger(exact) ? exact : number.replace(/\.0*$/, '')
 }
 
+/** Returns other values unchanged. */
+export function parseBoolean(value: unknown): unknown {
+  const isWord = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
+  return isWord ? (BOOLEANS.get(String(value).toLowerCase().replace(/\.0$/, '')) ?? value) : value
+}
+
 export function holdsStructure({ type }: Field): boolean {
   return type === DataType.json || type === DataType.array || isVector(type)
 }
 
 /** JSON for a JSON field stays text, as bytes: parsing would turn 1.0 into 1, and `null` into a missing value. */
-export function parseEmbedded({ type }: Field, text: string): unknown {
+export function parseEmbedded({ type, elementType }: Field, text: string): unknown {
   const scanned = type === DataType.floatVector ? scanFloats(text, 0) : null
   if (scanned?.end === text.length) return scanned.floats
   if (type === DataType.json && tryJson(text, JSON.parse) !== undefined) return Buffer.from(text)
-  const value = tryStructure(text)
+  const items = type === DataType.array ? parsePostgresArray(text) : null
+  const isNumber = (item: string | null): item is string =>
+    elementType !== DataType.varChar && NUMBER_TEXT.test(item ?? '')
+  const value = items?.map((item) => (isNumber(item) ? parseNumber(item) : item)) ?? tryStructure(text)
   if (value !== undefined) return value
   if (isTruncatedArray(text)) throw new BadValue(TRUNCATED_ARRAY)
   // Vectors of bytes may be base64.

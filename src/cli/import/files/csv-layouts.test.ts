@@ -247,6 +247,7 @@ test('a column may be named after one of its values', async () => {
   for (const content of [
     'Employee,Department,Active\nfox,Sales,Active\nowl,Legal,Inactive\nelk,Sales,Active\n',
     'Active,Full name\nActive,Red Fox\nInactive,Grey Owl\nActive,Old Elk\n',
+    'Active,Paid\nActive,Due\nInactive,Paid\nActive,Due\n',
   ]) {
     const { rows, warnings } = await read('a.csv', content)
     assert.deepEqual(

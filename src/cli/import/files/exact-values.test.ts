@@ -188,9 +188,13 @@ test('Parquet byte strings are text if they are UTF-8; an unusable column is rep
     { s: 'é' },
   ])
   const unusable = [
-    [parquet({ type: 'BYTE_ARRAY' }, [Buffer.from([0x89, 0xff])]), /field 'x': the value is binary data/],
+    [
+      parquet({ type: 'BYTE_ARRAY', converted_type: 'UTF8' }, ['a', Buffer.from([0x89, 0xff])]),
+      /field 'x': the value is binary data/,
+    ],
     [
       parquet({ type: 'FIXED_LEN_BYTE_ARRAY', type_length: 12, converted_type: 'INTERVAL' }, [
+        Buffer.alloc(12),
         Buffer.alloc(12),
       ]),
       /column 'x' has the type INTERVAL/,
@@ -198,7 +202,10 @@ test('Parquet byte strings are text if they are UTF-8; an unusable column is rep
   ] as const
   for (const [file, message] of unusable) {
     await assert.rejects(read('b.parquet', file), message)
-    assert.deepEqual((await read('b.parquet', file, { ignore: ['x'] })).rows, [{ vector: [1, 2] }])
+    assert.deepEqual((await read('b.parquet', file, { ignore: ['x'] })).rows, [
+      { vector: [1, 2] },
+      { vector: [1, 2] },
+    ])
   }
 })
 

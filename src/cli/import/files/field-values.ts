@@ -3,14 +3,24 @@
  * `BadValue`.
  */
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field, isVector } from '../../../collections/schema.ts'
+import { DataType, type Field, hasMicroseconds, isVector } from '../../../collections/schema.ts'
 import { typeName } from '../../../collections/type-names.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
+import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { EMPTY_TEXT, type FileReader } from '../readers/reader.ts'
 import { textOrBytes } from '../readers/typed-values.ts'
-import { guessCell, holdsStructure, isCode, paddedFraction, parseCell, parseEmbedded } from './cells.ts'
+import {
+  guessCell,
+  holdsStructure,
+  isCode,
+  paddedFraction,
+  parseBoolean,
+  parseCell,
+  parseEmbedded,
+} from './cells.ts'
+import { toBase64Value, toIsoDate } from './declared-text.ts'
 
 export type Conversion = {
   readonly reader: FileReader
@@ -18,6 +28,8 @@ export type Conversion = {
   readonly isExport: boolean
   /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
   readonly escapesFormulas: boolean
+  /** The target has the schema of a library table, whose handles read timestamps as `Date` values. */
+  readonly isTable: boolean
   /** Reports a change once for each subject and message. */
   readonly notify: (subject: string, message: string) => void
 }
@@ -32,6 +44,10 @@ export function toFieldValue(field: Field, given: unknown, conversion: Conversio
     if (value === EMPTY_TEXT)
       return (isText(field.type) && !field.isPrimaryKey) || conversion.isExport ? '' : null
     if (Number.isNaN(value)) return missing(notify)
+    if (value !== null && fromMilvusField(field).type === DataType.bytes)
+      return toBase64Value(value, conversion.isExport ? () => {} : notify)
+    if (field.type === DataType.timestamptz && typeof value === 'string')
+      return toTimestamp(value, conversion.isTable && !hasMicroseconds(field), notify)
     if (field.type === DataType.json) return value instanceof Uint8Array ? value : toJsonValue(value, notify)
     if (field.type !== DataType.array && !isVector(field.type))
       return toScalarValue(field.type, value, notify)
@@ -86,6 +102,14 @@ function interpret(field: Field, text: string, conversion: Conversion, notify: N
   return value
 }
 
+/** A stored value with more digits than a `Date` would not equal the `Date` that a read returns for it. */
+function toTimestamp(text: string, isDate: boolean, notify: Notify): string {
+  const iso = toIsoDate(text)
+  const excess = isDate ? /(:\d\d\.\d{3})0*[1-9]\d*/ : /(:\d\d\.\d{6})0*[1-9]\d*/
+  if (excess.test(iso)) notify(`timestamps are truncated to ${isDate ? 'milliseconds' : 'microseconds'}`)
+  return iso.replace(excess, '$1')
+}
+
 function isText(type: DataType): boolean {
   return type === DataType.varChar || type === DataType.text
 }
@@ -104,8 +128,7 @@ function toScalarValue(type: DataType, value: unknown, notify: Notify): unknown 
     if (typeof value === 'number' || value instanceof Decimal) return String(value)
     return checkText(value)
   }
-  if (type === DataType.timestamptz && typeof value === 'string' && /\.\d{6}0*[1-9]/.test(value))
-    notify('timestamps are truncated to microseconds')
+  if (type === DataType.bool) return parseBoolean(value)
   if (type === DataType.float || type === DataType.double) {
     if (isRounded(type, value)) notify(`numbers are rounded to fit ${typeName(type)}`)
     return roundDecimal(value)
@@ -129,7 +152,7 @@ function checkText(given: unknown): unknown {
   const value = given instanceof Uint8Array ? textOrBytes(given) : given
   if (value instanceof Uint8Array)
     throw new BadValue(
-      'the value is binary data, not UTF-8 text; encode the column as Base64, or pass --ignore',
+      'the value is binary data, not UTF-8 text; import it into a bytes field, or pass --ignore',
     )
   if (typeof value === 'string' && !value.isWellFormed())
     throw new BadValue('the string has an unpaired surrogate, which UTF-8 cannot hold')

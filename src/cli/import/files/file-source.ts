@@ -1,9 +1,15 @@
 /** `holdfast import FILE...`: turns the rows of files into batches for a collection. */
 import type { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
-import { primaryKeyOf } from '../../../collections/schema.ts'
+import {
+  DataType,
+  type Field,
+  isVector,
+  primaryKeyOf,
+  SHORT_STRING_BYTES_MAX,
+} from '../../../collections/schema.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
-import { ColumnBuilder, writableFields } from '../../../milvus/json/column-builder.ts'
+import { ColumnBuilder, columnMessage, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
 import { expandHome } from '../../../runtime/options/expand-home.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../command-context.ts'
@@ -22,7 +28,7 @@ import {
   type Source,
   type Target,
 } from '../source.ts'
-import { foldName, type NamingOptions, renameColumn } from './column-names.ts'
+import { findNamed, foldName, type NamingOptions, renameColumn } from './column-names.ts'
 import type { Conversion } from './field-values.ts'
 import { inferDefinition, type SchemaOptions } from './infer-schema.ts'
 import { type InputFile, listFiles, verifyChecksum } from './list-files.ts'
@@ -142,15 +148,37 @@ async function* readFiles(reading: Reading, from: Position): AsyncGenerator<Batc
   }
 }
 
-async function* readOneFile(
-  { files, options, target, warn, notify }: Reading,
-  from: Position,
-): AsyncGenerator<Batch> {
-  const file = files[from.part] as InputFile
+async function openInput(
+  file: InputFile,
+  { options, target, notify }: Reading,
+): Promise<{ reader: FileReader; rules: MappingRules }> {
   await verifyChecksum(file)
   const { isExport = false, escapesFormulas = false } = file
-  const reader = await openFile(file.path, { ...options, isExport, notify })
-  const rules = { ...(await mappingRules(target, options, reader)), isExport, escapesFormulas, notify }
+  const fields = writableFields(target.schema)
+  const isFieldName = (column: string): boolean => {
+    const name = renameColumn(column, [], options)
+    return name === null || findNamed(fields, name) !== undefined
+  }
+  const reader = await openFile(file.path, {
+    ...options,
+    isExport,
+    notify,
+    ...(target.exists && { isFieldName }),
+  })
+  const rules = {
+    ...(await mappingRules(target, options, reader)),
+    isTable: target.exists && fields.every(isTableField),
+    isExport,
+    escapesFormulas,
+    notify,
+  }
+  return { reader, rules }
+}
+
+async function* readOneFile(reading: Reading, from: Position): AsyncGenerator<Batch> {
+  const { files, options, warn, notify } = reading
+  const file = files[from.part] as InputFile
+  const { reader, rules } = await openInput(file, reading)
   const keyAt = rules.fields.findIndex(({ isPrimaryKey }) => isPrimaryKey)
   const mapRow = createRowMapper(rules, reader)
   const builder = new ColumnBuilder(rules.fields)
@@ -165,10 +193,13 @@ async function* readOneFile(
       keyAt < 0
         ? null
         : builder.valuesAt(keyAt).map((key) => (typeof key === 'bigint' ? key : (key as Buffer).toString()))
+    const values = rules.fields.map((_, at) => builder.valuesAt(at))
     return {
       count: builder.count,
       keys,
       columns: builder.take(),
+      slice: (start, end) =>
+        rules.fields.map((field, at) => columnMessage(field, values[at]?.slice(start, end) ?? [])),
       partition: options.partition ?? '',
       next: { part: from.part, offset: String(offset), badRows },
       progress: (sizeOf(files.slice(0, from.part)) + progress * file.sizeBytes) / Math.max(1, sizeOf(files)),
@@ -195,9 +226,16 @@ async function* readOneFile(
   yield take(1)
 }
 
-/** If an autoID collection also accepts explicit keys, the file's keys are used when its first row has a primary key. */
+/** Whether `collections.create()` with a schema could have declared the field. The catalog does not record which API did. */
+function isTableField({ name, type, maxLength, isDynamic, isPrimaryKey }: Field): boolean {
+  if (isPrimaryKey) return name === 'id'
+  if (isVector(type)) return name === 'vector'
+  return !isDynamic && (type !== DataType.varChar || maxLength >= SHORT_STRING_BYTES_MAX)
+}
+
+/** In an autoID collection, the file's keys are used when its first row has a primary key. */
 async function mappingRules(
-  { schema, acceptsKeys }: Target,
+  { schema }: Target,
   options: FileOptions,
   reader: FileReader,
 ): Promise<Omit<MappingRules, keyof Conversion>> {
@@ -205,10 +243,11 @@ async function mappingRules(
   const key = primaryKeyOf({ fields: all })
   const isKey = (column: string, _at: number, columns: readonly string[]): boolean =>
     foldName(renameColumn(column, columns, options) ?? '') === foldName(key.name)
-  const generatesKeys = key.isAutoId && !(acceptsKeys && (await firstColumns(reader)).some(isKey))
+  const generatesKeys = key.isAutoId && !(await firstColumns(reader)).some(isKey)
   const outputs = schema.fields.filter((field) => field.is_function_output)
   const computed = new Map(outputs.map(({ name }) => [foldName(name), 'is computed by a function']))
-  if (generatesKeys) computed.set(foldName(key.name), 'is generated by the collection (autoID)')
+  if (generatesKeys)
+    computed.set(foldName(key.name), 'is generated (autoID), because the first row has no value for it')
   const { rename, ignore } = options
   return { rename, ignore, computed, fields: all.filter((field) => !generatesKeys || field !== key) }
 }

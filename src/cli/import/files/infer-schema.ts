@@ -13,6 +13,8 @@ import {
   isDenseVector,
   isUnicodeName,
   isVector,
+  MICROSECONDS_HINT,
+  VALUE_BYTES_MAX,
 } from '../../../collections/schema.ts'
 import { typeName } from '../../../collections/type-names.ts'
 import { showValue } from '../../../collections/values/bad-value.ts'
@@ -69,10 +71,11 @@ export async function inferDefinition(
     const type = types.get(column) as ColumnType
     if (!given.has(column)) checkColumn(column, type, options)
     explain(column, type, { rowCount, isGiven: given.has(column) }, notify)
-    const field = {
-      ...fieldOf(column.name, type),
-      ...(isUnicodeName(column.name) && { hints: { [COLUMN_HINT]: column.column } }),
+    const hints = {
+      ...(isUnicodeName(column.name) && { [COLUMN_HINT]: column.column }),
+      ...(type.type === DataType.timestamptz && { [MICROSECONDS_HINT]: 'true' }),
     }
+    const field = { ...fieldOf(column.name, type), hints }
     return isVector(type.type) ? { ...field, isNullable: column.profile.count < rowCount } : field
   })
   if (options.bm25 === undefined && !named.some(({ type }) => isVector(type)))
@@ -117,7 +120,10 @@ function chooseTypes(
   const fixed = new Map([...given].map(([column, text]) => [column, parseType(text, column.profile)]))
   for (const column of columns) {
     const { declared } = column.profile
-    if (declared !== undefined && isVector(declared.type) && !fixed.has(column)) fixed.set(column, declared)
+    if (fixed.has(column)) continue
+    if (declared !== undefined && isVector(declared.type)) fixed.set(column, declared)
+    else if (column.binaryPlace !== undefined && column.hasStrings !== true)
+      fixed.set(column, { type: DataType.bytes })
   }
   const isNeeded = bm25 === undefined && ![...fixed.values()].some(({ type }) => isVector(type))
   const vectors = chooseVectors(
@@ -132,7 +138,7 @@ function chooseTypes(
 function checkColumn(column: Column, { type }: ColumnType, options: SchemaOptions): void {
   const { name, profile, binaryPlace } = column
   const { truncated, localNumber } = profile
-  if (isVector(type)) return
+  if (isVector(type) || type === DataType.bytes) return
   if (truncated !== null && (isNamedVector(name) || profile.text.chars === 0))
     throw invalidInput(
       `${truncated.place}, field '${name}': ${TRUNCATED_ARRAY}`,
@@ -141,7 +147,7 @@ function checkColumn(column: Column, { type }: ColumnType, options: SchemaOption
   if (binaryPlace !== undefined)
     throw invalidInput(
       `${binaryPlace}, field '${name}': the value is binary data, not UTF-8 text`,
-      `Pass --ignore ${name}, or encode the column as Base64. For packed vectors, pass --type '${name}=BinaryVector(DIM)'.`,
+      `Correct the encoding of the column, or pass --ignore ${name}.`,
     )
   if (localNumber !== null && profile.isAmbiguous)
     throw invalidInput(
@@ -167,6 +173,8 @@ function explain(
   if (isVector(type) && !isGiven && isUnicodeName(name))
     print(`a vector; --type ${name}=JSON keeps it as a list`)
   if (isVector(type) || isGiven) return
+  if (type === DataType.bytes)
+    print(`bytes, because it is not UTF-8 text; for packed vectors, pass --type '${name}=BinaryVector(DIM)'`)
   if (profile.textReason !== null) print(profile.textReason)
   if (profile.outliers !== null)
     print(`values that are not ${profile.outliers.majority} are converted, or their rows skipped`)
@@ -269,12 +277,13 @@ function checkOutliers({ name, profile }: Column, { maxBadRows }: SchemaOptions)
 
 /** Parses a type name such as `Double`, `Array<Int32>` or `FloatVector(768)`. */
 function parseType(text: string, profile: ColumnProfile): ColumnType {
+  if (/^bytes$/i.test(text)) return { type: DataType.bytes }
   const [, name = '', element = '', size] = /^(\w+)(?:<(\w+)>|\((\d+)\))?$/.exec(text) ?? []
   const [type, elementType] = [typeNamed(name), typeNamed(element)]
   if (type === null || (type === DataType.array) !== (elementType !== null))
     throw invalidInput(
       `--type: '${text}' is not a type`,
-      'Examples: Int64, VarChar, JSON, Array<Int32>, FloatVector(768).',
+      'Examples: Int64, VarChar, Bytes, JSON, Array<Int32>, FloatVector(768).',
     )
   if (elementType !== null) return { type, elementType }
   if (!isDenseVector(type)) return { type }
@@ -289,7 +298,8 @@ function fieldOf(name: string, { type, elementType, dimension = 0 }: ColumnType)
     type,
     elementType: elementType ?? null,
     dimension,
-    maxLength: (elementType ?? type) === DataType.varChar ? VARCHAR_BYTES_MAX : 0,
+    maxLength:
+      type === DataType.varChar ? VALUE_BYTES_MAX : elementType === DataType.varChar ? VARCHAR_BYTES_MAX : 0,
     maxCapacity: type === DataType.array ? ARRAY_ITEMS_MAX : 0,
     isDynamic: false,
     isNullable: true,
@@ -311,7 +321,9 @@ function withPrimaryKey(fields: readonly Field[], primaryKey: string | undefined
       `Pass --type ${key.name}=VarChar, --primary-key with another column, or --auto-id.`,
     )
   return fields.map((field) =>
-    field === key ? { ...key, ...required, type: isInteger ? DataType.int64 : key.type } : field,
+    field === key
+      ? { ...key, ...required, ...(isInteger ? { type: DataType.int64 } : { maxLength: VARCHAR_BYTES_MAX }) }
+      : field,
   )
 }
 

@@ -29,6 +29,7 @@ export type Column = {
   readonly profile: ColumnProfile
   /** The location of the first value that is binary data rather than text or a number. */
   binaryPlace?: string
+  hasStrings?: true
 }
 
 export type Profiles = {
@@ -72,6 +73,7 @@ export async function profileFiles(
           if (!(position in assigned)) assigned[position] = columnOf(names[position] as string, names)
           const column = assigned[position]
           column?.profile.observe(value, reader, place)
+          if (column && typeof value === 'string') column.hasStrings = true
           if (column && value instanceof Uint8Array && !isUtf8(value)) column.binaryPlace ??= place()
         }
       }

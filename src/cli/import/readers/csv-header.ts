@@ -45,7 +45,10 @@ const TYPED_CELLS_MIN = 6
 const SENTENCE = /^(\S+\s+){4}|\s\S+[.!?]$|[。！？]$/
 
 /** Null if every record is blank. */
-export function guessHeader(untrimmed: readonly Cells[]): HeaderGuess | null {
+export function guessHeader(
+  untrimmed: readonly Cells[],
+  isFieldName?: (column: string) => boolean,
+): HeaderGuess | null {
   const records = untrimmed.map((cells) => (isDelimiterLine(cells) ? [] : cells.map((cell) => cell.trim())))
   const first = records.findIndex((cells) => !isBlank(cells))
   if (first < 0) return null
@@ -54,8 +57,11 @@ export function guessHeader(untrimmed: readonly Cells[]): HeaderGuess | null {
     doubt: rowDoubt(records[at] as Cells, rowsBelow(records, at)),
   })
   const width = tableWidth(records)
-  const wide = records.findIndex((cells) => cells.length >= width && 2 * nameCount(cells) > width)
   const full = records.findIndex((cells) => nameCount(cells) >= width)
+  const namesFields = (cells: Cells): boolean =>
+    !isBlank(cells) && cells.every((cell) => cell === '' || isFieldName?.(cell) === true)
+  if (full >= 0 && records.findIndex(namesFields) === full) return { at: full, doubt: null }
+  const wide = records.findIndex((cells) => cells.length >= width && 2 * nameCount(cells) > width)
   const candidates = [full, wide]
     .filter((at) => at > first)
     .map((at) => ({ at, evidence: evidenceAt(fromEarlierHeader(records, at, width), at, untrimmed) }))
@@ -288,5 +294,6 @@ function rowDoubt(header: Cells, rows: readonly Cells[]): HeaderGuess['doubt'] {
   if (count(isData) > 0 || (!namesProse(header, rows) && alike(SENTENCE) > 0)) return 'data'
   if (count(isCategory) === 0) return null
   // A column may be named after one of its values, as `Active` is.
-  return 2 * (count(isCategory) + alike(/^\p{Ll}+ |( \S+){2}/u)) > header.length ? 'data' : 'weak'
+  const phrases = alike(/^\p{Ll}+ |( \S+){2}/u)
+  return phrases > 0 && 2 * (count(isCategory) + phrases) > header.length ? 'data' : 'weak'
 }

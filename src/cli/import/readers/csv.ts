@@ -135,7 +135,9 @@ function tryLayout(sample: string, delimiter: string, options: TextOptions): Can
   const lines = [1]
   for (const cells of all) lines.push((lines.at(-1) as number) + countLines(cells))
   const isRow = (cells: readonly string[]): boolean => !isBlank(cells) && !isDelimiterLine(cells)
-  const { at, doubt } = (hasHeader && headerLine === undefined ? guessHeader(all) : null) ?? {
+  const { at, doubt } = (hasHeader && headerLine === undefined
+    ? guessHeader(all, options.isFieldName)
+    : null) ?? {
     at: headerLine === undefined ? all.findIndex(isRow) : lines.indexOf(headerLine),
     doubt: null,
   }

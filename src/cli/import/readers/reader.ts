@@ -65,6 +65,8 @@ export type TextOptions = Decoding & {
   /** False if the first line is a row. */
   readonly header?: boolean
   readonly headerLine?: number
+  /** Recognizes the header of a file for an existing collection. */
+  readonly isFieldName?: (column: string) => boolean
   /** False if quotes are ordinary characters. True turns off the check for a quote that merges rows. */
   readonly quotes?: boolean
   readonly delimiter?: string

@@ -1,0 +1,42 @@
+/** A node process, with a library handle on it and a way to run commands against it in the test's own process. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import type { TestContext } from 'node:test'
+import type { CommandContext } from '../../src/cli/command-context.ts'
+import { runProgram } from '../../src/cli/program.ts'
+import { connect, type Database } from '../../src/index.ts'
+import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+
+export type CliResult = { code: number; out: string; err: string }
+export type CliNode = {
+  readonly db: Database
+  /** For the test's files and the importer's checkpoints. */
+  readonly directory: string
+  readonly dataDir: string
+  readonly run: (words: readonly string[], context?: Partial<CommandContext>) => Promise<CliResult>
+}
+
+export async function startCliNode(t: TestContext, flags: readonly string[] = []): Promise<CliNode> {
+  const directory = await temporaryDirectory(t)
+  const dataDir = join(directory, 'data')
+  await startNodeProcess(t, dataDir, flags)
+  const db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(dataDir)).redis.port}`)
+  t.after(() => db.close())
+  const run: CliNode['run'] = async (words, context) => {
+    const result = { code: 0, out: '', err: '' }
+    result.code = await runProgram([...words, '--data-dir', dataDir], {
+      environment: { XDG_STATE_HOME: directory },
+      processId: process.pid,
+      write: (text) => {
+        result.out += text
+      },
+      writeError: (text) => {
+        result.err += text
+      },
+      exit: (code) => assert.fail(`the command exited with ${code}`),
+      ...context,
+    })
+    return result
+  }
+  return { db, directory, dataDir, run }
+}
