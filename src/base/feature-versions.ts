@@ -96,4 +96,7 @@ export const FEATURE_VERSIONS = {
   rowAggregates: 7,
   /** Shard reads that name the snapshot of a read-only transaction. */
   readSnapshots: 7,
+
+  /** A final job keeps its batch's place in the queue, and its counts follow the retries of failed jobs. */
+  batchOrder: 7,
 } as const

@@ -111,7 +111,7 @@ function promoteDue(queue: JobQueue): number {
   queue.requestGroups(ready)
   queue.prefetchSuccessors(exhausted)
   for (const job of exhausted) queue.fail(job)
-  for (const job of ready) queue.move(job, readySectionOf(job), positionAt(job.position))
+  for (const job of ready) queue.promote(job)
   return ended.length + due.length
 }
 

@@ -124,6 +124,72 @@ test('a final job waits for a retried job, and is released once', () => {
   assert.deepEqual(claim().data, [])
 })
 
+/** Returns the IDs of the final job and of the two others. */
+function addBatch({ q }: TestQueue, name: string, ...options: unknown[]): string[] {
+  const jobs = [1, 2].flatMap((at) => ['job', name + at, ...options, 'final', 'last'])
+  return q('enqueue', name.toUpperCase(), ...options, 'batch', 2, ...jobs) as string[]
+}
+
+for (const [version, options, expected] of [
+  [7, ['order', 'k'], 'a1 a2 A b1 b2 B'],
+  [7, ['group', 'g'], 'a1 a2 A b1 b2 B'],
+  [7, ['delay', 5], 'a1 a2 A b1 b2 B'],
+  [7, [], 'a1 a2 A b1 b2 B'],
+  [6, ['order', 'k'], 'a1 a2 b1 A b2 B'],
+  [6, [], 'a1 a2 b1 b2 A B'],
+] as const)
+  test(`at cluster version ${version}, batches with [${options.join(' ')}] run as ${expected}`, () => {
+    const queue = start()
+    queue.client.machineVersion = version
+    for (const name of ['a', 'b']) addBatch(queue, name, ...options)
+    queue.client.timeMs += 10
+    const order = Array.from({ length: 6 }, () => {
+      const { jobs, token, data } = queue.claim(1)
+      if (data[0] === 'a2') queue.q('release', jobs[0]?.[0], token, 'fail', 'no')
+      else queue.q('complete', jobs[0]?.[0], token)
+      return data
+    })
+    assert.equal(order.join(' '), expected)
+  })
+
+for (const state of ['ready', 'failed', 'deferred', 'expired'])
+  test(`a ${state} final job waits for a retried job, and gets the current counts`, () => {
+    const queue = start()
+    const { client, q, claim } = queue
+    const [final, a1, a2] = addBatch(queue, 'a')
+    const first = claim().token
+    q('complete', a1, first)
+    q('release', a2, first, 'fail', 'no')
+    const token = state === 'ready' ? 0 : claim().token
+    if (state === 'failed') q('release', final, token, 'fail', 'incomplete')
+    q('retry', a2)
+    if (state === 'failed') q('retry', final)
+    if (state === 'deferred') q('release', final, token, 'defer', 0)
+    client.timeMs += 2_000
+    const retried = claim()
+    assert.deepEqual(retried.data, ['a2'])
+    q('complete', a2, retried.token)
+    assert.deepEqual(
+      claim().jobs.map((job) => job[7]),
+      [[2, 2, 0, 0]],
+    )
+    checkKeyRecords(client.host.records())
+  })
+
+test('a final job whose lease expires with that of a retried job counts its failure', () => {
+  const { client, q, claim } = start()
+  const [, id] = q('enqueue', 'A', 'batch', 1, 'job', 'a', 'attempts', 1, 'final', 'last') as string[]
+  q('release', id, claim().token, 'fail', 'no')
+  claim()
+  q('retry', id)
+  claim()
+  client.timeMs += 2_000
+  assert.deepEqual(
+    claim().jobs.map((job) => job[7]),
+    [[1, 0, 1, 0]],
+  )
+})
+
 test('a last attempt counts only once it has started, and the start of a suspect counts towards the rate', () => {
   const { client, q, claim, stats } = start()
   const id = q('add', 'a', 'attempts', 1)

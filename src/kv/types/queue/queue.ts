@@ -37,6 +37,7 @@ import {
 
 const COUNTERS_BYTES = 16
 const WITHOUT_ORDER_KEY: readonly Section[] = [Section.blocked, Section.failed, Section.final]
+const QUEUED: readonly Section[] = [Section.ready, Section.grouped, Section.delayed, Section.blocked]
 
 export type NewJob = Partial<StoredJob> & { readonly data: ByteString }
 
@@ -74,6 +75,10 @@ export class JobQueue {
   /** Below this cluster version, records and replies keep the format of version 5. */
   get hasControls(): boolean {
     return this.transaction.machineVersion >= FEATURE_VERSIONS.queueControls
+  }
+
+  get #hasBatchOrder(): boolean {
+    return this.transaction.machineVersion >= FEATURE_VERSIONS.batchOrder
   }
 
   get lastPosition(): number {
@@ -156,7 +161,8 @@ export class JobQueue {
       batch: given.batch ?? null,
     }
     if (job.batch !== null) this.controls.lastFinalId = id
-    if (job.batch !== null && !isFinished(job.batch)) [job.section, job.position] = [Section.final, 0]
+    const staysFailed = given.section === Section.failed && this.#hasBatchOrder
+    if (awaitsBatch(job) && !staysFailed) [job.section, job.position] = [Section.final, 0]
     else if (given.section !== Section.failed)
       [job.section, job.position] = this.#acquireOrderKey(job) ? this.#placeOf(job, id) : [Section.blocked, 0]
     if (dedupeKey !== '') this.index.add(named(Section.dedupe, dedupeKey) + u64Bytes(id))
@@ -185,15 +191,27 @@ export class JobQueue {
     this.move(job, Section.leased, untilMs)
   }
 
-  /** Delays a job that holds its order key until `runAtMs`, or puts it at the back of the queue. */
+  /**
+   * Delays a job that holds its order key until `runAtMs`, or puts it at the back of the queue. A final job that has never been
+   * leased takes the place of its batch instead.
+   */
   requeue(job: StoredJob): void {
-    this.move(job, ...this.#placeOf(job, this.#nextPosition()))
+    if (awaitsBatch(job)) return this.#waitForBatch(job)
+    const keepsPlace = job.batch !== null && job.token === 0 && this.#hasBatchOrder
+    const position = keepsPlace ? Math.max(job.id, positionAt(job.runAtMs)) : this.#nextPosition()
+    this.move(job, ...this.#placeOf(job, position))
+  }
+
+  /** Makes a job ready at the position of the end of its delay or lease. */
+  promote(job: StoredJob): void {
+    this.#refreshCounts(job)
+    if (awaitsBatch(job)) this.#waitForBatch(job)
+    else this.move(job, readySectionOf(job), positionAt(job.position))
   }
 
   fail(job: StoredJob): void {
-    this.#releaseOrderKey(job)
-    this.move(job, Section.failed, this.transaction.timeMs)
-    this.#countInBatch(job, 'failed', 1)
+    this.#refreshCounts(job)
+    this.#finish(job, 'failed', () => this.move(job, Section.failed, this.transaction.timeMs))
   }
 
   /** Gives a failed job all its attempts again. */
@@ -206,12 +224,12 @@ export class JobQueue {
 
   remove(job: StoredJob, outcome: 'completed' | 'removed'): void {
     this.#releaseDedupeKey(job)
-    this.#releaseOrderKey(job)
-    this.index.removeKey(indexEntryOf(job))
-    this.jobs.removeKey(u64Bytes(job.id))
-    this.payloads.removeKey(u64Bytes(job.id))
-    this.#updateGroup(job, job.section, null)
-    if (job.section !== Section.failed) this.#countInBatch(job, outcome, 1)
+    this.#finish(job, outcome, () => {
+      this.index.removeKey(indexEntryOf(job))
+      this.jobs.removeKey(u64Bytes(job.id))
+      this.payloads.removeKey(u64Bytes(job.id))
+      this.#updateGroup(job, job.section, null)
+    })
   }
 
   /** Loads the pages that `add` needs for deduplication keys, order keys and groups. */
@@ -284,8 +302,28 @@ export class JobQueue {
 
   /** Queues a job that does not hold its order key. */
   #admit(job: StoredJob): void {
-    if (this.#acquireOrderKey(job)) this.requeue(job)
+    if (awaitsBatch(job)) this.#waitForBatch(job)
+    else if (this.#acquireOrderKey(job)) this.requeue(job)
     else this.move(job, Section.blocked, 0)
+  }
+
+  #waitForBatch(final: StoredJob): void {
+    this.#releaseOrderKey(final)
+    this.move(final, Section.final, 0)
+  }
+
+  /** Counts the outcome before it releases the order key, so that the final job gets the key ahead of later jobs. */
+  #finish(job: StoredJob, outcome: keyof BatchCounts, leave: () => void): void {
+    const counts = job.section !== Section.failed
+    if (counts && this.#hasBatchOrder) this.#countInBatch(job, outcome, 1)
+    this.#releaseOrderKey(job)
+    leave()
+    if (counts && !this.#hasBatchOrder) this.#countInBatch(job, outcome, 1)
+  }
+
+  /** A command that has read a final job may since have failed a job of its batch. */
+  #refreshCounts({ id, batch }: StoredJob): void {
+    if (batch !== null) Object.assign(batch, this.job(id)?.batch)
   }
 
   #updateGroup({ group }: StoredJob, from: Section | null, to: Section | null): void {
@@ -295,14 +333,18 @@ export class JobQueue {
       this.dispatcher.updateGroup(group, addedLeases)
   }
 
-  /** The counts are fixed once the batch has finished, so the retry of a failed job cannot release the final job again. */
+  /** A retry reopens a finished batch. Its final job then waits again: at once, or when it is next queued if it is leased or failed. */
   #countInBatch({ finalId }: StoredJob, outcome: keyof BatchCounts, change: 1 | -1): void {
     const final = finalId === 0 ? null : this.job(finalId)
-    if (final?.section !== Section.final) return
+    if (final === null) return
+    if (final.section !== Section.final && (final.batch === null || !this.#hasBatchOrder)) return
     const batch = final.batch ?? assert.fail('a final job has no counts')
+    // The counts do not include a retry below cluster version 7.
+    if (change > 0 && isFinished(batch)) return
     // A client can add a failed job to a batch without counting it.
     batch[outcome] = Math.max(0, batch[outcome] + change)
-    if (isFinished(batch)) this.#admit(final)
+    if (final.section === Section.final && isFinished(batch)) this.#admit(final)
+    else if (QUEUED.includes(final.section) && !isFinished(batch)) this.#waitForBatch(final)
     else this.#store(final)
   }
 
@@ -345,6 +387,10 @@ export class JobQueue {
 
 function isFinished({ total, completed, failed, removed }: BatchCounts): boolean {
   return completed + failed + removed >= total
+}
+
+function awaitsBatch({ batch }: StoredJob): boolean {
+  return batch !== null && !isFinished(batch)
 }
 
 export function openQueue(transaction: KvTransaction, key: ByteString): JobQueue {
