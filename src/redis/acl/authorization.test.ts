@@ -61,3 +61,20 @@ test('error messages report a missing user name and a missing admin role', async
   assert.match(await call('ACL SETUSER >app-secret on'), /^-ERR ACL SETUSER needs a user name/)
   assert.match(await call('AUTH app pw', 'HOLDFAST.PLACEMENT SHOW'), /it requires the admin role/)
 })
+
+for (const [earlier, later, args] of [
+  ['holdfast.qclaim', 'holdfast.qlease', 'q 1 1000'],
+  ['holdfast.qadd', 'holdfast.qenqueue', 'q data'],
+  ['holdfast.qremove', 'holdfast.qclear', 'q failed 0'],
+])
+  test(`a denial of ${earlier} covers ${later}, unless a rule allows that`, async () => {
+    const { call } = await begin()
+    for (const [rules, reply] of [
+      [`+@all -${earlier}`, /no permissions/],
+      [`-@all +${earlier}`, /no permissions/],
+      [`+@all +${later} -${earlier}`, /^\+OK/],
+      [`+@all -${earlier} +${later}`, /^\+OK/],
+      [`+@all -${earlier} +@write`, /^\+OK/],
+    ] as const)
+      assert.match(await call(`ACL SETUSER app ~* ${rules}`, `ACL DRYRUN app ${later} ${args}`), reply, rules)
+  })

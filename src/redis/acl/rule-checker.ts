@@ -37,6 +37,13 @@ const PROGRESS: Readonly<Record<Denial['reason'], number>> = {
   channel: 4,
 }
 
+/** Maps a command to the earlier one whose effect it includes. Rules that predate a command could not have denied it by name. */
+const PREDECESSORS: ReadonlyMap<string, string> = new Map([
+  ['holdfast.qenqueue', 'holdfast.qadd'],
+  ['holdfast.qlease', 'holdfast.qclaim'],
+  ['holdfast.qclear', 'holdfast.qremove'],
+])
+
 export class RuleChecker {
   /** The rules allow every command, key and channel. Only MONITOR and the commands of the admin role are denied. */
   readonly allowsAllData: boolean
@@ -193,9 +200,10 @@ function soleKeyOf(info: CommandInfo, privilege: Privilege): KeyAccess | null {
 function allowedBy(selector: Selector, info: CommandInfo): Verdict['allowed'] {
   const names = new Set([info.name, info.name.split('|')[0], ...categoriesOf(info)])
   const firstArguments = new Set<ByteString>()
+  const predecessor = selector.commands.has(info.name) ? undefined : PREDECESSORS.get(info.name)
   let isAllowed = selector.startsWithAllCommands
   for (const [name, allows] of selector.commands) {
-    if (names.has(name)) {
+    if (names.has(name) || (name === predecessor && !allows)) {
       isAllowed = allows
       firstArguments.clear()
     } else if (allows && name.startsWith(`${info.name}|`))
