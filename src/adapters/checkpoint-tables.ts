@@ -10,6 +10,8 @@ import { json, type RowOf, type TypedCollection } from '../connect.ts'
 import type { CreateOnce } from './create-once.ts'
 
 const BLOCK_BYTES = 16_384
+/** Earlier checkpoint formats keep their pending sends in the writes of the parent. */
+export const FORMAT_WITH_SENDS = 4
 
 /** `type` is the serializer's name for the encoding. */
 export type StoredChannel = { name: string; version: string; type: string; blocks: string[] }

@@ -26,16 +26,16 @@ import {
   type BlockRow,
   type CheckpointRow,
   type CheckpointTables,
+  FORMAT_WITH_SENDS,
   keyOf,
   openTables,
   type StoredChannel,
   splitBlocks,
 } from './checkpoint-tables.ts'
 import { createOnce } from './create-once.ts'
+import { deleteObsolete, findObsolete } from './prune-checkpoints.ts'
 
 const PAGE_ROWS = 100
-/** Earlier checkpoint formats keep their pending sends in the writes of the parent. */
-const FORMAT_WITH_SENDS = 4
 
 type Config = CheckpointTuple['config']
 type Scope = { readonly thread: string; readonly namespace: string }
@@ -60,9 +60,17 @@ export class HoldfastSaver extends BaseCheckpointSaver {
 
   async getTuple(config: Config): Promise<CheckpointTuple | undefined> {
     if (config.configurable?.['thread_id'] === undefined) return undefined
-    for await (const tuple of this.list(configOf(scopeOf(config), getCheckpointId(config)), { limit: 1 }))
-      return tuple
-    return undefined
+    const { checkpoints } = await this.#tables()
+    const checkpoint = getCheckpointId(config)
+    const where = { ...scopeOf(config), ...(checkpoint !== '' && { checkpoint }) }
+    // If a prune deletes the checkpoint during the read, the thread has a newer one.
+    while (true) {
+      const [row] = await checkpoints.query({ where, orderBy: { checkpoint: 'desc' }, limit: 1 })
+      if (row === undefined) return undefined
+      const [header, metadata] = await this.serde.loadsTyped(row.type, row.value)
+      const tuple = await this.#readTuple(row, header, metadata)
+      if (tuple !== undefined) return tuple
+    }
   }
 
   async *list(config: Config, options: CheckpointListOptions = {}): AsyncGenerator<CheckpointTuple> {
@@ -179,7 +187,40 @@ export class HoldfastSaver extends BaseCheckpointSaver {
       .commit()
   }
 
-  /** Resolves with undefined if the thread has been deleted since `row` was read. */
+  /**
+   * Deletes the history of threads. `keep_latest` keeps what a thread needs to continue, and is safe while it runs. It rejects
+   * and deletes nothing if a thread uses a `DeltaChannel`. `delete` deletes the threads.
+   */
+  async prune(
+    threadIds: readonly string[],
+    { strategy = 'keep_latest' }: { readonly strategy?: 'keep_latest' | 'delete' } = {},
+  ): Promise<void> {
+    if (typeof threadIds === 'string') throw new TypeError('prune() takes an array of thread IDs')
+    if (!['keep_latest', 'delete'].includes(strategy))
+      throw new TypeError("strategy must be 'keep_latest' or 'delete'")
+    const threads = threadIds.map((id) => scopeOf({ configurable: { thread_id: id } }).thread)
+    if (strategy === 'delete') {
+      for (const thread of threads) await this.deleteThread(thread)
+      return
+    }
+    const tables = await this.#tables()
+    const plans = []
+    const refused: string[] = []
+    for (const thread of threads) {
+      const obsolete = await findObsolete(tables, this.serde, thread)
+      if (obsolete === null) refused.push(thread)
+      else plans.push({ thread, obsolete })
+    }
+    if (refused.length > 0) {
+      const error = new Error(
+        `these threads use a DeltaChannel, which needs their history: ${refused.join(', ')}`,
+      )
+      throw Object.assign(error, { name: 'DeltaChannelPruneError', threadIds: refused })
+    }
+    for (const { thread, obsolete } of plans) await deleteObsolete(this.#db, tables, thread, obsolete)
+  }
+
+  /** Resolves with undefined if the checkpoint has been deleted since `row` was read. */
   async #readTuple(
     row: CheckpointRow,
     header: Checkpoint,

@@ -1,6 +1,14 @@
 /** Real graphs in two application instances: long chats, forks, interrupts and large states. */
 import { randomBytes } from 'node:crypto'
-import { Annotation, Command, interrupt, MessagesAnnotation, START, StateGraph } from '@langchain/langgraph'
+import {
+  Annotation,
+  Command,
+  DeltaChannel,
+  interrupt,
+  MessagesAnnotation,
+  START,
+  StateGraph,
+} from '@langchain/langgraph'
 import { expect, test } from 'vitest'
 import { HoldfastSaver } from '../../../src/adapters/langgraph.ts'
 import { startDatabase } from './database.mjs'
@@ -83,4 +91,54 @@ test('a state can outgrow the limit of one value', async () => {
   for (const _ of images) await graphs[0].invoke({ images: [] }, threadOf('images'))
   const { values } = await graphs[1].getState(threadOf('images'))
   expect(values.images.join() === images.join()).toBe(true)
+})
+
+const saver = new HoldfastSaver(db)
+const countOf = (table, thread) => db.collections.get(`langgraph_${table}`).count({ where: { thread } })
+
+test('prune keeps the latest state of a trimmed chat, also while it runs', async () => {
+  const lines = Annotation({ reducer: (all, more) => all.concat(more).slice(-40), default: () => [] })
+  const [, graph] = graphsOf(Annotation.Root({ lines }), () => ({ lines: ['reply'] }))
+  const [thread, texts] = [threadOf('trimmed'), []]
+  for (let turn = 0; turn < 60; turn++) {
+    texts.push(`${turn}`.padEnd(1_000, '.'), 'reply')
+    const [state] = await Promise.all([
+      graph.invoke({ lines: [texts.at(-2)] }, thread),
+      turn > 40 && saver.prune(['trimmed']),
+    ])
+    expect(state.lines).toEqual(texts.slice(-40))
+  }
+  await saver.prune(['trimmed', 'absent'])
+  const history = await Array.fromAsync(graph.getStateHistory(thread))
+  expect(history.map(({ values, parentConfig }) => [values.lines, parentConfig])).toEqual([
+    [texts.slice(-40), undefined],
+  ])
+  expect(await countOf('blocks', 'trimmed')).toBeLessThanOrEqual(3)
+  await saver.prune(['trimmed'], { strategy: 'delete' })
+  for (const table of ['checkpoints', 'blocks', 'writes']) expect(await countOf(table, 'trimmed')).toBe(0)
+})
+
+test('prune keeps an interrupted subgraph, and deletes a finished one', async () => {
+  const state = Annotation.Root({ answer: Annotation() })
+  const inner = new StateGraph(state)
+    .addNode('ask', () => ({ answer: interrupt('?') }))
+    .addEdge(START, 'ask')
+    .compile()
+  const [graph] = graphsOf(state, inner)
+  await graph.invoke({ answer: '' }, threadOf('nested'))
+  await saver.prune(['nested'])
+  expect(await countOf('checkpoints', 'nested')).toBe(2)
+  expect(await graph.invoke(new Command({ resume: 'yes' }), threadOf('nested'))).toEqual({ answer: 'yes' })
+  await saver.prune(['nested'])
+  expect([await countOf('checkpoints', 'nested'), await countOf('writes', 'nested')]).toEqual([1, 0])
+})
+
+test('prune deletes nothing if a thread has a DeltaChannel', async () => {
+  const lines = new DeltaChannel((all, writes) => [...all, ...writes.flat()])
+  const [graph] = graphsOf(Annotation.Root({ lines }), () => ({ lines: ['reply'] }))
+  await graph.invoke({ lines: ['first'] }, threadOf('delta'))
+  await chats[0].invoke(say('first'), threadOf('plain'))
+  await expect(saver.prune(['plain', 'delta'])).rejects.toMatchObject({ threadIds: ['delta'] })
+  expect(await countOf('checkpoints', 'plain')).toBe(3)
+  expect((await graph.getState(threadOf('delta'))).values.lines).toEqual(['first', 'reply'])
 })
