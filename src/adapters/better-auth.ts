@@ -3,12 +3,17 @@
  *
  * @module holdfast/better-auth
  */
-import { tryGetCurrentAuthEndpointContext } from '@better-auth/core/context'
+// A named import would fail on an unsupported release before `checkVersion` could explain it.
+import * as authContext from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
+import { columnName, storedSchema, translateNames } from './auth-names.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
 import { type AuthContext, describeTables } from './auth-tables.ts'
 import { createOnce } from './create-once.ts'
+
+/** Earlier releases send the verification email inside the transaction of a sign-up. */
+const VERSION_MIN = '1.7.21'
 
 export type HoldfastAdapterOptions = {
   /** Keeps the collections in one group, as transactions require. It cannot be changed later. Default: `auth`. */
@@ -20,6 +25,7 @@ export function holdfastAdapter(
   db: Database,
   { hashTag = 'auth' }: HoldfastAdapterOptions = {},
 ): DBAdapterInstance {
+  checkVersion()
   // The schemas are known only at run time, so the rows are untyped.
   const create = createOnce(db) as unknown as AuthStore['create']
   const adapterIn =
@@ -31,13 +37,36 @@ export function holdfastAdapter(
           adapterName: 'Holdfast',
           supportsJSON: true,
           supportsArrays: true,
+          customTransformInput: ({ data, field, fieldAttributes: { type, references } }) =>
+            field === 'id' || references ? data : coerce(data, type),
           transaction:
             tx === undefined && ((callback) => transact(db, (next) => callback(adapterIn(next)(options)))),
         },
-        adapter: (context) =>
-          methodsOf(context, new AuthRows({ db, create, tables: describeTables(context, hashTag) }, tx)),
+        adapter: (context) => {
+          const tables = describeTables({ ...context, schema: storedSchema(context.schema) }, hashTag)
+          return translateNames(context.schema, methodsOf(context, new AuthRows({ db, create, tables }, tx)))
+        },
       })(options)
   return adapterIn()
+}
+
+function checkVersion(): void {
+  const version = authContext.getBetterAuthVersion()
+  if (version.localeCompare(VERSION_MIN, 'en', { numeric: true }) >= 0) return
+  const message = `holdfast/better-auth needs Better Auth ${VERSION_MIN} or later, but ${version} is installed`
+  if (!('tryGetCurrentAuthEndpointContext' in authContext)) throw new Error(message)
+  // oxlint-disable-next-line no-console -- Better Auth has not created its logger yet
+  console.warn(`${message}: concurrent sign-ups can send several verification emails for one user`)
+}
+
+/** Better Auth leaves the values of a form to the database, and SQL databases convert them to the column's type. */
+function coerce(value: unknown, type: unknown): unknown {
+  if (typeof value !== 'string' && typeof value !== 'number') return value
+  if (type === 'string') return String(value)
+  if (type === 'number' && /^[-+]?(\d+(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i.test(String(value).trim()))
+    return Number(value)
+  if (type === 'boolean' && /^(true|false|0|1)$/.test(String(value))) return /true|1/.test(String(value))
+  return value
 }
 
 /**
@@ -45,7 +74,7 @@ export function holdfastAdapter(
  * or the loser of a race would receive a signed cookie for a user that does not exist.
  */
 async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<Result>): Promise<Result> {
-  const { responseHeaders: headers, context } = tryGetCurrentAuthEndpointContext() ?? {}
+  const { responseHeaders: headers, context } = authContext.tryGetCurrentAuthEndpointContext() ?? {}
   const [cookies, session] = [headers?.getSetCookie() ?? [], context?.newSession ?? null]
   const restoreResponse = (): void => {
     headers?.delete('set-cookie')
@@ -71,7 +100,7 @@ async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<
 /** Better Auth lets each caller choose the type of a row, hence the casts. */
 function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter {
   const findMany: CustomAdapter['findMany'] = ({ model, modelKey, where, limit, offset, select, sortBy }) => {
-    const nameOf = (field: string): string => getFieldName({ model: modelKey ?? model, field })
+    const nameOf = (field: string): string => columnName(getFieldName({ model: modelKey ?? model, field }))
     return rows.find(model, {
       where: rows.where(model, where),
       limit,

@@ -9,7 +9,7 @@ const RACERS = 20
 const handles = await startDatabase()
 const [db] = handles
 
-function authOn(handle, plugins = []) {
+function authOn(handle, plugins = [], options = {}) {
   return betterAuth({
     database: holdfastAdapter(handle),
     baseURL: 'http://localhost',
@@ -21,6 +21,7 @@ function authOn(handle, plugins = []) {
     },
     rateLimit: { storage: 'database' },
     plugins,
+    ...options,
   })
 }
 const instances = handles.map((handle) => authOn(handle))
@@ -130,4 +131,42 @@ test('lists page beyond the window of one query', async () => {
   }
   const page = await adapter.findMany({ ...list, offset: 16_900, limit: 3 })
   expect(page.map(({ email }) => email)).toEqual(emails.slice(16_900, 16_903))
+})
+
+test('racing sign-ups send one verification email', async () => {
+  const sent = []
+  const emailVerification = {
+    sendOnSignUp: true,
+    sendVerificationEmail: async ({ user }) => sent.push(user.email),
+  }
+  const auth = authOn(db, [], { emailVerification })
+  await race(() => auth.api.signUpEmail(request('mailed@example.com')))
+  expect(sent).toEqual(['mailed@example.com'])
+})
+
+test('names can have hyphens, and the values of a form are converted', async () => {
+  const additionalFields = {
+    'shoe-size': { type: 'number' },
+    zip: { type: 'string', fieldName: 'zip code' },
+    news: { type: 'boolean' },
+  }
+  const auth = authOn(db, [], {
+    user: { modelName: 'app-user', additionalFields },
+    session: { modelName: 'app-session', fields: { userId: 'user-id' } },
+  })
+  const { body } = request('form@example.com')
+  const { user } = await auth.api.signUpEmail({
+    body: { ...body, 'shoe-size': '42', zip: 12_345, news: 'false' },
+  })
+  expect(user).toMatchObject({ 'shoe-size': 42, zip: '12345', news: false })
+  const { adapter: renamed } = await auth.$context
+  const query = { model: 'user', where: [{ field: 'shoe-size', value: 42 }] }
+  await expect(renamed.update({ ...query, update: { 'shoe-size': '' } })).rejects.toThrow(/shoe_size/)
+  await renamed.update({ ...query, update: { zip: '1' } })
+  expect(
+    await renamed.findMany({ ...query, select: ['zip'], sortBy: { field: 'shoe-size', direction: 'asc' } }),
+  ).toEqual([{ id: user.id, zip: '1' }])
+  expect(await count('app_session', { user_id: user.id })).toBe(1)
+  await renamed.delete(query)
+  expect([await count('app_user'), await count('app_session')]).toEqual([0, 0])
 })
