@@ -39,6 +39,7 @@ import type { ResolvedOptions } from './options/resolved-options.ts'
 import { isLoopback } from './options/validate-options.ts'
 import { showAddress, toStoreUrl } from './options/value-kinds.ts'
 import { makeProcessMetrics } from './process-metrics.ts'
+import type { AttachedProcesses } from './sharing/attached-processes.ts'
 import { listenLocally } from './sharing/listen-locally.ts'
 import type { Greeting } from './sharing/local-sockets.ts'
 import type { ClientTls } from './tls/client-tls.ts'
@@ -49,7 +50,7 @@ export type Runtime = {
   readonly endpoints: Endpoints
   readonly fence: DirectoryFence
   /** Also serves on Unix sockets in the data directory, until `stop`. */
-  share(greeting: Greeting): Promise<void>
+  share(greeting: Greeting, attached: AttachedProcesses): Promise<void>
   /** Hands over leadership, drains requests and releases every resource. */
   stop(): Promise<void>
 }
@@ -65,6 +66,7 @@ export type RuntimeHost = {
   readonly failsOnCorruption?: boolean
   /** See `Disk.isTemporary`. */
   readonly isTemporary?: boolean
+  readonly versionLimit?: NodeOptions['versionLimit']
 }
 
 export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', boolean>>
@@ -148,6 +150,7 @@ async function start(
     isStandalone: !listeners.peer,
     hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
     failsOnCorruption: host.failsOnCorruption === true,
+    versionLimit: host.versionLimit,
     diagnose: (request) => diagnostics.run(request),
   })
   serving = node
@@ -159,7 +162,7 @@ async function start(
   await fence.verify()
   if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints)
   const local = { node, fence, routes, limits, logger, drainMs }
-  return { node, endpoints, fence, share: (greeting) => listenLocally(local, greeting, defer) }
+  return { node, endpoints, fence, share: (...args) => listenLocally(local, ...args, defer) }
 }
 
 /** Whether clients must log in. Until the node is serving, that depends only on whether a password is configured. */

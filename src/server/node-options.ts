@@ -155,6 +155,8 @@ export type NodeOptions = {
   readonly v1MaxValueBytes?: number | null
   /** The cluster version does not rise above this while this node is a member. Absent or null: no limit. */
   readonly holdClusterVersion?: number | null
+  /** The newest cluster version that the other processes of a shared data directory can run. */
+  readonly versionLimit?: (() => number) | undefined
   /** The memory limit for caches and unflushed writes. */
   readonly maxMemoryBytes: number
   /** Absent: memory is not monitored. */

@@ -25,6 +25,7 @@ import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
+import { AttachedProcesses } from '../../runtime/sharing/attached-processes.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
 import { CHECKED_BYTES_MIN } from '../copy-admission.ts'
 import type { FromWorker, ToWorker } from '../messages.ts'
@@ -60,12 +61,14 @@ const lifecycle = {
   async start(options: NodeOptions): Promise<Endpoints> {
     const { resolved, listeners } = resolveEmbeddedOptions(options)
     const logger = createLogger(resolved.values['log-level'], {})
+    const attached = options.shared === true ? new AttachedProcesses() : undefined
     runtime = await startRuntime(resolved, {
       processId: process.pid,
       logger,
       isPretty: true,
       listeners,
       isTemporary: options.isTemporary === true,
+      versionLimit: attached && (() => attached.version),
     })
     const { node } = runtime
     // The audit log shows all processes of a shared database alike.
@@ -82,7 +85,7 @@ const lifecycle = {
     const { redis, milvus, http } = runtime.endpoints
     const endpoints = { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }
     const owner = { nodeId: node.nodeId, pid: process.pid, version: HOLDFAST_VERSION }
-    if (options.shared === true) await runtime.share({ ...owner, endpoints, options: comparable(options) })
+    if (attached) await runtime.share({ ...owner, endpoints, options: comparable(options) }, attached)
     return endpoints
   },
   ownsDirectory: async (): Promise<boolean> => (await runtime?.fence.check()) === null,

@@ -4,9 +4,8 @@
  *
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
-import { once } from 'node:events'
+import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
-import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -20,6 +19,7 @@ import { createMilvusService } from '../../server/collections/milvus/milvus-serv
 import type { RunningNode } from '../../server/node-options.ts'
 import { listenMilvus } from '../listen-milvus.ts'
 import type { ListenerLimits } from '../listener-limits.ts'
+import type { AttachedProcesses } from './attached-processes.ts'
 import {
   createSocketDirectory,
   type Greeting,
@@ -48,6 +48,7 @@ type LocalService = {
 export async function listenLocally(
   { node, fence, routes, limits, logger, drainMs }: LocalService,
   greeting: Greeting,
+  attached: AttachedProcesses,
   defer: (cleanup: () => void | Promise<void>) => void,
 ): Promise<void> {
   const short = shortenDirectory(fence.directory)
@@ -71,13 +72,14 @@ export async function listenLocally(
   const backend = { service: () => service, isReady: () => true }
   const milvus = await listenMilvus(addressOf('milvus'), backend, logger, undefined, limits.milvus)
   defer(() => milvus.close(drainMs))
-  defer(await greetOn(addressOf('owner').host, greeting, onAcceptFault))
+  defer(await attached.listen(addressOf('owner').host, greeting, onAcceptFault))
 
   await fence.verify()
   await rename(staging, published)
   defer(async () => {
     if ((await fence.check()) === null) await rm(published, RECURSIVELY)
   })
+  await attached.admit(() => node.status().upgrade ?? assert.fail('the node reports no version'), logger)
 }
 
 /** Tailwind scans and watches every file of a project that git does not ignore, and Turbopack then fails on a socket. */
@@ -87,29 +89,5 @@ async function hideFromBuildTools(directory: string): Promise<void> {
   } catch (error) {
     // A node must start on a full disk.
     if (!['EEXIST', 'ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-  }
-}
-
-/** Resolves with the function that closes the listener and its connections. */
-async function greetOn(
-  path: string,
-  greeting: Greeting,
-  onError: (error: Error) => void,
-): Promise<() => void> {
-  const sockets = new Set<Socket>()
-  const server = createServer((socket) => {
-    sockets.add(socket)
-    // A process that exits may reset its connection.
-    socket.on('error', () => socket.destroy()).on('close', () => sockets.delete(socket))
-    const greet = (): void => void socket.resume().write(`${JSON.stringify(greeting)}\n`)
-    // The greeting has the password. Every user can read from a named pipe, but only its owner and administrators can write.
-    if (process.platform === 'win32') socket.once('data', greet)
-    else greet()
-  })
-  await once(server.listen(path), 'listening')
-  server.on('error', onError)
-  return () => {
-    server.close()
-    for (const socket of sockets) socket.destroy()
   }
 }

@@ -9,6 +9,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
+import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { type Address, PIPE_PREFIX } from '../../env/network.ts'
 import { tryLockFile, unlockFile } from '../../env-node/file-lock.ts'
@@ -74,8 +75,7 @@ export function connectLocally(directory: string, name: SocketName): Socket {
 export function findOwner(directory: string, timeoutMs: number): Promise<Owner | null> {
   return new Promise<{ line: string; socket: Socket } | null>((resolve, reject) => {
     const socket = connectLocally(directory, 'owner').setEncoding('utf8')
-    // On Windows, the node greets only a client that has write access.
-    if (process.platform === 'win32') socket.write('\n')
+    socket.write(`${CLUSTER_VERSION_MAX}\n`)
     let line = ''
     socket.setTimeout(timeoutMs, () => socket.destroy())
     socket.on('error', reject).on('close', () => resolve(null))

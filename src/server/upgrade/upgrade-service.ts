@@ -44,6 +44,8 @@ export type UpgradeSources = {
   /** The newest version that this node's state machines can run. */
   readonly machineVersion: number
   readonly hold: number | null
+  /** Limits the upgrade of an existing cluster, but not the version of a new one. */
+  readonly versionLimit?: (() => number) | undefined
   readonly maxValueBytes: number
   readonly v1MaxValueBytes: number
   readonly self: () => ReplicaId | null
@@ -86,6 +88,10 @@ export class UpgradeService {
     return Math.min(this.supported.max, this.#hold.version ?? this.supported.max)
   }
 
+  get #target(): number {
+    return Math.min(this.#ceiling, this.#sources.versionLimit?.() ?? this.#ceiling)
+  }
+
   /** Call before the peer port opens: a member must never answer without its stored hold. */
   loadHold(): Promise<void> {
     return this.#hold.load()
@@ -114,7 +120,7 @@ export class UpgradeService {
     if (this.#isStopped || this.#clusterVersion >= this.supported.max) return
     this.#task = startPeriodicTask(clock, POLL_MS, () => this.#poll())
     const deadlineMs = clock.monotonicMs() + SOLE_RAISE_TIMEOUT_MS
-    while (catalog()?.nodes.length === 1 && this.#clusterVersion < this.#ceiling) {
+    while (catalog()?.nodes.length === 1 && this.#clusterVersion < this.#target) {
       if (this.#isStopped || clock.monotonicMs() >= deadlineMs) break
       await this.#poll()
       await sleep(clock, SOLE_RAISE_POLL_MS)
@@ -143,12 +149,15 @@ export class UpgradeService {
 
   status(): UpgradeStatus {
     const { clusterVersion, supported } = this
+    const blockers = [
+      ...upgradeBlockers({ clusterVersion, members: this.#members }),
+      ...(this.#target < this.#ceiling ? ['a process of an older release shares the data directory'] : []),
+    ]
     return {
       clusterVersion,
       supported,
       hold: this.#hold.version,
-      blockers:
-        clusterVersion < supported.max ? upgradeBlockers({ clusterVersion, members: this.#members }) : [],
+      blockers: clusterVersion < supported.max ? blockers : [],
       maxValueBytes:
         clusterVersion < FEATURE_VERSIONS.valueLimit ? this.#v1MaxValueBytes : this.#sources.maxValueBytes,
     }
@@ -178,7 +187,7 @@ export class UpgradeService {
     // Discard the poll's result if a join or restart was logged meanwhile. The state machine checks joins that follow the version
     // entry.
     if (this.#isStopped || catalog() !== polled || !isCatalogSettled()) return
-    const version = Math.min(this.#ceiling, agreedVersion({ clusterVersion: this.#clusterVersion, members }))
+    const version = Math.min(this.#target, agreedVersion({ clusterVersion: this.#clusterVersion, members }))
     if (version > this.#clusterVersion) controlGroup()?.raiseVersion(version)
   }
 

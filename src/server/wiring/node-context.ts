@@ -117,6 +117,7 @@ export class NodeContext {
       transport: this.transport,
       machineVersion: this.machines.cluster.machine.version,
       hold: options.holdClusterVersion ?? null,
+      versionLimit: options.versionLimit,
       maxValueBytes: options.maxValueBytes,
       v1MaxValueBytes: options.v1MaxValueBytes ?? options.maxValueBytes,
       self: () => this.self,

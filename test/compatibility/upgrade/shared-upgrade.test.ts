@@ -1,0 +1,67 @@
+/** Two releases on one directory with `shared: true`. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { type TestContext, test } from 'node:test'
+import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
+import { open } from '../../../src/index.ts'
+import { checkoutOf, RELEASE_0_6 } from '../../../tools/previous-release.ts'
+import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
+import { until } from './upgrade-cluster.ts'
+
+const PROGRAM = `
+  const { open } = await import(process.argv[1] + '/src/index.ts')
+  const db = await open({ dataDir: process.argv[2], shared: true, onLog() {} })
+  for await (const _ of process.stdin) console.log(String(await db.keys.command('INCR', 'n')))
+  await db.close()`
+
+async function startReleased(t: TestContext, dataDir: string) {
+  const child = spawn(process.execPath, ['-e', PROGRAM, checkoutOf(RELEASE_0_6.name), dataDir], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  })
+  t.after(() => child.kill('SIGKILL'))
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
+  const increment = async () => {
+    child.stdin.write('\n')
+    return (await lines.next()).value
+  }
+  await increment()
+  const close = () => {
+    child.stdin.end()
+    return once(child, 'exit')
+  }
+  return { child, increment, close }
+}
+
+async function versionOf(t: TestContext, dataDir: string): Promise<number> {
+  const { out } = await runHoldfast(t, ['upgrade', 'status', '--data-dir', dataDir])
+  return Number(/cluster version (\d+)/.exec(out)?.[1])
+}
+
+for (const first of ['newer', 'older'])
+  test(`an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
+    const dataDir = await temporaryDirectory(t)
+    const [owner, older] = [await startReleased(t, dataDir), await startReleased(t, dataDir)]
+    await using db = await open({ dataDir, shared: true, onLog: () => {} })
+    // Suspend the older process until this one has won the election.
+    older.child.kill('SIGSTOP')
+    await owner.close()
+    await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
+    older.child.kill('SIGCONT')
+    assert.equal(await older.increment(), '3')
+    assert.equal(await versionOf(t, dataDir), RELEASE_0_6.clusterVersion)
+    if (first === 'older') {
+      await older.close()
+      await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
+      return
+    }
+    await db.close()
+    assert.equal(await older.increment(), '4')
+    await older.close()
+    await using alone = await open({ dataDir, shared: true })
+    assert.equal(await alone.keys.get('n'), '4')
+    assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
+  })
