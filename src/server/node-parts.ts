@@ -42,7 +42,7 @@ import { CommitProgress } from './monitoring/commit-progress.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
-import { QueueMonitor, queueMetrics } from './monitoring/queue-monitor.ts'
+import { QueueMonitor } from './monitoring/queue-monitor.ts'
 import { Readiness } from './monitoring/readiness.ts'
 import { ReplicaMoveProgress } from './monitoring/replica-move-progress.ts'
 import { timeMilvusCalls } from './monitoring/time-milvus-calls.ts'
@@ -125,7 +125,7 @@ export class NodeParts implements RunningNode {
       () => this.status(),
       () => [
         ...(node.snapshots?.metrics() ?? []),
-        ...queueMetrics(this.#queues.views()),
+        ...this.#queues.metrics(),
         missingPasswordMetric(isPasswordMissing(node.access, options)),
       ],
     )

@@ -136,6 +136,7 @@ export function nodeWith(
           failed: 0,
           completed: 0,
           oldestWaitingMs: 1,
+          timeouts: 0,
         },
       ]),
       missingPasswordMetric(false),

@@ -69,7 +69,7 @@ export function createQueues(transport: BatchingTransport & HandleTransport, nod
     ),
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
-      const worker = new JobWorker(node, name, handler, options, isolation)
+      const worker = new JobWorker(node, name, handler, options, { isolation, policy: transport.policy })
       workers.add(worker)
       void worker.stopped.then(() => workers.delete(worker))
       return worker

@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { start } from '../../../test/support/queue-client.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
+import { createPolicy } from '../handle-policy.ts'
 import type { Transport } from '../transport.ts'
 import { Isolation } from './isolation.ts'
 import { printError } from './job-errors.ts'
@@ -33,7 +34,10 @@ for (const [awaited, before] of Object.entries(BEFORE_COMPUTING))
       overdueMs.push(stats()['oldest-waiting-ms'])
     }
     const options = { concurrency: 10, leaseMs: 3_000 }
-    const worker = new JobWorker(transport as unknown as Transport, 'q', handler, options, new Isolation())
+    const worker = new JobWorker(transport as unknown as Transport, 'q', handler, options, {
+      isolation: new Isolation(),
+      policy: createPolicy({}),
+    })
     while (stats()['completed'] !== 10) await nextTurn()
     await worker.stop()
     assert.deepEqual(overdueMs, Array(10).fill(0))

@@ -16,6 +16,8 @@ import type { Job, JobInfo, QueueWorker, WorkOptions } from '../../api/queue-typ
 import { backoff } from '../../base/backoff.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
+import { HANDLER_TIMEOUT } from '../../kv/types/queue/queue-stats.ts'
+import type { HandlePolicy } from '../handle-policy.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
 import type { Isolation } from './isolation.ts'
@@ -54,6 +56,7 @@ export class JobWorker implements QueueWorker {
   readonly #source: JobSource
   readonly #renewer: LeaseRenewer
   readonly #isolation: Isolation
+  readonly #policy: HandlePolicy
   readonly #shortage = new ShortageBackoff()
   readonly #stopping = new AbortController()
   /** The jobs that wait for their handlers to start. */
@@ -67,6 +70,8 @@ export class JobWorker implements QueueWorker {
   #suspect: Lease | null = null
   /** The number of handlers to start in one tick. It grows while they do not compute for long. */
   #burst = 1
+  /** The handlers that have not returned, including those that a timeout has removed from their slots. */
+  #handlers = 0
   #resume = (): void => {}
   readonly #wake = (): void => this.#resume()
 
@@ -75,7 +80,7 @@ export class JobWorker implements QueueWorker {
     name: string,
     handler: (job: Job<unknown>) => unknown,
     options: WorkOptions,
-    isolation: Isolation,
+    { isolation, policy }: { readonly isolation: Isolation; readonly policy: HandlePolicy },
   ) {
     checkOptions('work()', options, ['concurrency', 'leaseMs', 'timeoutMs', 'backoffMs', 'onError'])
     if (typeof handler !== 'function') throw invalidArgument('work() takes a handler function')
@@ -102,6 +107,7 @@ export class JobWorker implements QueueWorker {
       report: (error) => this.#report(error),
     })
     this.#isolation = isolation
+    this.#policy = policy
     this.#handler = handler
     this.#options = options
     this.#source = new JobSource(transport, name, {
@@ -245,7 +251,7 @@ export class JobWorker implements QueueWorker {
     assert(this.#running.size + this.#claimed.length < this.#concurrency, 'a worker exceeds its concurrency')
     if (this.#isStopping || lease.isLost || lease.needsStart) return void this.#release(lease, 'stopped')
     const timeout = this.#env.clock.setTimer(this.#timeoutMs, () => {
-      const message = `the handler timed out after ${this.#timeoutMs} ms`
+      const message = `${HANDLER_TIMEOUT} ${this.#timeoutMs} ms`
       const error = new HoldfastError({ code: 'deadlineExceeded', message })
       lease.abort(error)
       this.#end(lease, { error })
@@ -255,6 +261,14 @@ export class JobWorker implements QueueWorker {
   }
 
   async #handle(lease: Lease): Promise<void> {
+    if (++this.#handlers > this.#concurrency)
+      this.#policy.warnOnce(
+        `a worker of queue ${JSON.stringify(this.#name)} exceeds its concurrency, because handlers keep running after their timeout`,
+        {
+          timeoutMs: this.#timeoutMs,
+          hint: 'Pass job.signal to the calls of the handler, or raise timeoutMs.',
+        },
+      )
     try {
       await trace(
         'queue.process',
@@ -264,6 +278,8 @@ export class JobWorker implements QueueWorker {
       this.#end(lease, 'returned')
     } catch (error) {
       this.#end(lease, { error })
+    } finally {
+      this.#handlers -= 1
     }
   }
 

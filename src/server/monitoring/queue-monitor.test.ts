@@ -99,3 +99,23 @@ test('a failing tick is reported, and maxAttempts lets the next one run', () =>
     await wait(11_000)
     assert.deepEqual(series(cluster, 'failing_schedules'), ['{queue="q"} 0'])
   }))
+
+test('a node counts timeouts, and a worker warns once if its handlers ignore them', (t) =>
+  runConnected({ seed: 1, nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const logged = t.mock.method(console, 'error', () => {})
+    const db = await connect()
+    for (const name of ['ignores', 'obeys']) {
+      const queue = db.queues.get(name)
+      for (const data of [1, 2, 3, 4]) await queue.add(data, { maxAttempts: 1 })
+      queue.work(
+        ({ signal }) =>
+          new Promise((resolve) => name === 'obeys' && signal.addEventListener('abort', resolve)),
+        { timeoutMs: 50, onError: () => {} },
+      )
+    }
+    await wait(6_000)
+    assert.deepEqual(series(cluster, 'handler_timeouts_total'), ['{queue="ignores"} 4', '{queue="obeys"} 4'])
+    assert.equal(logged.mock.callCount(), 1)
+    assert.match(String(logged.mock.calls[0]?.arguments[2]), /queue "ignores" exceeds its concurrency/)
+    await db.close()
+  }))

@@ -15,6 +15,7 @@ import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   countJobs,
   describeLimits,
+  HANDLER_TIMEOUT,
   JOB_STATES,
   parseSettings,
   parseStats,
@@ -33,7 +34,7 @@ const CONCURRENT_READS = 20
 const SCHEDULES_MAX = 1_000
 const ERROR_LENGTH_MAX = 200
 
-type Tracked = { readonly key: ByteString; readonly db: number; view: QueueView | null }
+type Tracked = { readonly key: ByteString; readonly db: number; view: QueueView | null; timeouts: number }
 
 export class QueueMonitor {
   readonly #queues = new Map<string, Tracked>()
@@ -68,7 +69,22 @@ export class QueueMonitor {
 
   observe(request: DataRequest): void {
     if (request.kind === 'transaction') for (const command of request.commands) this.observe(command)
-    else if (request.info.docs.group === 'queue') this.#track(request.args[1] ?? '', request.database ?? 0)
+    else if (request.info.docs.group === 'queue') {
+      const [name, db] = [request.args[1] ?? '', request.database ?? 0]
+      this.#track(name, db)
+      if (request.info.name !== 'holdfast.qrelease' || !request.args.at(-1)?.startsWith(HANDLER_TIMEOUT))
+        return
+      const queue = this.#queues.get(`${db} ${name}`)
+      if (queue !== undefined) queue.timeouts += 1
+    }
+  }
+
+  metrics(): readonly Metric[] {
+    return queueMetrics(
+      [...this.#queues.values()].flatMap(({ view, timeouts }) =>
+        view === null ? [] : { ...view, timeouts },
+      ),
+    )
   }
 
   views(): readonly QueueView[] {
@@ -79,7 +95,7 @@ export class QueueMonitor {
     if (name.length > NAME_BYTES_MAX || this.#queues.has(`${db} ${name}`)) return
     // Copy the name: it is a slice that would keep the whole request in memory.
     const key = bufferToBytes(bytesToBuffer(name))
-    if (this.#queues.size < QUEUES_MAX) this.#queues.set(`${db} ${key}`, { key, db, view: null })
+    if (this.#queues.size < QUEUES_MAX) this.#queues.set(`${db} ${key}`, { key, db, view: null, timeouts: 0 })
     else this.#hasOverflowed = true
   }
 
@@ -135,7 +151,9 @@ export class QueueMonitor {
   }
 }
 
-export function queueMetrics(queues: readonly QueueView[]): readonly Metric[] {
+export function queueMetrics(
+  queues: readonly (QueueView & { readonly timeouts: number })[],
+): readonly Metric[] {
   const labelsOf = ({ name, db }: QueueView): Labels => ({ queue: name, ...(db !== 0 && { db: String(db) }) })
   return [
     {
@@ -151,6 +169,12 @@ export function queueMetrics(queues: readonly QueueView[]): readonly Metric[] {
       kind: 'counter',
       help: 'Jobs completed since the queue was created, through any node',
       samples: queues.map((queue) => ({ labels: labelsOf(queue), value: queue.completed })),
+    },
+    {
+      name: 'holdfast_queue_handler_timeouts_total',
+      kind: 'counter',
+      help: 'Handlers that were still running at their timeout, as workers reported to this node',
+      samples: queues.map((queue) => ({ labels: labelsOf(queue), value: queue.timeouts })),
     },
     {
       name: 'holdfast_queue_oldest_waiting_seconds',

@@ -55,3 +55,6 @@ export type ScheduleReply = [
   options?: string[],
   failure?: [id: string, attempt: number, error: string] | null,
 ]
+
+/** The start of the error with which a worker releases a job after `timeoutMs`. */
+export const HANDLER_TIMEOUT = 'the handler timed out after'
