@@ -52,6 +52,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_5,
   RELEASE_0_6,
 ]
+export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
 const FETCH_TIMEOUT_MS = 120_000

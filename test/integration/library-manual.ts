@@ -1,10 +1,12 @@
 /** The examples of a page in docs/guide as one program. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
 
 /** Each line of the form `expression // => value` becomes an assertion. A page of tests has its own assertions. */
-export function readManualProgram(name = 'library.md'): string {
-  const page = readFileSync(new URL(`../../docs/guide/${name}`, import.meta.url), 'utf8')
+export function readManualProgram(name = 'library.md', root = PROJECT_ROOT): string {
+  const page = readFileSync(join(root, 'docs/guide', name), 'utf8')
   const code = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, block]) => block).join('\n')
   if (code.includes("from 'node:test'")) return code
   const program = code.replace(/^(.*) \/\/ => (.*)$/gm, 'assert.deepEqual($1, $2)')
