@@ -29,7 +29,7 @@ function runCalls(checkout: string, limitMib: number | null): CallFigures[] {
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-releases-'))
   const cgroup = limitMib === null ? null : createMemoryCgroup(limitMib * 2 ** 20)
   try {
-    const [program = '', ...args] = [
+    const [program, ...args] = [
       ...(cgroup?.launcher ?? []),
       process.execPath,
       join(import.meta.dirname, 'calls.ts'),

@@ -147,10 +147,7 @@ async function start(
   })
   const node = await startNode(restrict(composed.world, listeners), {
     ...options,
-    isStandalone: !listeners.peer,
-    hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
-    failsOnCorruption: host.failsOnCorruption === true,
-    versionLimit: host.versionLimit,
+    ...hostOptions(host, listeners),
     diagnose: (request) => diagnostics.run(request),
   })
   serving = node
@@ -163,6 +160,15 @@ async function start(
   if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints)
   const local = { node, fence, routes, limits, logger, drainMs }
   return { node, endpoints, fence, share: (...args) => listenLocally(local, ...args, defer) }
+}
+
+function hostOptions(host: Partial<RuntimeHost>, listeners: Listeners): Partial<NodeOptions> {
+  return {
+    isStandalone: !listeners.peer,
+    hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
+    failsOnCorruption: host.failsOnCorruption === true,
+    versionLimit: host.versionLimit,
+  }
 }
 
 /** Whether clients must log in. Until the node is serving, that depends only on whether a password is configured. */
