@@ -1,0 +1,141 @@
+/**
+ * A TPC-C-like workload on one Holdfast node and on PostgreSQL, followed by consistency checks. It is not a TPC-C result: the
+ * tables are smaller, the keys are single integers, and there is no think time. The stores alternate, and ratios are taken
+ * within a round against the last store. Needs bench/application/setup.sh.
+ *
+ *   node bench/order-entry/main.ts [--stores holdfast,0.6.0,postgres] [--callers 1,8,32] [--rounds 3] [--seconds 3]
+ *     [--warm-up 3000] [--warehouses 4] [--items 10000] [--customers 300] [--counts | --profile DIRECTORY]
+ *
+ * `--warm-up` is a number of transactions, and `--customers` is per district. `--counts` adds the node's work per transaction.
+ */
+import { parseArgs } from 'node:util'
+import { createSimRandom } from '../../sim/world/random.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { checkoutOf } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { summarize } from '../rounds.ts'
+import { checkConsistency } from './consistency.ts'
+import { holdfastStore, postgresStore, type Store } from './stores.ts'
+import { type Contents, initialRows, TABLE_NAMES } from './tables.ts'
+import { drawTransaction, type Kind, UNKNOWN_ITEM } from './workload.ts'
+
+type Figures = Record<string, number>
+
+const RATE = 'Per second'
+const WARM_UP_CALLERS = 8
+
+const text = (fallback: string) => ({ type: 'string', default: fallback }) as const
+const { values } = parseArgs({
+  options: {
+    stores: text('holdfast,postgres'),
+    callers: text('1,8,32'),
+    rounds: text('3'),
+    seconds: text('3'),
+    'warm-up': text('3000'),
+    warehouses: text('4'),
+    items: text('10000'),
+    customers: text('300'),
+    counts: { type: 'boolean' },
+    profile: { type: 'string' },
+  },
+})
+const option = (name: Exclude<keyof typeof values, 'counts' | 'profile'>): number =>
+  numberOption(`--${name}`, values[name])
+const scale = { warehouses: option('warehouses'), items: option('items'), customers: option('customers') }
+const [rounds, durationMs, warmUp] = [option('rounds'), 1_000 * option('seconds'), option('warm-up')]
+const callerCounts = values.callers.split(',').map((count) => numberOption('--callers', count))
+const initial = initialRows(scale, createSimRandom('rows'))
+const committed = new Map<Store, Kind[]>()
+
+async function measure(
+  store: Store,
+  callers: number,
+  seed: string,
+  isDone: (elapsedMs: number, ended: number) => boolean,
+): Promise<Figures> {
+  const before: Figures = (await store.counts?.()) ?? {}
+  const [random, serverUs, client, startMs] = [
+    createSimRandom(seed),
+    store.server.cpuUs(),
+    process.cpuUsage(),
+    performance.now(),
+  ]
+  const latenciesMs: number[] = []
+  let attempts = 0
+  const loop = async (_: unknown, caller: number): Promise<void> => {
+    while (!isDone(performance.now() - startMs, latenciesMs.length)) {
+      const [{ kind, body }, calledMs] = [drawTransaction(scale, random, caller), performance.now()]
+      try {
+        await store.transaction(caller, (table) => {
+          attempts += 1
+          return body(table)
+        })
+        committed.get(store)?.push(kind)
+      } catch (error) {
+        if (error !== UNKNOWN_ITEM) throw error
+      }
+      latenciesMs.push(performance.now() - calledMs)
+    }
+  }
+  await Promise.all(Array.from({ length: callers }, loop))
+  const [{ length }, { user, system }] = [latenciesMs, process.cpuUsage(client)]
+  const figures: Figures = {
+    [RATE]: (1_000 * length) / (performance.now() - startMs),
+    'Server CPU time (ms)': (store.server.cpuUs() - serverUs) / length / 1_000,
+    'Client CPU time (ms)': (user + system) / length / 1_000,
+    'p99 (ms)': latenciesMs.sort((left, right) => left - right)[Math.floor(0.99 * length)] as number,
+    Attempts: attempts / length,
+  }
+  for (const [name, count] of Object.entries<number>((await store.counts?.()) ?? {}))
+    figures[name] = (count - (before[name] as number)) / length
+  return figures
+}
+
+async function compare(stores: readonly Store[], callers: number): Promise<void> {
+  const results = stores.map((): Figures[] => [])
+  for (let round = 0; round < rounds; round++)
+    for (const [at, store] of stores.entries())
+      results[at]?.push(
+        await measure(store, callers, `${callers} ${round}`, (elapsedMs) => elapsedMs >= durationMs),
+      )
+  const names = [...new Set(results.flat().flatMap(Object.keys))]
+  if (callers === callerCounts[0])
+    console.log(`| Callers | Store | Ratio | ${names.join(' | ')} |\n|${'---|'.repeat(3 + names.length)}`)
+  for (const [at, own] of results.entries()) {
+    const { median, min, max } = summarize(
+      own.map((one, round) => Number(one[RATE]) / Number(results.at(-1)?.[round]?.[RATE])),
+    )
+    const cells = names.map(
+      (name) => Number(summarize(own.map((one) => Number(one[name]))).median.toPrecision(3)) || '',
+    )
+    console.log(
+      `| ${callers} | ${stores[at]?.name} | ${median.toFixed(2)}× (${min.toFixed(2)}–${max.toFixed(2)}) | ${cells.join(' | ')} |`,
+    )
+  }
+}
+
+function start(name: string): Promise<Store> {
+  if (name === 'postgres') return postgresStore(Math.max(WARM_UP_CALLERS, ...callerCounts))
+  return name === 'holdfast'
+    ? holdfastStore('Holdfast', PROJECT_ROOT, values)
+    : holdfastStore(name, checkoutOf(name), values)
+}
+
+try {
+  for (const name of values.stores.split(',')) {
+    const store = await start(name)
+    committed.set(store, [])
+    console.error(`loading and warming up ${store.name}`)
+    for (const table of TABLE_NAMES) await store.load(table, initial[table])
+    await measure(store, WARM_UP_CALLERS, 'warm-up', (_, ended) => ended >= warmUp)
+  }
+  for (const callers of callerCounts) await compare([...committed.keys()], callers)
+  for (const [store, kinds] of committed) {
+    const tables: Record<string, unknown> = {}
+    for (const table of TABLE_NAMES) tables[table] = await store.dump(table)
+    checkConsistency(store.name, initial, tables as Contents, kinds)
+    console.error(`${store.name} is consistent after ${kinds.length} transactions`)
+  }
+} finally {
+  await Promise.all([...committed.keys()].map((store) => store.close()))
+}
