@@ -1,7 +1,9 @@
 /** The tables on a Holdfast node through `connect()`, and on PostgreSQL at SERIALIZABLE. Both sync every commit. */
+
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { isIncrement } from '../../src/api/increment.ts'
+import type * as Library from '../../src/connect.ts'
 import {
   holdfastServer,
   type MeasuredServer,
@@ -56,9 +58,7 @@ export async function holdfastStore(
   checkout: string,
   options: { readonly profile?: string; readonly counts?: boolean },
 ): Promise<Store> {
-  const { connect } = (await import(
-    pathToFileURL(join(checkout, 'src/connect.ts')).href
-  )) as typeof import('../../src/connect.ts')
+  const { connect } = (await import(pathToFileURL(join(checkout, 'src/connect.ts')).href)) as typeof Library
   const file = join(temporaryDirectory(), 'counts.json')
   const server = await holdfastServer(
     options.profile,
@@ -89,7 +89,7 @@ export async function holdfastStore(
       return rows
     },
     ...(options.counts && { counts: () => readCounts(file) }),
-    close: () => db.close().finally(() => server.stop()),
+    close: () => db.close().then(() => server.stop()),
   }
 }
 
@@ -132,7 +132,7 @@ export async function postgresStore(callers: number): Promise<Store> {
       }
     },
     dump: async (table) => (await first.query(`SELECT * FROM ${table}`)).rows,
-    close: () => Promise.all(clients.map((client) => client.end())).finally(() => server.stop()),
+    close: () => Promise.all(clients.map((client) => client.end())).then(() => server.stop()),
   }
 }
 

@@ -55,6 +55,7 @@ export class Transactions implements LibraryWorkload {
     })
     const { random } = first
     const burst = (): Promise<unknown> => {
+      if (random.chance(0.3)) return this.#runGroup(random)
       const draw = random.chance(0.5)
         ? this.#drawSkew(random)
         : () => Array.from({ length: random.pick([1, 1, 2, 2, 3, 4]) }, () => this.#draw(random))
@@ -116,6 +117,23 @@ export class Transactions implements LibraryWorkload {
       (error: unknown) => (error === ROLLBACK ? 'observed' : rejectionOf(error)),
     )
     this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
+  }
+
+  /** One application reads rows and then writes them by ID, so its writes are staged and its commits form groups. */
+  #runGroup(random: SimRandom): Promise<unknown> {
+    const application = random.pick(this.#applications)
+    const draw = (): Statement[] => {
+      const [table, where] = [random.pick([0, 0, 1]), { id: random.below(5) }]
+      const changes = { team: random.below(3), email: random.pick([null, null, null, 'a']) }
+      const row = { id: random.below(5), serial: ++this.#serial, ...changes }
+      return [
+        { kind: 'insert', table: 1 - table, row, onConflict: 'replace' },
+        { kind: 'query', table, where },
+        random.chance(0.8) ? { kind: 'update', table, where, changes } : { kind: 'delete', table, where },
+        ...(random.chance(0.2) ? [this.#draw(random)] : []),
+      ]
+    }
+    return Promise.all(Array.from({ length: BURST }, () => this.#run(application, draw())))
   }
 
   /** The transactions of such a burst make the same kind of read and then replace a row, so a single guard must order them. */

@@ -99,4 +99,6 @@ export const FEATURE_VERSIONS = {
 
   /** A final job keeps its batch's place in the queue, and its counts follow the retries of failed jobs. */
   batchOrder: 7,
+  /** Staged writes, read guards and groups of transactions, which every gateway must accept. */
+  stagedWrites: 7,
 } as const

@@ -17,6 +17,33 @@ const NO_CHECKS = [] as const
 /** After these errors the group may have been applied, or its members have no time left. */
 const FINAL_CODES: readonly unknown[] = ['outcomeUnknown', 'internalError', 'closed', 'deadlineExceeded']
 
+/** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
+const BACKOFF_COMMITS_MIN = 8
+const BACKOFF_COMMITS_MAX = 4_096
+
+export class GroupBackoff {
+  #commits = BACKOFF_COMMITS_MIN
+  #left = 0
+
+  /** Whether the next commit must be sent on its own. */
+  skips(): boolean {
+    return this.#left-- > 0
+  }
+
+  record(isCommitted: boolean): void {
+    if (!isCommitted) this.#left = this.#commits
+    this.#commits = isCommitted
+      ? Math.max(BACKOFF_COMMITS_MIN, this.#commits / 2)
+      : Math.min(BACKOFF_COMMITS_MAX, 2 * this.#commits)
+  }
+}
+
+/** For `catch` on a group. A member that caused the error reports it when it is sent on its own. */
+export function nullIfUnwritten(error: unknown): null {
+  if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
+  return null
+}
+
 /** Checks and the filters of deletes see the state before their commit, so they would miss the earlier members. */
 export function canJoinGroup([checks, commands, changes]: CommitArguments): boolean {
   return (
@@ -36,10 +63,7 @@ export async function commitGroup(
   const changes = members.flatMap(([, , ownChanges]) => ownChanges)
   const result = await transport
     .call('commit', NO_CHECKS, commands, changes, ...AS_GROUP)
-    .catch((error: unknown) => {
-      if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
-      return null
-    })
+    .catch(nullIfUnwritten)
   if (result?.kind !== 'committed' || result.isStale) return null
   const [allReplies, allResults] = [[...result.replies], [...(result.results ?? [])]]
   return members.map(([, ownCommands, ownChanges]) => {

@@ -11,7 +11,13 @@
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { IN_CALL_ORDER } from '../api/write-arguments.ts'
 import { Queue } from '../base/queue.ts'
-import { type CommitArguments, canJoinGroup, commitGroup, GROUP_COMMITS_MAX } from './commit-groups.ts'
+import {
+  type CommitArguments,
+  canJoinGroup,
+  commitGroup,
+  GROUP_COMMITS_MAX,
+  GroupBackoff,
+} from './commit-groups.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
 /** Only calls of one kind are in flight at a time. */
@@ -29,9 +35,6 @@ const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', '
 const ROW_WRITES: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change'])
 /** A smaller group saves too little to delay other calls. Up to this many concurrent commits never wait for each other. */
 const GROUP_COMMITS_MIN = 3
-/** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
-const BACKOFF_COMMITS_MIN = 8
-const BACKOFF_COMMITS_MAX = 4_096
 
 export function orderCommits(transport: Transport): Transport {
   const order = new CommitOrder(transport)
@@ -85,8 +88,7 @@ class CommitOrder {
   /** The number of held calls that may not join a group. */
   #heldOthers = 0
   #isScheduled = false
-  #backoffCommits = BACKOFF_COMMITS_MIN
-  #ungroupedLeft = 0
+  readonly #backoff = new GroupBackoff()
 
   constructor(transport: Transport) {
     this.#transport = transport
@@ -102,7 +104,7 @@ class CommitOrder {
 
   /** `call` sends the commit on its own. */
   commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
-    if (this.#ungroupedLeft-- > 0 || this.#transport.acceptsGroups === false || !canJoinGroup(member))
+    if (this.#backoff.skips() || this.#transport.acceptsGroups === false || !canJoinGroup(member))
       return this.run('ordered', call)
     // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
@@ -183,15 +185,11 @@ class CommitOrder {
       this.#transport,
       group.map(({ member }) => member as CommitArguments),
     )
+    this.#backoff.record(results !== null)
     if (results === null) {
       this.#held.prepend(group)
       this.#ungroupHeld()
-      this.#ungroupedLeft = this.#backoffCommits
-      this.#backoffCommits = Math.min(BACKOFF_COMMITS_MAX, 2 * this.#backoffCommits)
-    } else {
-      this.#backoffCommits = Math.max(BACKOFF_COMMITS_MIN, this.#backoffCommits / 2)
-      for (const [at, { resolve }] of group.entries()) resolve(results[at])
-    }
+    } else for (const [at, { resolve }] of group.entries()) resolve(results[at])
   }
 
   /** In an outage, one group after another would otherwise wait for its own deadline. */

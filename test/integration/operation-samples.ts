@@ -2,6 +2,7 @@
 
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import type { Operations } from '../../src/api/operations/table.ts'
+import type { Statements } from '../../src/api/operations/transaction-operations.ts'
 import type { HostAddress } from '../../src/client/policy.ts'
 import { encodeCall } from '../../src/library/remote/call-frames.ts'
 import { resolveSettings } from '../../src/library/remote/connect-options.ts'
@@ -39,6 +40,7 @@ export function sampleCalls(
     preview: [['Query', collection, 'get', [[1]]], [row], [2]],
     transact: [[], [['rpush', key, 'v']], [[['Upsert', collection, [row]], { digest: '' }]], {}],
     ...readSamples(key, collection),
+    transactGroup: [[[[['rpush', key, 'v']], stagedSamples(collection)]]],
     createUnique: [collection, 'id'],
     get: [collection, [1], { fields: ['id'] }],
     query: [collection, { filter: 'id >= {id}', values: { id: 0 }, limit: 1, orderBy: { id: 'asc' } }],
@@ -111,4 +113,11 @@ function readSamples(key: string, collection: string) {
     'browse.rows': [collection, { filter: 'id > 0', after: '0', limit: 1 }],
     'browse.search': [collection, { like: '1', limit: 1 }],
   } satisfies Partial<ReturnType<typeof sampleCalls>>
+}
+
+function stagedSamples(collection: string): Statements {
+  return [
+    [['Update', collection, [1], [], { changes: {}, increments: [['views', 1]] }], 'staged'],
+    [['Query', collection, 'get', [[1]]], { digest: '', guard: [1, 1, [{ fields: [100], hashes: [1] }]] }],
+  ]
 }

@@ -83,6 +83,11 @@ const writes = (...methods: string[]): Declaration<WriteOperations> => ({
   bind: (context: OperationContext) => writeOperations(context.collections),
 })
 const ROW_WRITES = ['Insert', 'Upsert', 'UpdateRows', 'Delete']
+const TRANSACTS: Declaration<TransactionOperations> = {
+  retry: 'once',
+  privilege: { commands: true, methods: ['Query', ...ROW_WRITES] },
+  bind: transactionOperations,
+}
 const searches = (...methods: string[]): Declaration<SearchOperations> => ({
   retry: 'read',
   privilege: { methods },
@@ -113,11 +118,8 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
     bind: atomicOperations,
   },
   preview: { retry: 'read', privilege: { methods: ['Query', ...ROW_WRITES] }, bind: transactionOperations },
-  transact: {
-    retry: 'once',
-    privilege: { commands: true, methods: ['Query', ...ROW_WRITES] },
-    bind: transactionOperations,
-  },
+  transact: TRANSACTS,
+  transactGroup: TRANSACTS,
   openRead: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },
   readAt: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },
   closeRead: { retry: 'read', privilege: { methods: ['Query'] }, bind: readOnlyOperations },

@@ -1,10 +1,11 @@
 /**
  * The node's side of `db.transaction()` (docs/internals/design/transactions.md). It keeps no state between calls: `preview` runs
- * one statement without writing, and `transact` runs them all again and commits if each has the same result.
+ * one statement without writing, and `transact` commits if every result that the callback has seen still holds.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import type { Rows } from '../../collections/column.ts'
@@ -18,20 +19,24 @@ import type {
   TransactionOptions,
 } from '../../server/collections/service/atomic-commit.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
-import { type Action, describedCollection, type OfCollection } from '../../server/collections/service/call.ts'
+import { type Action, findCollection, type OfCollection } from '../../server/collections/service/call.ts'
 import { CommitPlan, type RowRequest, statementOf } from '../../server/collections/service/commit-plan.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/collections/service/mutation.ts'
+import { guardOf, type ReadGuard } from '../../server/collections/service/read-guards.ts'
+import type { KeyRead } from '../../server/collections/service/shard-draft.ts'
 import { hashesOfField } from '../../server/collections/service/staged-rows.ts'
-import type { Id, Row } from '../api.ts'
+import type { Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
+import { type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
 import { encodeValue } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
 import { rowOperations } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
+import { areKeys, layoutOf, StagedRun } from './staged-statements.ts'
 import { sizeOf } from './value-size.ts'
 import { idsOf, objectsOf, type RowChange, requestOf, resultOf } from './write-operations.ts'
 
@@ -47,7 +52,15 @@ export type Statement =
     ]
 
 /** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
-export type Observed = { readonly digest: string; readonly firstKey?: number; readonly seed?: number }
+export type Observed = {
+  readonly digest: string
+  readonly firstKey?: number
+  readonly seed?: number
+  readonly guard?: ReadGuard | undefined
+}
+/** A write that the client has answered without a preview is `'staged'`. */
+export type Statements = readonly (readonly [Statement, Observed | 'staged'])[]
+type Commands = readonly (readonly ByteString[])[]
 type Drawn = { firstKey?: number; seed?: number }
 
 /** `ids`: the rows that a write changes. `rows`: those of an update, whole. `skipped`: the positions that an insert ignores. */
@@ -69,6 +82,8 @@ export type Preview = {
   readonly written?: Written | undefined
   /** Of a partial preview, for each shard. The result is valid unless an omitted change matches them. */
   readonly watches?: readonly Watches[]
+  /** Set after a write, unless the client's `layoutVersion` is current. */
+  readonly layout?: Layout
 }
 
 export type TransactionOperations = {
@@ -78,43 +93,97 @@ export type TransactionOperations = {
     rows: readonly Row[],
     deleted: readonly Id[],
     isPartial?: boolean,
+    layoutVersion?: number,
   ): Promise<Preview>
   transact(
     checks: readonly Check[],
-    commands: readonly (readonly ByteString[])[],
-    statements: readonly (readonly [Statement, Observed])[],
+    commands: Commands,
+    statements: Statements,
     options: TransactionOptions,
   ): Promise<CommitResult>
+  /** Commits transactions in turn in one log entry, except the `staleMembers`. If the result `isStale`, none was committed. */
+  transactGroup(members: readonly (readonly [Commands, Statements])[]): Promise<CommitResult>
 }
 
 export function transactionOperations(context: OperationContext): TransactionOperations {
   const caller = context.collections
   return {
-    preview: (statement, rows, deleted, isPartial) =>
-      preview(caller, statement, { rows, deleted, isPartial: isPartial === true }),
+    preview: (statement, rows, deleted, isPartial, layoutVersion) =>
+      preview(caller, statement, { rows, deleted, isPartial: isPartial === true, layoutVersion }),
     async transact(checks, commands, statements, transaction) {
-      if (
-        !Array.isArray(statements) ||
-        statements.length > STATEMENTS_MAX ||
-        !statements.every((one): boolean => Array.isArray(one))
-      )
-        throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
+      checkStatements(statements)
       checkOptions('a transaction', transaction, ['isAborted', 'priority'])
       const { priority } = transaction
       if (priority !== undefined && !(isCount(priority?.owner) && isCount(priority.attemptMs)))
         throw invalidArgument('the priority of a transaction has an owner and a duration')
       const keys = parseKeyChanges(context, checks, commands)
       if ('kind' in keys) return keys
-      const rows = (statements as readonly (readonly [Statement, Observed?])[]).map(
-        ([statement, observed]): RowRequest => ({
-          isExpected: (collection, outcome) => digestOf(collection, outcome) === observed?.digest,
-          ...statementRequest(caller, statement, { ...observed }),
-        }),
-      )
+      // A reservation needs the watches of the current results.
+      const rows = requestsOf(caller, statements, { usesGuards: priority === undefined })
       const commit = { rows, hasFilter: true, tag: context.requestId, transaction, ...keys }
       return withKeyReservations(context, commit, () => caller.commit(commit, sizeOf([commands, statements])))
     },
+    transactGroup: (members) => transactGroup(context, caller, members),
   }
+}
+
+async function transactGroup(
+  context: OperationContext,
+  caller: ServiceClient,
+  given: Parameters<TransactionOperations['transactGroup']>[0],
+): Promise<CommitResult> {
+  if (
+    !Array.isArray(given as unknown) ||
+    !given.every((one): boolean => Array.isArray(one?.[1]) && one[1].length > 0)
+  )
+    throw invalidArgument('a group is an array of transactions with their commands and statements')
+  checkStatements(given.flatMap(([, statements]) => statements))
+  const byMember: CommitRequest['commands'][] = []
+  for (const [commands] of given) {
+    const keys = parseKeyChanges(context, [], commands)
+    if ('kind' in keys) return keys
+    byMember.push(keys.commands)
+  }
+  const commands = byMember.flat()
+  const members = { commands: byMember, meetsReservation: context.keyReservations.wait(commands) !== null }
+  const rows = given.flatMap(([, statements], member) =>
+    requestsOf(caller, statements, { member, usesGuards: true }),
+  )
+  return caller.commit(
+    { checks: [], commands, rows, members, hasFilter: true, tag: context.requestId, transaction: {} },
+    sizeOf(given),
+  )
+}
+
+function checkStatements(statements: Statements): void {
+  if (
+    !Array.isArray(statements) ||
+    statements.length > STATEMENTS_MAX ||
+    !statements.every((one): boolean => Array.isArray(one))
+  )
+    throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
+}
+
+function requestsOf(
+  caller: ServiceClient,
+  statements: Statements,
+  { member, usesGuards }: { readonly member?: number; readonly usesGuards: boolean },
+): RowRequest[] {
+  const parts: (RowRequest | StagedRun)[] = []
+  for (const [statement, observed] of statements) {
+    const last = parts.at(-1)
+    if (observed !== 'staged') {
+      const request = statementRequest(caller, statement, { ...observed })
+      parts.push({
+        isExpected: (collection, outcome) => digestOf(collection, outcome) === observed?.digest,
+        guard: usesGuards && request.read ? observed?.guard : undefined,
+        member,
+        ...request,
+      })
+    } else if (!(last instanceof StagedRun && last.add(statement as RowChange)))
+      parts.push(new StagedRun(statement as RowChange))
+  }
+  return parts.map((part) => (part instanceof StagedRun ? part.toRequest(caller, member) : part))
 }
 
 /** Waits for the reservations of other transactions. After a conflict, one with a priority reserves the keys that it has read. */
@@ -145,7 +214,13 @@ function preview(
     rows,
     deleted,
     isPartial,
-  }: { readonly rows: readonly Row[]; readonly deleted: readonly Id[]; readonly isPartial: boolean },
+    layoutVersion,
+  }: {
+    readonly rows: readonly Row[]
+    readonly deleted: readonly Id[]
+    readonly isPartial: boolean
+    readonly layoutVersion: number | undefined
+  },
 ): Promise<Preview> {
   const drawn: Drawn = {}
   const request = statementRequest(caller, statement, drawn)
@@ -155,9 +230,12 @@ function preview(
   if (deleted.length > 0) earlier.push(['Delete', name, deleted])
   const action: Action<OfCollection, Preview> = async (call, target) => {
     requireTransactions(call, 'a transaction')
-    const collection = await describedCollection(call, target)
+    const catalog = await call.catalog.read()
+    const collection = findCollection(catalog, call, target)
+    const isUpgraded = call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites
+    const isGuarded = isUpgraded && request.read !== undefined
     const key = primaryKeyOf(collection.schema)
-    const plan = new CommitPlan(isPartial)
+    const plan = new CommitPlan(isPartial || isGuarded)
     for (const change of earlier)
       await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
@@ -178,9 +256,12 @@ function preview(
       return request.output?.(collection, changed, effects)
     }
     const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
+    const guard = isGuarded ? guardOf(plan.drafts, catalog.version) : undefined
+    const needsLayout = isUpgraded && !isGuarded && (layoutVersion ?? catalog.version) !== catalog.version
     return {
       collection: collection.id,
-      observed: { digest: digestOf(collection, outcome), ...drawn },
+      observed: { digest: digestOf(collection, outcome), guard, ...drawn },
+      ...(needsLayout && { layout: layoutOf(collection, catalog.version) }),
       ...(isPartial && { watches: plan.drafts.map(({ watches }) => watches) }),
       ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
     }
@@ -211,7 +292,18 @@ function statementRequest(caller: ServiceClient, statement: Statement, drawn: Dr
     })
     return operations[operation](name, args[0], args[1])
   }
-  return { method, read, ...caller.targetOf(method, name) }
+  const keyRead = operation === 'get' ? (collection: Collection) => keyReadOf(collection, args) : undefined
+  return { method, read, keyRead, ...caller.targetOf(method, name) }
+}
+
+/** It only selects what is prefetched, so it may miss keys and fields. */
+function keyReadOf({ schema }: Collection, [ids, options]: readonly unknown[]): KeyRead | null {
+  const names: unknown = (options as QueryOptions | undefined)?.fields
+  if (!Array.isArray(ids) || ids.length > STAGED_ROWS_MAX || !areKeys(schema, ids)) return null
+  const fields = schema.fields.filter(
+    ({ name, bm25 }) => !bm25 && (!Array.isArray(names) || names.includes(name)),
+  )
+  return { keys: ids, fields: fields.map(({ id }) => id) }
 }
 
 function watchableHashes(collection: Collection, rows: Rows | null): Written['hashes'] {

@@ -31,7 +31,11 @@ const NO_TIME = u64Bytes(0n)
 const decoded = { rows: new Map<ByteString, WrittenRows>(), bytes: 0 }
 
 /** The rows and tombstones written by the stored batches in [from, to). Undefined: a record is not in memory. */
-export function rowsWrittenBetween(records: ShardRecords, from: number, to: number): WrittenRows | undefined {
+export function rowsWrittenBetween(
+  records: Pick<ShardRecords, 'get'>,
+  from: number,
+  to: number,
+): WrittenRows | undefined {
   if (to - from > CHECKED_RECORDS_MAX) return 'any'
   const found: ByteString[] = []
   let bytes = 0

@@ -1,4 +1,5 @@
 /** One run of a transaction's callback: the `tx` that it receives, and its commit. */
+
 import type { Collection, Keys, Transaction } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation, Operations } from '../../api/operations/table.ts'
@@ -10,6 +11,8 @@ import { AtomicBuilder, copyOf, nameOf } from '../atomic.ts'
 import { createCollection, declaredFields } from '../collections.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { guardOptions } from '../unknown-options.ts'
+import { Layouts } from './layouts.ts'
+import { STALE, TransactionGroups } from './transaction-groups.ts'
 import { KeyChanges } from './transaction-keys.ts'
 import { type Touched, TransactionRows } from './transaction-rows.ts'
 
@@ -26,13 +29,31 @@ const KEY_METHODS = [
   'increment',
 ] as const
 
+/** Later attempts preview every write, so a wrong prediction cannot repeat. */
+const STAGING_ATTEMPTS = 2
+/** The errors of a commit that a preview of a staged write would have reported to the callback. */
+const PREVIEWED_CODES: readonly unknown[] = [
+  'parameterInvalid',
+  'permissionDenied',
+  'collectionNotFound',
+  'databaseNotFound',
+  'collectionNotLoaded',
+]
+
+/** The state that the transactions of one handle share. */
+type Shared = { readonly layouts: Layouts; readonly groups: TransactionGroups }
+const handles = new WeakMap<object, Shared>()
+
 export class Attempt {
   readonly touched: Touched = { read: new Set(), written: new Set() }
   readonly tx: Transaction
   readonly #transport: HandleTransport
   readonly #commit: AtomicBuilder
   readonly #rows: TransactionRows
-  /** Calls run one at a time, in call order. Resolves when the last one has ended. */
+  readonly #shared: Shared
+  /** What the latest consecutive reads of rows wait for. They run concurrently. */
+  #beforeReads: Promise<unknown> | null = null
+  /** Other calls run one at a time, in call order. Resolves when all calls have ended. */
   #idle: Promise<unknown> = Promise.resolve()
   #hasEnded = false
   /** The calls that return no promise. One that fails rejects the commit. */
@@ -41,7 +62,17 @@ export class Attempt {
   constructor(transport: HandleTransport, keys: Keys, attempt: number) {
     this.#transport = transport
     this.#commit = new AtomicBuilder(transport)
-    this.#rows = new TransactionRows(transport, this.touched)
+    this.#shared = handles.get(transport) ?? {
+      layouts: new Layouts(),
+      groups: new TransactionGroups(transport),
+    }
+    handles.set(transport, this.#shared)
+    this.#rows = new TransactionRows(
+      transport,
+      this.touched,
+      this.#shared.layouts,
+      attempt <= STAGING_ATTEMPTS,
+    )
     const changes = new KeyChanges(transport, keys, this.#commit, this.touched)
     const methods = KEY_METHODS.map((name) => [
       name,
@@ -76,13 +107,25 @@ export class Attempt {
   /** False if something that the attempt has read has changed. Nothing was written then. */
   async commit(options: Parameters<Operations['transact']>[3]): Promise<boolean> {
     const { statements } = this.#rows
-    return this.#commit.transact(options.isAborted === true, (checks, commands) =>
-      this.#transport.call('transact', checks, commands, statements, options),
-    )
+    const { layouts, groups } = this.#shared
+    return this.#commit.transact(options.isAborted === true, async (checks, commands) => {
+      const args = [checks, commands, statements, options] as const
+      try {
+        return await (layouts.acceptsGroups
+          ? groups.commit(...args)
+          : this.#transport.call('transact', ...args))
+      } catch (error) {
+        const hasStaged = statements.some(([, observed]) => observed === 'staged')
+        if (!hasStaged || !PREVIEWED_CODES.includes((error as { readonly code?: unknown }).code)) throw error
+        layouts.clear()
+        return STALE
+      }
+    })
   }
 
   #collection(handle: string | { readonly name: string }): TransactionCollection<Collection> {
-    const run = (statement: Statement): Promise<unknown> => this.#inTurn(() => this.#rows.run(statement))
+    const run = (statement: Statement): Promise<unknown> =>
+      this.#inTurn(() => this.#rows.run(statement), statement[0] === 'Query')
     const call = (operation: 'get', name: string, ...args: unknown[]): Promise<unknown> => {
       takeSignal(args)
       return run(['Query', name, operation, copyOf(args) as unknown[]])
@@ -100,10 +143,13 @@ export class Attempt {
     return Object.fromEntries(names.map((name) => [name, whole[name]])) as TransactionCollection<Collection>
   }
 
-  #inTurn<Result>(call: () => Promise<Result>): Promise<Result> {
+  #inTurn<Result>(call: () => Promise<Result>, isRead = false): Promise<Result> {
     this.#open()
-    const result = this.#idle.then(call)
-    this.#idle = Promise.allSettled([result])
+    const earlier = this.#idle
+    this.#beforeReads = isRead ? (this.#beforeReads ?? earlier) : null
+    const result = (this.#beforeReads ?? earlier).then(call)
+    const afterEarlier = (): Promise<unknown> => earlier
+    this.#idle = result.then(afterEarlier, afterEarlier)
     return result
   }
 

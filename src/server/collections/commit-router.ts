@@ -30,6 +30,8 @@ export type Commit = {
   readonly position?: ReservedPosition | undefined
   /** The checks and commands that this attempt omits. They still choose the group and the slot of the session. */
   readonly omits?: 'commands' | 'keys' | undefined
+  /** The commands that this attempt runs, if not all. The others still choose the group and the slot of the session. */
+  readonly kept?: Commit['commands'] | undefined
   /** It consists of several commits of one handle (docs/internals/design/atomic-commits.md#group-commit). */
   readonly isGroup?: boolean | undefined
 }
@@ -43,14 +45,14 @@ export type CommitOutcome =
 
 export async function sendCommit(
   router: Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>,
-  { checks, shards, commands: all, tag, position, omits, isGroup }: Commit,
+  { checks, shards, commands: all, tag, position, omits, kept = all, isGroup }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
   for (const { shard } of shards) slots.add(slotOf(shard))
   // The session must move with the data, so it is kept in the slot of the first key or shard.
   const [slot = 0] = slots
-  const commands = omits === undefined ? all : []
+  const commands = omits === undefined ? kept : []
   const databases = commands.map(({ database = 0 }) => database)
   const command: AtomicCommand = {
     kind: 'transaction',

@@ -29,6 +29,7 @@ import {
   u64Bytes,
 } from '../../collections/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../collections/shard/snapshot-steps.ts'
+import { rowsWrittenBetween } from '../../collections/shard/written-keys.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { type Memory, reserveBytesFor } from '../../env/memory.ts'
@@ -202,6 +203,12 @@ export class ShardFeed {
 
   hasReached(next: number): boolean {
     return this.#isLoaded && this.#next >= next
+  }
+
+  /** The rows and tombstones of the batches in [from, to), if this replica has those records in memory. */
+  rowsWrittenBetween(from: number, to: number): ReturnType<typeof rowsWrittenBetween> {
+    if (from > to || !this.hasReached(to)) return undefined
+    return rowsWrittenBetween({ get: (key) => this.group.store.get(this.#prefix + key) }, from, to)
   }
 
   /** Resolves to true once every batch below `next` is in memory, or to false on timeout. */

@@ -43,11 +43,13 @@ export type TransactionOptions = {
   readonly priority?: { readonly owner: number; readonly attemptMs: number }
 }
 
-export type CommitRequest = Omit<Commit, 'shards' | 'omits'> & {
+export type CommitRequest = Omit<Commit, 'shards' | 'omits' | 'kept'> & {
   readonly rows: readonly RowRequest[]
   /** A change has a filter or inserts rows, so the commit may have to be planned again. */
   readonly hasFilter?: boolean
   readonly transaction?: TransactionOptions
+  /** In a group of transactions, the commands of each. The group is declined at once if it `meetsReservation` on a key. */
+  readonly members?: { readonly commands: readonly Commit['commands'][]; readonly meetsReservation: boolean }
 }
 
 type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
@@ -56,6 +58,9 @@ export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verd
 
 /** As long as the longest lease on a reservation. */
 const CONTENDED_MS = 5_000
+/** How long a group of transactions queues for its rows. The write ahead of it may be waiting for a reservation. */
+const GROUP_WAIT_MS_MAX = 100
+const GROUP_ATTEMPTS_MAX = 2
 const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
 const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
@@ -63,6 +68,7 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
   validate(call, request)
   if (request.isGroup === true) return commitGroup(call, request)
   const { outcome, note } = await new Committer(call, request).run()
+  if (outcome.kind === 'split' && request.members) return { isStale: true, ...NOTHING }
   if (outcome.kind === 'split') throw storageError('crossGroup')
   return note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
 }
@@ -91,10 +97,13 @@ class Committer {
    * deduplication would not keep it from being applied.
    */
   #mayApplyLater = false
+  /** A group of transactions neither waits for a reservation nor takes one, because that would delay unrelated members. */
+  #isDeclined: boolean
 
   constructor(call: Call, request: CommitRequest) {
     this.#call = call
     this.#request = request
+    this.#isDeclined = request.members?.meetsReservation === true
     // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
     const needsReceipt =
       request.checks.length + request.commands.length === 0 &&
@@ -105,7 +114,7 @@ class Committer {
 
   async run(): Promise<Ended> {
     const { conflicts } = this.#call.writer
-    const { position, transaction } = this.#request
+    const { position, transaction, members } = this.#request
     const owner = transaction?.priority?.owner
     let resolved = await this.#resolve()
     // The holder of a position or a reservation must not queue behind writes that wait for it.
@@ -117,10 +126,49 @@ class Committer {
       return resolved === null ? { refusal: 'outdated', shard: '' } : this.#attempt(resolved, guards, isSlow)
     }
     try {
+      if (members !== undefined) return await this.#runGroup(footprints, () => attempt({}, false))
       return await conflicts.admit(footprints, () => conflicts.run(attempt, owner))
     } catch (error) {
       throw this.#mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
     }
+  }
+
+  async #runGroup(
+    footprints: readonly Footprint[],
+    attempt: () => Promise<Attempted<Ended>>,
+  ): Promise<Ended> {
+    const {
+      writer: { conflicts },
+      clock,
+    } = this.#call
+    const [admitted, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const timer = clock.setTimer(GROUP_WAIT_MS_MAX, admitted.resolve)
+    void conflicts.admit(footprints, () => {
+      timer.cancel()
+      admitted.resolve()
+      return ended.promise
+    })
+    await admitted.promise
+    try {
+      for (let attempts = 0; attempts < GROUP_ATTEMPTS_MAX && !this.#isDeclined; attempts++) {
+        const outcome = await attempt()
+        if ('result' in outcome) return outcome.result
+        this.#isDeclined = outcome.refusal === 'reserved'
+      }
+      this.#isDeclined = true
+      return await conflicts.run(attempt)
+    } finally {
+      ended.resolve()
+    }
+  }
+
+  async #verdictOf(plan: CommitPlan, { statements }: Resolved): Promise<Verdict> {
+    const { members, isGroup } = this.#request
+    if (members === undefined) return plan.runAll(statements, isGroup)
+    // Only a shard can record the refusal, which a retry of the request must find.
+    if (this.#isDeclined && plan.open(statements).length > 0) return { isStale: true }
+    const verdict = await plan.runAll(statements, true)
+    return verdict.rejection === undefined ? verdict : { isStale: true }
   }
 
   async #resolve(): Promise<Resolved | null> {
@@ -138,7 +186,7 @@ class Committer {
       return { refusal: 'reserved', shard: '' }
     const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
     const plan = new CommitPlan(mayWatch || mustWatch(this.#request))
-    const found = await plan.runAll(resolved.statements, this.#request.isGroup)
+    const found = await this.#verdictOf(plan, resolved)
     const verdict = transaction?.isAborted && !found.isStale ? {} : found
     const omits = verdict.isStale
       ? 'keys'
@@ -166,7 +214,7 @@ class Committer {
     await position?.reached
     // A pipelined commit cannot be planned again once it is sent.
     if (plan.drafts.some((draft) => draft.lacksConstraint)) return { refusal: 'outdated', shard: '' }
-    return this.#send(omits, note)
+    return this.#send(omits, note, verdict)
   }
 
   async #writeOf(
@@ -199,17 +247,23 @@ class Committer {
     return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
   }
 
-  async #send(omits: Commit['omits'], note: ByteString | undefined): Promise<Attempted<Ended>> {
+  async #send(
+    omits: Commit['omits'],
+    note: ByteString | undefined,
+    { staleMembers }: Verdict,
+  ): Promise<Attempted<Ended>> {
     const [call, request, writes] = [this.#call, this.#request, this.#writes]
-    const { checks, commands, tag, position, isGroup } = request
+    const { checks, commands, tag, position, isGroup, members } = request
+    const current = members?.commands.filter((_, at) => !staleMembers?.includes(at))
+    const kept = current === undefined ? commands : joinCompletions(current.flat()).commands
     const isPipelined = mayPipeline(call, request, writes)
     const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
     // Do not send an empty commit: the group would interpret it as a fence.
-    if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : commands.length) === 0)
+    if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : kept.length) === 0)
       return { result: { outcome: NOTHING, note } }
     requireWithinLimit(request, shards)
     call.writer.flushBefore(writes)
-    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits, isGroup })
+    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits, isGroup, kept })
     if (isPipelined) position?.release()
     const outcome = await sent
     if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)

@@ -1,4 +1,5 @@
 /** Resolves the row statements of a commit or transaction, and runs them on drafts (docs/internals/design/transactions.md). */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
@@ -17,7 +18,9 @@ import {
   Rejection,
   shardNumbers,
 } from './mutation.ts'
-import { ShardDraft } from './shard-draft.ts'
+import { holdsInDraft, holdsInStore, isGuard, type ReadGuard } from './read-guards.ts'
+import { isReadableByKey, type KeyRead, ShardDraft } from './shard-draft.ts'
+import type { Key } from './staged-rows.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
@@ -32,6 +35,12 @@ export type RowRequest = OfCollection & {
   readonly output?: (collection: Collection, changed: Changed, effects: readonly Effect[]) => unknown
   /** In a transaction: whether this result or `Rejection` is the one that the application has seen. */
   readonly isExpected?: (collection: Collection, outcome: unknown) => boolean
+  /** The `ReadGuard` of a read, as the client has sent it. */
+  readonly guard?: unknown
+  /** What a read will look up by key. */
+  readonly keyRead?: ((collection: Collection) => KeyRead | null) | undefined
+  /** The position of its transaction in a group of transactions. */
+  readonly member?: number | undefined
 }
 
 export type Statement = {
@@ -48,6 +57,8 @@ export type Verdict = {
   readonly results?: readonly unknown[]
   readonly rejection?: Rejection
   readonly isStale?: true
+  /** The transactions of a group that have written nothing, because a result differs. */
+  readonly staleMembers?: readonly number[]
 }
 
 /** Stages the changes of a statement that has done its reads, and returns its result. */
@@ -55,6 +66,8 @@ type Finish = () => unknown
 
 /** The statements that run in one turn of the event loop. */
 const TURN_STATEMENTS = 256
+/** Later statements are not prefetched, which bounds the time until the first one runs. */
+const PREFETCHED_STATEMENTS_MAX = 1_024
 
 /** Authorizes the statements. Null if a name may have moved between two lookups. `receipt` is needed to fence former targets. */
 export async function resolveStatements(
@@ -121,6 +134,10 @@ function hasSynonyms(all: readonly Statement[]): boolean {
 export class CommitPlan {
   readonly #drafts = new Map<ByteString, ShardDraft>()
   readonly #isSerializable: boolean
+  /** The guards of the reads that no stored write has affected. */
+  readonly #guards = new Map<Statement, ReadGuard>()
+  readonly #prepared = new Map<Statement, Promise<Finish>>()
+  #executed = 0
 
   constructor(isSerializable: boolean) {
     this.#isSerializable = isSerializable
@@ -131,44 +148,82 @@ export class CommitPlan {
     return [...this.#drafts.values()]
   }
 
-  /** Runs all statements, and then checks the unique constraints. */
-  async runAll(statements: readonly Statement[], isGroup: boolean = false): Promise<Verdict> {
+  /** Creates the drafts of all statements. */
+  open(statements: readonly Statement[]): readonly ShardDraft[] {
     for (const one of statements)
       for (const number of one.request.read ? shardNumbers(one.collection) : (one.mutation?.shards ?? []))
         this.#draftOf(one, number)
+    return this.drafts
+  }
+
+  /** Runs all statements, and then checks the unique constraints. */
+  async runAll(statements: readonly Statement[], isGroup: boolean = false): Promise<Verdict> {
+    this.open(statements)
     // In an atomic commit, the filter of a delete matches the rows as they were before the commit.
     const isEarly = ({ request, mutation }: Statement): boolean =>
       request.method === 'Delete' && request.isExpected === undefined && mutation?.footprint !== null
     const early = statements.filter(isEarly)
     if (isGroup && (early.length > 0 || hasSynonyms(statements))) return { isStale: true }
     if (early.length > 0) await Promise.all(early.map((statement) => this.run(statement)))
-    const prepared = await this.#prepareIndependent(statements)
-    const results: unknown[] = []
-    let isStale = false
-    for (const [at, statement] of statements.entries()) {
-      if (isEarly(statement)) continue
-      if ((at + 1) % TURN_STATEMENTS === 0) await sleep(statement.call.clock, 0)
-      const { isExpected, output } = statement.request
-      const outcome = await this.run(statement, prepared.get(statement)).catch(asRejection)
-      // Continue after a stale read, so that a reservation can cover all rows of the transaction.
-      if (isExpected !== undefined) isStale ||= !isExpected(statement.collection, outcome)
-      else if (outcome instanceof Rejection) return { rejection: outcome }
-      else if (output !== undefined) results.push(outcome)
-    }
-    if (isStale) return { isStale }
+    await this.#prefetch(statements.slice(0, PREFETCHED_STATEMENTS_MAX))
+    const verdict = await (statements[0]?.request.member === undefined
+      ? this.#runInOrder(statements.filter((statement) => !isEarly(statement)))
+      : this.#runMembers(statements))
+    if (verdict.isStale || verdict.rejection) return verdict
     const constrained = this.drafts.filter(({ collection }) => constraintsOf(collection).unique.length > 0)
     const check = isGroup ? requireUniqueThroughout : requireUnique
     const checked = await Promise.all(constrained.map((draft) => check(draft).catch(asRejection)))
     const rejection = checked.find((one) => one instanceof Rejection)
-    return rejection === undefined ? (results.length > 0 ? { results } : {}) : { rejection }
+    return rejection === undefined ? verdict : { rejection }
+  }
+
+  async #runInOrder(statements: readonly Statement[]): Promise<Verdict> {
+    const results: unknown[] = []
+    let isStale = false
+    for (const statement of statements) {
+      if (this.#skips(statement)) continue
+      if (++this.#executed % TURN_STATEMENTS === 0) await sleep(statement.call.clock, 0)
+      const { isExpected, output, member } = statement.request
+      const outcome = await this.run(statement).catch(asRejection)
+      if (isExpected !== undefined) isStale ||= !isExpected(statement.collection, outcome)
+      else if (outcome instanceof Rejection) return { rejection: outcome }
+      else if (output !== undefined) results.push(outcome)
+      // A transaction outside a group continues, so that a reservation can cover all of its rows.
+      if (isStale && member !== undefined) break
+    }
+    if (isStale) return { isStale }
+    return results.length > 0 ? { results } : {}
+  }
+
+  /** Runs the transactions of a group in turn. Each sees the changes of the earlier ones that were not stale. */
+  async #runMembers(statements: readonly Statement[]): Promise<Verdict> {
+    const staleMembers: number[] = []
+    for (const [member, own] of Map.groupBy(statements, ({ request }) => request.member as number)) {
+      const savepoints = this.drafts.map(({ staged }) => ({ staged, length: staged.length }))
+      if (!(await this.#runInOrder(own)).isStale) continue
+      staleMembers.push(member)
+      for (const { staged, length } of savepoints) staged.truncate(length)
+    }
+    return staleMembers.length > 0 ? { staleMembers } : {}
+  }
+
+  /** If the guard of a read holds, the draft takes over its watches instead of executing it. */
+  #skips(statement: Statement): boolean {
+    const guard = this.#guards.get(statement)
+    if (guard === undefined) return false
+    const [draft, [, , watches]] = [this.#draftOf(statement, 0), guard]
+    if (!holdsInDraft(guard, draft)) return false
+    draft.inherit(watches)
+    return true
   }
 
   /** A statement that throws has staged nothing. */
-  async run(statement: Statement, prepared: Promise<Finish> = this.#prepare(statement)): Promise<unknown> {
-    return await (await prepared)()
+  async run(statement: Statement): Promise<unknown> {
+    return await (await (this.#prepared.get(statement) ?? this.prepare(statement)))()
   }
 
-  async #prepare(statement: Statement): Promise<Finish> {
+  /** Executes the statement without staging its changes. */
+  async prepare(statement: Statement): Promise<Finish> {
     const { request, call, collection, mutation } = statement
     if (request.read !== undefined) {
       const result = await request.read({ ...call, reader: this.#readerOf(statement) }, collection)
@@ -189,27 +244,41 @@ export class CommitPlan {
   }
 
   /**
-   * Prepares concurrently the updates of single rows that no earlier statement can write, so that they share a round trip to the
-   * view. `run` reports their errors.
+   * Checks the guards, and then sends the views one message with the lookups by key and the other reads that no earlier statement
+   * can affect. If one of those fails, `run` meets the error.
    */
-  async #prepareIndependent(
-    statements: readonly Statement[],
-  ): Promise<ReadonlyMap<Statement, Promise<Finish>>> {
-    const prepared = new Map<Statement, Promise<Finish>>()
-    // Holds the name of a row, or the ID of a collection in which any row may be written.
-    const written = new Set<string | number>()
+  async #prefetch(statements: readonly Statement[]): Promise<void> {
+    const reading = statements.filter(
+      ({ request, mutation, collection }) =>
+        (request.read ?? mutation?.keyRead) && isReadableByKey(collection),
+    )
+    if (reading.length === 0) return
+    const byDraft = Map.groupBy(reading, (statement) => this.#draftOf(statement, 0))
+    await Promise.all([...byDraft.keys()].map((draft) => draft.begin()))
+    const lookups = [...byDraft].flatMap(([draft, own]) => this.#lookUp(draft, own) ?? [])
+    const written = new Set<number>()
     for (const statement of statements.slice(0, TURN_STATEMENTS)) {
-      const {
-        collection: { id },
-        mutation,
-      } = statement
-      if (mutation === undefined || written.has(id)) continue
-      const name = mutation.updatesOneRow ? `${id} ${mutation.footprint?.rows[0]}` : id
-      if (name !== id && !written.has(name)) prepared.set(statement, this.#prepare(statement))
-      written.add(name)
+      const { request, collection } = statement
+      if (request.read === undefined) written.add(collection.id)
+      else if (!request.keyRead && !written.has(collection.id) && !this.#guards.has(statement))
+        this.#prepared.set(statement, this.prepare(statement))
     }
-    if (prepared.size > 0) await Promise.allSettled(prepared.values())
-    return prepared
+    await Promise.allSettled([...lookups, ...this.#prepared.values()])
+  }
+
+  #lookUp(draft: ShardDraft, statements: readonly Statement[]): Promise<void> | null {
+    const [keys, fields] = [new Set<Key>(), new Set<number>()]
+    for (const statement of statements) {
+      const { request, mutation, collection } = statement
+      const { guard } = request
+      const holds = isGuard(guard, collection) && holdsInStore(guard, draft)
+      if (holds) this.#guards.set(statement, guard)
+      const read = request.keyRead?.(collection) ?? mutation?.keyRead?.()
+      // A guard can still fail because of an earlier statement, so the fields of every read are included.
+      for (const field of read?.fields ?? []) fields.add(field)
+      if (!holds) for (const key of read?.keys ?? []) keys.add(key)
+    }
+    return keys.size === 0 ? null : draft.prefetch({ keys: [...keys], fields: [...fields] })
   }
 
   /** Serves queries and counts from the drafts. */

@@ -11,7 +11,13 @@ import { Rejection } from './mutation.ts'
 import { scalarsOf } from './staged-rows.ts'
 
 export type Amount = number | bigint
-export type FieldIncrement = { readonly field: Field; readonly name: string; readonly by: Amount }
+/** `amounts` replaces `by` with one amount for each row. */
+export type FieldIncrement = {
+  readonly field: Field
+  readonly name: string
+  readonly by: Amount
+  readonly amounts?: readonly Amount[]
+}
 
 const INTEGER_BITS: ReadonlyMap<DataType, number> = new Map([
   [DataType.int8, 8],
@@ -35,9 +41,9 @@ export function resolveIncrement(schema: Schema, name: string, by: Amount): Fiel
   return { field, name, by }
 }
 
-export function incremented(column: Column, { field, name, by }: FieldIncrement): Column {
-  const add = (stored: unknown): Amount => {
-    const value = stored ?? 0
+export function incremented(column: Column, { field, name, by: common, amounts }: FieldIncrement): Column {
+  const add = (stored: unknown, row: number): Amount => {
+    const [value, by] = [stored ?? 0, amounts?.[row] ?? common]
     if (typeof value !== 'number' && typeof value !== 'bigint')
       throw new Rejection(
         'parameterInvalid',
@@ -62,9 +68,9 @@ export function incremented(column: Column, { field, name, by }: FieldIncrement)
     return { kind: 'numbers', length, validity: null, values }
   }
   assert(column.kind === 'texts')
-  const objects = splitBytes(column).map((object) => {
+  const objects = splitBytes(column).map((object, row) => {
     const members = new Map(splitObject(object))
-    const sum = add(parseStoredJson(Buffer.from(members.get(name) ?? []).toString()))
+    const sum = add(parseStoredJson(Buffer.from(members.get(name) ?? []).toString()), row)
     return joinObject(members.set(name, Buffer.from(String(sum))))
   })
   return { kind: 'texts', length, validity: null, ...joinBytes(objects) }

@@ -12,7 +12,7 @@ import type { RowChange } from '../collection-writer.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from './call.ts'
 import type { RequestContent } from './request-tags.ts'
-import type { ShardDraft } from './shard-draft.ts'
+import type { KeyRead, ShardDraft } from './shard-draft.ts'
 
 /** A receipt keeps returned rows up to this size. */
 const RECEIPT_ROWS_BYTES_MAX = 1024 * 1024
@@ -60,6 +60,8 @@ export type Mutation = {
   /** As a single write, it also conflicts with a row that starts to match its filter. */
   readonly preventsPhantoms?: boolean
   readonly updatesOneRow?: boolean
+  /** What the plan will read by key, so that a commit can prefetch it. */
+  readonly keyRead?: () => KeyRead | null
   readonly returnsSequence?: boolean
   /** Reads through the draft, and stages nothing. */
   plan(draft: ShardDraft): Promise<ShardPlan>

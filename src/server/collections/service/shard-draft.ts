@@ -2,16 +2,18 @@
  * One attempt of a write, commit or transaction on one shard (docs/internals/design/transactions.md). It reads the view as if
  * its staged changes had been applied, and records what it has read. The shard accepts its write only if none of that has changed.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import type { Rows } from '../../../collections/column.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import { compileFilter } from '../../../collections/filter/parse-filter.ts'
 import type { Condition, Filter } from '../../../collections/filter/plan.ts'
+import { gatherColumn } from '../../../collections/gather-rows.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
@@ -19,8 +21,9 @@ import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { hashesOf, type Watches } from '../../../collections/shard/watches.ts'
+import { hashesOf, type Watch, type Watches } from '../../../collections/shard/watches.ts'
 import { listedKeys } from '../../../collections/view/access-paths.ts'
+import { NO_ROW } from '../../../collections/view/key-index.ts'
 import { batchesOfChange, type RowChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
 import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
@@ -30,6 +33,8 @@ import { holdWrite } from './leased-writes.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
+type Start = { readonly sequence: number; readonly isOutdated: Promise<boolean> }
+export type KeyRead = { readonly keys: readonly Key[]; readonly fields: readonly number[] }
 
 /** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
 const COUNTED_KEYS_MAX = 1_024
@@ -50,8 +55,12 @@ export class ShardDraft {
   readonly generatedKeys: KeyRange[] = []
   readonly #isSerializable: boolean
   readonly #keyField: number
+  /** Every read sees the record batches below this. Null before `begin` or the first read. */
+  sequence: number | null = null
+  /** `positions` maps an absent key to `NO_ROW`. */
+  #prefetched: { readonly rows: Rows; readonly positions: ReadonlyMap<Key, number> } | null = null
   #stagedBytes = 0
-  #start: Promise<{ readonly sequence: number; readonly isOutdated: Promise<boolean> }> | null = null
+  #start: Promise<Start> | null = null
   #watches: Map<string, Set<number>> | 'all' = new Map()
 
   /** Unless it `isSerializable`, the draft guards only the rows that it writes and what `watch` names. */
@@ -92,6 +101,43 @@ export class ShardDraft {
     this.#watches.set(fields.join(), hashes)
     for (const hash of hashesOf(rows, fields)) hashes.add(hash)
     if (hashes.size > WATCHED_HASHES_MAX) this.#watches = 'all'
+  }
+
+  /** Adds the watches of a read that the draft does not execute. `begin` must have resolved. */
+  inherit(watches: readonly Watch[]): void {
+    for (const { fields, hashes } of watches) {
+      if (this.#watches === 'all') return
+      const own = this.#watches.get(fields.join()) ?? new Set()
+      this.#watches.set(fields.join(), own)
+      for (const hash of hashes) own.add(hash)
+      if (own.size > WATCHED_HASHES_MAX) this.#watches = 'all'
+    }
+  }
+
+  /** Reads in one request the rows that later statements will read by key. It watches nothing. */
+  async prefetch({ keys, fields }: KeyRead): Promise<void> {
+    const { schema } = this.collection
+    const rows = await this.readStored({
+      kind: 'keys',
+      keys: keyColumnOf(schema, rowsOfKeys(schema, keys)),
+      fields,
+    })
+    const positions = new Map(keys.map((key) => [key, NO_ROW]))
+    for (const [at, key] of keysOf(schema, rows).entries()) positions.set(key, at)
+    this.#prefetched = { rows, positions }
+  }
+
+  #readPrefetched(request: RowsRequest): Rows | null {
+    if (this.#prefetched === null || request.kind !== 'keys') return null
+    const { rows, positions } = this.#prefetched
+    const found = scalarsOf(request.keys).map((key) => positions.get(key as Key))
+    if (!found.every((at) => at !== undefined) || !request.fields.every((id) => rows.columns.has(id)))
+      return null
+    const present = new Uint32Array(found.filter((at) => at !== NO_ROW))
+    const columns = new Map<number, Column>()
+    for (const [id, column] of rows.columns)
+      if (id === this.#keyField || request.fields.includes(id)) columns.set(id, gatherColumn(column, present))
+    return { count: present.length, columns }
   }
 
   async read(request: RowsRequest): Promise<Rows> {
@@ -156,6 +202,8 @@ export class ShardDraft {
 
   /** Ignores the staged changes, and watches nothing. */
   async readStored(request: RowsRequest): Promise<Rows> {
+    const prefetched = this.#readPrefetched(request)
+    if (prefetched !== null) return prefetched
     const reply = await this.#ask(request)
     assert(reply.kind === 'rows')
     if (request.fields.every((id) => id === PARTITION_FIELD || reply.rows.columns.has(id))) return reply.rows
@@ -238,13 +286,23 @@ export class ShardDraft {
     )
   }
 
+  /** Obtains `sequence`, from which the shard checks the draft's watches. */
+  async begin(): Promise<void> {
+    await (await this.#started()).isOutdated
+  }
+
+  #started(): Promise<Start> {
+    this.#start ??= this.call.reader.nextSequence(this.shard).then((sequence) => {
+      this.sequence = sequence
+      return { sequence, isOutdated: this.#hasNewFields() }
+    })
+    return this.#start
+  }
+
   /** Every read sees at least the batches that precede the first one. */
   async #ask(request: ViewRequest): Promise<ViewReply> {
     const { reader, signal } = this.call
-    this.#start ??= reader
-      .nextSequence(this.shard)
-      .then((sequence) => ({ sequence, isOutdated: this.#hasNewFields() }))
-    const { sequence, isOutdated } = await this.#start
+    const { sequence, isOutdated } = await this.#started()
     const [reply] = await Promise.all([reader.askAt(this.shard, request, sequence, signal), isOutdated])
     if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
     return reply
@@ -255,6 +313,16 @@ export class ShardDraft {
     const { id, nextFieldId } = this.collection
     return (collectionWithId(await this.call.catalog.read(), id)?.nextFieldId ?? 0) > nextFieldId
   }
+}
+
+/** Whether a lookup in one view finds exactly the visible rows with given keys, and no row has a partition to keep. */
+export function isReadableByKey({
+  shardCount,
+  partitions,
+  loaded,
+  hasDroppedPartitions,
+}: Collection): boolean {
+  return shardCount === 1 && partitions.length === 1 && loaded?.length === 1 && hasDroppedPartitions !== true
 }
 
 export function newestVersion({ catalog }: Call, collection: Collection): Collection {

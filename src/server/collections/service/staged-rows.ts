@@ -37,7 +37,7 @@ export class StagedRows {
   readonly #changes: RowChange[] = []
   /** The last change of each key in the first `#indexed` changes. A write that reads nothing never builds it. */
   readonly #places = new Map<Key, Place>()
-  readonly #values = new WatchIndex<Key>()
+  #values = new WatchIndex<Key>()
   #indexed = 0
 
   constructor(schema: Schema) {
@@ -50,6 +50,25 @@ export class StagedRows {
 
   get isEmpty(): boolean {
     return this.#changes.length === 0
+  }
+
+  /** The number of changes. */
+  get length(): number {
+    return this.#changes.length
+  }
+
+  /** Discards the changes after the first `length`. */
+  truncate(length: number): void {
+    this.#changes.length = length
+    if (this.#indexed <= length) return
+    this.#places.clear()
+    this.#values = new WatchIndex()
+    this.#indexed = 0
+  }
+
+  /** The rows or tombstones of each change. */
+  written(): Rows[] {
+    return this.#changes.map(({ rows }) => rows)
   }
 
   /** The keys that are written or deleted, of those `among` if it is given. */

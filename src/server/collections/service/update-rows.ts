@@ -23,7 +23,7 @@ import { type Amount, type FieldIncrement, incremented, resolveIncrement } from 
 import type { Mutation, Planner } from './mutation.ts'
 import { choiceOf, requireLoaded } from './read-rows.ts'
 import type { ShardDraft } from './shard-draft.ts'
-import { keyColumnOf, withFields } from './staged-rows.ts'
+import { type Key, keyColumnOf, scalarsOf, withFields } from './staged-rows.ts'
 import type { RowSource } from './write-rows.ts'
 
 export type UpdateOptions = {
@@ -79,6 +79,11 @@ export function updateRows(
       plan,
       preventsPhantoms: true,
       updatesOneRow: key !== null,
+      keyRead: () =>
+        key && {
+          keys: scalarsOf(key) as Key[],
+          fields: storedFields(collection, changes).map(({ id }) => id),
+        },
       ...common,
     }
   }
@@ -110,7 +115,8 @@ async function readKept(
   return draft.read({ kind: 'keys', keys, fields })
 }
 
-function changeRows(
+/** `changes` has one row for all of `stored`, or one for each. */
+export function changeRows(
   collection: Collection,
   stored: Rows,
   changes: Rows,
@@ -118,7 +124,9 @@ function changeRows(
 ): RowChange {
   const { count } = stored
   const positions = consecutiveRows(0, count)
-  const columns = new Map((count === 1 ? changes : gatherRows(changes, new Uint32Array(count))).columns)
+  const columns = new Map(
+    (count === changes.count ? changes : gatherRows(changes, new Uint32Array(count))).columns,
+  )
   for (const field of storedFields(collection, changes)) {
     const [before, given] = [stored.columns.get(field.id) as Column, columns.get(field.id)]
     columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))

@@ -1,0 +1,333 @@
+/** Staged writes, read guards and groups of transactions (docs/internals/design/transactions.md). */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import type { Collection, Database, Transaction } from '../../../src/api/api.ts'
+import { increment } from '../../../src/api/increment.ts'
+import type { TransactionCollection } from '../../../src/api/transaction-types.ts'
+import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
+import { CommitPlan } from '../../../src/server/collections/service/commit-plan.ts'
+import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+
+type Body = (rows: TransactionCollection<Collection>, tx: Transaction) => Promise<unknown>
+type Scenario = ConnectScenario & {
+  readonly db: Database
+  /** The table through another handle. */
+  readonly outside: Collection
+  readonly run: (body: Body) => Promise<unknown>
+  /** Ends the first attempts at once, behind a commit in flight, so that they form one group. Yields results and error codes. */
+  readonly group: (bodies: readonly Body[], beforeCommit?: () => unknown) => Promise<unknown[]>
+  /** The operations that were sent since the last call. */
+  readonly sent: () => string[]
+  readonly values: () => Promise<unknown[]>
+}
+
+const TABLE = {
+  schema: { n: 'integer', name: 'string?', ratio: 'number?', at: 'date?' },
+  unique: ['name'],
+} as const
+const codeOf = (error: { code: string }): string => error.code
+
+/** Rows 1 to 4 have `n` = 0, and the handle has previewed each kind of write. */
+function scenario(title: string, script: (scenario: Scenario, t: TestContext) => Promise<void>): void {
+  test(title, (t) =>
+    runConnected(
+      { seed: title, nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } },
+      async (connected) => {
+        const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
+        const db = await connected.connect()
+        const outside = (await connected.connect()).collections.get('rows')
+        await db.collections.create('rows', TABLE)
+        const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.collection('rows'), tx))
+        await run(async (rows) => {
+          await rows.insert([0, 1, 2, 3, 4].map((id) => ({ id, n: 0 })))
+          await rows.update([0], { n: 1 })
+          await rows.delete([0])
+        })
+        const sent = (): string[] => {
+          const names = calls.calls.map(({ arguments: [name] }) => name as string)
+          calls.resetCalls()
+          return names
+        }
+        const group: Scenario['group'] = async (bodies, beforeCommit) => {
+          const gate = Promise.withResolvers<void>()
+          const results: Promise<unknown>[] = []
+          for (const body of [(rows) => rows.get([0]), ...bodies] satisfies Body[]) {
+            results.push(
+              run((rows, tx) => body(rows, tx).then((result) => gate.promise.then(() => result))).catch(
+                codeOf,
+              ),
+            )
+            await connected.wait(50)
+          }
+          await beforeCommit?.()
+          sent()
+          gate.resolve()
+          return (await Promise.all(results)).slice(1)
+        }
+        const values = async (): Promise<unknown[]> =>
+          (await outside.query({ limit: 100 })).map((row) => row['n'])
+        sent()
+        await script({ ...connected, db, outside, run, group, sent, values }, t)
+      },
+    ),
+  )
+}
+
+/** Reads a row and writes it back. Resolves with the number of the attempt. */
+function addTo(id: number): Body {
+  return async (rows, tx) => {
+    const [row] = await rows.get([id])
+    await rows.update([id], { n: Number(row?.['n']) + 1 })
+    return tx.attempt
+  }
+}
+
+/** Runs `interfere` after a commit has been planned, and before it is proposed. */
+function beforeWrite({ mock }: TestContext, interfere: () => unknown, skipped = 0): void {
+  const spy = mock.method(ShardDraft.prototype, 'toWrite').mock
+  spy.mockImplementationOnce(async function (this: ShardDraft) {
+    spy.restore()
+    await interfere()
+    return this.toWrite()
+  }, skipped)
+}
+
+scenario(
+  'writes with a known result need no round trip, and no statement executes twice',
+  async ({ run, sent, values }, t) => {
+    const [executions, reads] = [
+      t.mock.method(CommitPlan.prototype, 'prepare'),
+      t.mock.method(ShardReader.prototype, 'askAt'),
+    ]
+    const results = await run(async (rows) => {
+      await rows.query({ where: { n: 0 } })
+      const updates = [3, 1, 2].map((id) => rows.update([id], { n: increment(10 * id), ratio: id }))
+      return Promise.all([...updates, rows.delete([4])])
+    })
+    assert.deepEqual(
+      [results, sent()],
+      [
+        [1, 1, 1, 1],
+        ['preview', 'transact'],
+      ],
+    )
+    // The three updates execute as one statement, and share one read with the delete.
+    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], [3, 2])
+    assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['transact']])
+    assert.deepEqual(await values(), [10, 20, 30, 5])
+  },
+)
+
+scenario('later statements see staged writes, also through an alias', async ({ db, run, values }) => {
+  await db.collections.setAlias('alias', 'rows')
+  await run(async (rows, tx) => {
+    assert.equal(tx.attempt, 1)
+    await rows.get([1, 2])
+    await rows.update([1], { n: increment(2) })
+    await rows.update([1], { n: increment(3) })
+    assert.deepEqual(await tx.collection('alias').get([1], { fields: ['n'] }), [{ id: 1, n: 5 }])
+    await rows.insert([{ id: 5, n: 5 }])
+    await rows.delete([2])
+    assert.deepEqual(
+      await Promise.all([rows.count({ where: { n: 5 } }), rows.get([2]), rows.update([2], { n: 1 })]),
+      [2, [], 0],
+    )
+  })
+  assert.deepEqual(await values(), [5, 0, 0, 5])
+})
+
+scenario('reads that start together are sent together', async ({ run, sent }) => {
+  await run(async (rows) => {
+    const reads = [rows.get([1]), rows.get([2]), rows.count()]
+    await reads[0]
+    assert.equal(sent().length, 3)
+    await Promise.all(reads)
+  })
+})
+
+scenario('an invalid write fails in the first attempt, where the callback can catch it', async ({ run }) => {
+  const invalid = [
+    { n: '1' },
+    { n: 1.5 },
+    { n: null },
+    { name: 1 },
+    { ratio: Number.NaN },
+    { at: new Date(Number.NaN) },
+    { $meta: 1 },
+  ]
+  await run(async (rows, tx) => {
+    assert.equal(tx.attempt, 1)
+    await rows.get([1])
+    for (const values of [...invalid, { n: undefined }, { id: 'a' }])
+      assert.equal(await rows.insert([{ id: 5, n: 0, ...values }]).catch(codeOf), 'parameterInvalid')
+    for (const values of [...invalid, { id: 2 }, { n: increment(0.5) }, { name: increment(1) }])
+      assert.equal(await rows.update([1], values).catch(codeOf), 'parameterInvalid')
+  })
+})
+
+scenario('the overflow of a staged increment reaches the callback', async ({ run, outside }) => {
+  await outside.update([1], { n: Number.MAX_SAFE_INTEGER })
+  const result = await run(async (rows) => {
+    await rows.get([1], { fields: ['name'] })
+    return rows.update([1], { n: increment(1) }).catch(codeOf)
+  })
+  assert.equal(result, 'parameterInvalid')
+})
+
+scenario(
+  'a write that was staged under an outdated schema obeys the current one',
+  async ({ db, run, values }) => {
+    const insert: Body = (rows, tx) => rows.insert([{ id: 5, n: 5 }]).then(() => tx.attempt, codeOf)
+    await db.collections.drop('rows')
+    await db.collections.create('rows', TABLE)
+    assert.deepEqual([await run(insert), await values()], [1, [5]])
+    await db.collections.drop('rows')
+    await db.collections.create('rows', { schema: { n: 'string' } })
+    assert.deepEqual([await run(insert), await values()], ['parameterInvalid', []])
+  },
+)
+
+scenario(
+  'a read guard fails after a matching write, but only a changed result repeats the callback',
+  async ({ run, outside }) => {
+    const after = (interfere: () => Promise<unknown>): Promise<unknown> =>
+      run(async (rows, tx) => {
+        await Promise.all([rows.get([1], { fields: ['n'] }), rows.count({ where: { n: 7 } })])
+        if (tx.attempt === 1) await interfere()
+        return tx.attempt
+      })
+    assert.equal(await after(() => outside.update([1], { ratio: 1 })), 1)
+    assert.equal(await after(() => outside.update([1], { n: 1 })), 2)
+    assert.equal(await after(() => outside.insert([{ id: 5, n: 7 }])), 2)
+  },
+)
+
+scenario('a read that has seen a row of the transaction has no guard', async ({ run, outside }) => {
+  await outside.update([1], { n: 1 })
+  const result = await run(async (rows, tx) => {
+    await rows.update({ where: { n: 1 } }, { n: increment(6) })
+    // At the commit, the update still changes one row, but another one.
+    if (tx.attempt === 1)
+      await outside.upsert([
+        { id: 1, n: 0 },
+        { id: 2, n: 1 },
+      ])
+    return (await rows.get([1, 3])).map((row) => row['n'])
+  })
+  assert.deepEqual(result, [0, 0])
+})
+
+scenario('the shard checks the watches of a skipped read', async ({ run, outside, values }, t) => {
+  beforeWrite(t, () => outside.update([1], { n: 7 }))
+  await run(async (rows) => rows.insert([{ id: 5, n: (await rows.get([1]))[0]?.['n'] }]))
+  assert.deepEqual(await values(), [7, 0, 0, 0, 7])
+})
+
+scenario('a read guard fails if its name has moved to another collection', async ({ db }) => {
+  for (const n of [1, 2]) await (await db.collections.create(`rows${n}`, TABLE)).insert([{ id: 1, n }])
+  await db.collections.setAlias('alias', 'rows1')
+  const [row] = await db.transaction(async (tx) => {
+    const found = await tx.collection('alias').get([1])
+    if (tx.attempt === 1) await db.collections.setAlias('alias', 'rows2')
+    return found
+  })
+  assert.equal(row?.['n'], 2)
+})
+
+scenario('a read of rows that can expire has no guard', async ({ cluster, db, wait }) => {
+  const rows = await db.collections.create('expiring', TABLE)
+  await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
+    db_name: '',
+    delete_keys: [],
+    collection_name: 'expiring',
+    properties: [{ key: 'collection.ttl.seconds', value: '2' }],
+  })
+  await rows.insert([{ id: 1, n: 1 }])
+  const counts: number[] = []
+  await db.transaction(async (tx) => {
+    counts.push((await tx.collection(rows).get([1])).length)
+    await wait(3_100)
+  })
+  assert.deepEqual(counts, [1, 0])
+})
+
+scenario(
+  'a group discards the rows and commands of a stale member, and commits the others',
+  async ({ db, group, sent, values }) => {
+    const member =
+      (id: number): Body =>
+      async (rows, tx) => {
+        await rows.update([4], { n: increment(1) })
+        tx.command('incr', 'commits')
+        return addTo(id)(rows, tx)
+      }
+    assert.deepEqual(await group([1, 1, 2].map(member)), [1, 2, 1])
+    assert.deepEqual(
+      sent().filter((name) => name !== 'preview'),
+      ['transact', 'transactGroup', 'transact'],
+    )
+    assert.deepEqual([await values(), await db.keys.get('commits')], [[2, 1, 0, 3], '3'])
+  },
+)
+
+scenario(
+  'a group whose reply is lost applies once, and reports the same stale members',
+  async ({ group, values, loseNextReply }, t) => {
+    assert.deepEqual(await group([1, 1, 2].map(addTo), () => beforeWrite(t, loseNextReply, 1)), [1, 2, 1])
+    assert.deepEqual(await values(), [2, 1, 0, 0])
+  },
+)
+
+scenario(
+  'a member that violates a constraint fails alone, even if a later member would repair it',
+  async ({ group, outside, sent }) => {
+    await outside.update([1], { name: 'taken' })
+    const results = await group([
+      (rows) => rows.insert([{ id: 5, n: 0, name: 'taken' }]),
+      (rows) => rows.insert([{ id: 5, n: 1 }]),
+      addTo(2),
+    ])
+    assert.deepEqual([results, sent().includes('transactGroup')], [['uniqueViolation', [5], 1], true])
+  },
+)
+
+scenario('a member whose command fails does not fail the others', async ({ db, group, values }) => {
+  await db.keys.set('text', 'a')
+  const failing: Body = (rows, tx) => addTo(1)(rows, tx).then(() => tx.command('lpush', 'text', 1))
+  assert.deepEqual(
+    [await group([failing, addTo(2)]), await values()],
+    [
+      ['WRONGTYPE', 1],
+      [0, 1, 0, 0],
+    ],
+  )
+})
+
+scenario('a transaction that reads a key or throws joins no group', async ({ group, run, values }) => {
+  const counting: Body = (rows, tx) => rows.get([1]).then(() => tx.keys.increment('count'))
+  assert.deepEqual(new Set(await group([counting, counting])), new Set([1, 2]))
+  const throwing: Body = (rows) => rows.insert([{ id: 5, n: 5 }]).then(() => assert.fail('declined'))
+  await Promise.all([1, 2, 3].map(() => assert.rejects(run(throwing), /declined/)))
+  assert.deepEqual(await values(), [0, 0, 0, 0])
+})
+
+scenario(
+  'a member that waits for a reservation does not delay the others',
+  async ({ connect, group, outside, values, wait }) => {
+    const [reserved, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const starving = (await connect()).transaction(async (tx) => {
+      await addTo(1)(tx.collection('rows'), tx)
+      if (tx.attempt === 4) reserved.resolve()
+      await (tx.attempt < 4 ? outside.update([1], { n: increment(1) }).then(() => wait(800)) : finish.promise)
+    })
+    await reserved.promise
+    const results = group([1, 2].map(addTo))
+    await wait(1_000)
+    assert.deepEqual(await values(), [3, 1, 0, 0])
+    finish.resolve()
+    await Promise.all([starving, results])
+    assert.deepEqual(await values(), [5, 1, 0, 0])
+  },
+)

@@ -1,0 +1,32 @@
+/** What the previews of one handle have shown about its collections. An outdated entry costs another attempt, and nothing else. */
+import type { Preview, Statement } from '../../api/operations/transaction-operations.ts'
+import type { Layout } from '../../api/staged-writes.ts'
+
+/** `previewed`: the methods that have succeeded, so the user has their privileges. */
+type Entry = { readonly collection: number; readonly layout: Layout; readonly previewed: Set<string> }
+
+const NAMES_MAX = 1_024
+
+export class Layouts {
+  /** A node sends layouts and guards only when every node of the cluster accepts groups of transactions. */
+  acceptsGroups = false
+  readonly #entries = new Map<string, Entry>()
+
+  get(name: string): Entry | undefined {
+    return this.#entries.get(name)
+  }
+
+  learn([method, name]: Statement, { collection, layout, observed }: Preview): void {
+    this.acceptsGroups ||= (layout ?? observed.guard) !== undefined
+    if (this.#entries.get(name)?.collection !== collection) this.#entries.delete(name)
+    if (layout !== undefined) {
+      if (this.#entries.size >= NAMES_MAX) this.clear()
+      this.#entries.set(name, { collection, layout, previewed: this.get(name)?.previewed ?? new Set() })
+    }
+    this.get(name)?.previewed.add(method)
+  }
+
+  clear(): void {
+    this.#entries.clear()
+  }
+}
