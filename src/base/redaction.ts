@@ -6,6 +6,7 @@
  * Redaction errs on the side of hiding: `maxTokens` is hidden too. It cannot detect a secret under an
  * unrelated name, so never put users' values or passwords in a context.
  */
+import { copyString } from './copy-string.ts'
 
 export type PlainValue =
   | string
@@ -36,7 +37,8 @@ export function redact(record: Readonly<Record<string, unknown>>): PlainRecord {
 /** Removes URL credentials from `text` and truncates it to a length that suits a log line. */
 export function redactText(text: string): string {
   const clean = text.replace(URL_CREDENTIALS, `$1${REDACTED}@`)
-  return clean.length <= STRING_CHARS_MAX ? clean : `${clean.slice(0, STRING_CHARS_MAX)}…`
+  const excerpt = copyString(clean, STRING_CHARS_MAX)
+  return clean.length <= STRING_CHARS_MAX ? excerpt : `${excerpt}…`
 }
 
 function redactRecord(record: Readonly<Record<string, unknown>>, depth: number): PlainRecord {

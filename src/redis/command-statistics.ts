@@ -5,8 +5,10 @@
  * A command's duration runs from reading its request to replying, as the client sees it. For a write, that
  * includes the WAL and replication.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { copyString } from '../base/copy-string.ts'
 import { errorTypeOfRedisLine } from '../base/errors/error-edges.ts'
 import type { DurationHistogram, OperationLatencies, TimedOperation } from '../base/operation-latencies.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
@@ -115,7 +117,7 @@ export class CommandStatistics {
     const prefix = /^[A-Z]+/.exec(text)?.[0] ?? 'ERR'
     const known = this.#errors.get(prefix)
     if (known !== undefined || this.#errors.size < ERROR_PREFIXES_MAX) {
-      this.#errors.set(prefix, (known ?? 0) + 1)
+      this.#errors.set(copyString(prefix), (known ?? 0) + 1)
     }
   }
 
@@ -212,8 +214,8 @@ export function shortenArguments(
   const isLong = args.length > argumentsMax
   const shown = (isLong ? args.slice(0, argumentsMax - 1) : args).map((argument) => {
     const more = argument.length - argumentBytesMax
-    // Builds a new string, because a slice would keep the whole argument in memory.
-    return more <= 0 ? argument : `${argument.slice(0, argumentBytesMax)}... (${more} more bytes)`
+    const excerpt = copyString(argument, argumentBytesMax)
+    return more <= 0 ? excerpt : `${excerpt}... (${more} more bytes)`
   })
   if (isLong) shown.push(`... (${args.length - argumentsMax + 1} more arguments)`)
   return shown

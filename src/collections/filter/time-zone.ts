@@ -2,6 +2,7 @@
  * Converts between instants and wall-clock times in IANA time zones, using the runtime's zone database. Gateways and views use it
  * to interpret requests; no state machine does, so replicas cannot diverge when their databases differ.
  */
+import { copyString } from '../../base/copy-string.ts'
 export const UTC = 'UTC'
 
 const DAY_MS = 86_400_000
@@ -42,6 +43,6 @@ function formatOf(timeZone: string): Intl.DateTimeFormat {
   const format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset', year: 'numeric' })
   // Bound the cache: zone names are case-insensitive, so clients can send very many spellings.
   if (formats.size === FORMATS_MAX) formats.clear()
-  formats.set(timeZone, format)
+  formats.set(copyString(timeZone), format)
   return format
 }

@@ -1,6 +1,7 @@
 /** ACL LOG: a node's most recent denied commands and failed logins, in memory. Repeats share one entry. */
-import { Buffer } from 'node:buffer'
+
 import type { ByteString } from '../../base/bytes.ts'
+import { copyString } from '../../base/copy-string.ts'
 import type { Denial } from './denial.ts'
 
 export type AclEvent = {
@@ -82,7 +83,6 @@ export class AclLog {
   }
 }
 
-/** Copies, because a slice would keep the whole request in memory. */
 function shorten(text: ByteString): ByteString {
-  return Buffer.from(text.slice(0, TEXT_BYTES_MAX), 'latin1').toString('latin1')
+  return copyString(text, TEXT_BYTES_MAX)
 }

@@ -4,9 +4,11 @@
  * Within a window, repeats of an event are counted instead of written. Each category has its own budget, so that a flood
  * of failed logins cannot hide an administrator's actions. Committed changes of users are always written.
  */
+
 import type { AuditEvent } from '../../auth/access.ts'
 import type { AccessEdit, UserEdit } from '../../auth/edits.ts'
 import { type AccessState, findNamed, type User } from '../../auth/model.ts'
+import { copyString } from '../../base/copy-string.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
 
@@ -103,5 +105,5 @@ function fieldsOf(category: string, { user, origin, action, target, outcome }: A
 }
 
 function clip(text: string): string {
-  return text.slice(0, FIELD_LENGTH_MAX)
+  return copyString(text, FIELD_LENGTH_MAX)
 }

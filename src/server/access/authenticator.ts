@@ -4,6 +4,7 @@
  * A first login of a stored user confirms the revision with the control group and runs scrypt. Unknown and disabled
  * users take the same path, so timing does not reveal which names exist.
  */
+
 import { Buffer } from 'node:buffer'
 import { timingSafeEqual } from 'node:crypto'
 import type { Login, Origin, Principal } from '../../auth/access.ts'
@@ -11,6 +12,7 @@ import { SALT_BYTES } from '../../auth/credentials.ts'
 import { passwordDigest } from '../../auth/edits.ts'
 import { ACCESS_LIMITS, ADMIN_ROLE, DEFAULT_USER, isBuiltInUser, ROOT_USER } from '../../auth/model.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { copyString } from '../../base/copy-string.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -78,7 +80,7 @@ export class Authenticator {
       if (this.#hasLookedForUsers || !hasStoredUsers()) return accepted(builtIn)
       return this.#lookForUsers().then(() => this.authenticate(user, password, origin))
     }
-    const name = user.slice(0, ACCESS_LIMITS.nameLength + 1)
+    const name = copyString(user, ACCESS_LIMITS.nameLength + 1)
     const sha256 = passwordDigest(password)
     const attempt = { name, sha256, key: sha256 + name }
     const { address } = origin

@@ -4,7 +4,9 @@
  *
  * Failure model: a queue that cannot be read has no series until a later read succeeds.
  */
+
 import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
+import { copyString } from '../../base/copy-string.ts'
 import { showBytes, showText } from '../../base/show-bytes.ts'
 import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
@@ -135,11 +137,11 @@ export class QueueMonitor {
       const [next, page] = reply as unknown as [string, ScheduleReply[]]
       this.#scheduleBudget -= page.length
       for (const [name, cron, timeZone, nextMs, , , failure] of page) {
-        const error = failure ? showText(bytesToUtf8(failure[2]).slice(0, ERROR_LENGTH_MAX)) : null
+        const error = failure ? showText(copyString(bytesToUtf8(failure[2]), ERROR_LENGTH_MAX)) : null
         views.push({
-          name: showBytes(name),
-          cron: showBytes(cron),
-          timeZone: showBytes(timeZone),
+          name: copyString(showBytes(name)),
+          cron: copyString(showBytes(cron)),
+          timeZone: copyString(showBytes(timeZone)),
           nextMs,
           error,
         })
