@@ -101,4 +101,6 @@ export const FEATURE_VERSIONS = {
   batchOrder: 7,
   /** Staged writes, read guards and groups of transactions, which every gateway must accept. */
   stagedWrites: 7,
+  /** Maintenance, slot imports and the removal of a dropped shard read at most about 4 MiB per command. */
+  smallBatches: 7,
 } as const

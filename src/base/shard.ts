@@ -13,6 +13,8 @@ export const SHARD_ID_BYTES = 10
 export interface ShardRecords {
   /** The group's logical time. */
   readonly timeMs: number
+  /** The byte limit for a step that removes records in batches. Absent: unlimited. */
+  readonly batchBytesMax?: number | undefined
   /** Null if absent. Undefined if not in memory, in which case the key is recorded for fetching. */
   get(key: ByteString): ByteString | null | undefined
   /** The first `limit` records in [from, to), ending early with the one that exceeds `bytesMax`. */

@@ -66,6 +66,8 @@ export type KvMachineOptions = {
 }
 
 const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
+/** Background commands cannot be refused for lack of memory, so their batches must fit on any replica. */
+const BACKGROUND_BATCH_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * A transaction with at least this many commands runs in steps. A shorter one runs in a single step, unless one of its
@@ -92,7 +94,13 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }
   // Expiry is exempt from the read limit: it bounds its own batches, and must never be refused.
   const expiryLimits = { ...defaultLimits, readBytesMax: Number.POSITIVE_INFINITY }
+  const backgroundBytesMax = Math.min(limits.batchBytesMax, BACKGROUND_BATCH_BYTES_MAX)
   const applyLimits = (command: KvCommand, { machineVersion, memoryBytesMax }: Context): KvLimits => {
+    if (!isFromClient(command) && machineVersion >= FEATURE_VERSIONS.smallBatches)
+      return {
+        ...(command.kind === 'expireDue' ? expiryLimits : defaultLimits),
+        batchBytesMax: backgroundBytesMax,
+      }
     if (command.kind === 'expireDue') return expiryLimits
     const maxValueBytes =
       machineVersion < FEATURE_VERSIONS.valueLimit ? v1MaxValueBytes() : valueLimitOf(command)

@@ -2,8 +2,10 @@
  * Adapts shard commands (base/shard.ts) to the key-value state machine, which gives them a slot, a session
  * and a record range. An injected executor implements them, so `kv` does not import `vector`.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { type KeyValue, META_PARTITION } from '../base/machine.ts'
 import type { ShardExecutor, ShardRecords } from '../base/shard.ts'
 import type { ShardCommand, ShardStep } from './command.ts'
@@ -72,6 +74,11 @@ class RecordsOfShard implements ShardRecords {
 
   get(key: ByteString): ByteString | null | undefined {
     return this.#transaction.get(this.#prefix + key)
+  }
+
+  get batchBytesMax(): number | undefined {
+    const { machineVersion, limits } = this.#transaction
+    return machineVersion >= FEATURE_VERSIONS.smallBatches ? limits.batchBytesMax : undefined
   }
 
   range(from: ByteString, to: ByteString, limit: number, bytesMax?: number): readonly KeyValue[] | undefined {

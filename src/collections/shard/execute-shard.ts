@@ -180,7 +180,8 @@ function drop(
   const pins = records.get(PINS_KEY)
   if (pins === undefined) return undefined
   if (pinnedBelow(pins) > 0) return PINNED
-  const batches = records.range(batchKey(0), batchKey(head.next), limit)
+  const { batchBytesMax } = records
+  const batches = records.range(batchKey(0), batchKey(head.next), limit, batchBytesMax)
   const receipts = listReceipts(records, limit * RECEIPTS_PER_BATCH)
   const reservation = records.get(RESERVATION_KEY)
   const revision = records.get(CONSTRAINTS_KEY)
@@ -200,7 +201,10 @@ function drop(
   if (pins !== null) records.write(PINS_KEY, null, pins)
   if (hasMerges) records.write(MERGES_KEY, null)
   if (!head.isDropped) records.write(HEAD_KEY, formatHead({ ...head, isDropped: true }))
-  return u64Bytes(BigInt(Math.max(batches.length, Math.floor(receipts.length / RECEIPTS_PER_BATCH))))
+  // Reply with `limit` if the byte limit may have ended the read, so that the caller continues. That limit also counts the keys' prefix.
+  const bytes = batches.reduce((sum, { value }) => sum + value.length, 0)
+  const count = batchBytesMax !== undefined && bytes > batchBytesMax / 2 ? limit : batches.length
+  return u64Bytes(BigInt(Math.max(count, Math.floor(receipts.length / RECEIPTS_PER_BATCH))))
 }
 
 export type MergeRequest = MergeOrder & {

@@ -3,8 +3,10 @@
  * Both work on raw records, not on the commands that wrote them. The expiry and idle session indexes are
  * derived from the records and are not sent.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type KeyRange, META_PARTITION } from '../../base/machine.ts'
 import { databasesAt } from '../databases.ts'
 import { countExpiry, countKey } from '../key-counts.ts'
@@ -54,7 +56,7 @@ export function importRecords(transaction: KvTransaction, command: ImportRecords
   const found =
     bounds === null
       ? readExistingKeys(transaction, records)
-      : readExistingRange(transaction, { ...bounds, limit })
+      : readExistingRange(transaction, { ...bounds, limit, bytesMax: existingBytesMax(transaction, records) })
   if (found === undefined) return undefined
   const { before, isAll } = found
   const counts = [...progress.counts]
@@ -77,8 +79,20 @@ type Before = {
   readonly isAll: boolean
 }
 
+/** The limit exceeds the size of the imported records, so that a repeated import reads past those that it has already written. */
+function existingBytesMax(
+  { machineVersion, limits }: KvTransaction,
+  records: ImportRecords['records'],
+): number {
+  if (machineVersion < FEATURE_VERSIONS.smallBatches) return limits.readBytesMax
+  return records.reduce(
+    (sum, { key, value }) => sum + key.length + (value?.length ?? 0),
+    limits.batchBytesMax,
+  )
+}
+
 function readExistingRange(transaction: KvTransaction, range: KeyRange): Before | undefined {
-  const part = transaction.part({ ...range, bytesMax: transaction.limits.readBytesMax })
+  const part = transaction.part(range)
   if (part === undefined) return undefined
   const { records, isTruncated } = part
   const isAll = !isTruncated && records.length < range.limit
