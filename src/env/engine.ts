@@ -46,8 +46,11 @@ export interface BatchSize {
 export type EngineRange = KeyRange & { readonly batchSize?: BatchSize }
 
 export interface EngineReader {
-  /** Values in the order of `keys`; null when absent. */
-  getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]>
+  /**
+   * Values in the order of `keys`; null when absent. With `isPrefix`, the engine may bound its memory by returning only the first
+   * values, at least one.
+   */
+  getMany(keys: readonly ByteString[], isPrefix?: boolean): Promise<readonly (ByteString | null)[]>
   /** Returns the records in the range, up to and including the one with which their total size exceeds `range.bytesMax`. */
   range(range: EngineRange): Promise<readonly KeyValue[]>
 }

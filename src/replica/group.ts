@@ -54,7 +54,7 @@ import { EVERYTHING } from './state/engine-records.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { StateCheck } from './state-check.ts'
 
-const PAGE_RECORDS = 256
+const COPY_PAGE = { limit: 256, bytesMax: 1024 * 1024 }
 
 /** Once its leader is silent, an unfit follower ticks slower by this factor, so that others campaign first. */
 const DEGRADED_TICKS = 4
@@ -602,10 +602,10 @@ async function copyEngine(from: Engine, to: Engine): Promise<void> {
   const frozen = await from.snapshot()
   try {
     for (let next = EVERYTHING.from; ; ) {
-      const page = await frozen.range({ from: next, to: EVERYTHING.to, limit: PAGE_RECORDS })
+      const page = await frozen.range({ from: next, to: EVERYTHING.to, ...COPY_PAGE })
       await to.write(page.map((record) => ({ kind: 'put', ...record })))
       const last = page.at(-1)
-      if (last === undefined || page.length < PAGE_RECORDS) break
+      if (last === undefined) break
       next = `${last.key}\x00`
     }
   } finally {

@@ -1,5 +1,6 @@
 /** Locks the data directory of a stopped node, and runs a function on it. */
 import { join, resolve } from 'node:path'
+import { nodeMemory } from '../../env-node/available-memory.ts'
 import { createRocksEngineStore } from '../../env-node/engine/rocksdb-store.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeDisk } from '../../env-node/node-disk.ts'
@@ -25,7 +26,15 @@ export async function inDataDirectory<Result>(
       log: logger,
       fence: lock.fence,
     })
-    return await work({ disk, engines, clock: createNodeClock(), random: createNodeRandom(), logger })
+    const memoryBytes = nodeMemory.measure().limitBytes
+    return await work({
+      disk,
+      memoryBytes,
+      engines,
+      clock: createNodeClock(),
+      random: createNodeRandom(),
+      logger,
+    })
   } finally {
     await disk.close()
     lock.release()

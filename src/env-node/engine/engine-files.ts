@@ -19,6 +19,7 @@ import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { EngineFault } from '../../env/engine.ts'
 import { rename, retryWhileBusy } from '../busy-files.ts'
 import { syncFolder } from '../sync-folder.ts'
+import type { SavedSizes } from './largest-values.ts'
 import { checkLogBytes } from './log-check.ts'
 
 const WITNESS = 'WITNESS'
@@ -32,6 +33,8 @@ export type Witness = {
   readonly manifestBytes: number
   readonly manifestCrc: number
   readonly tables: ReadonlyMap<string, TableSum>
+  /** Absent before release 0.7.0. */
+  readonly largest?: SavedSizes
 }
 export type WitnessRead = { readonly witness: Witness | null; readonly isUnreadable: boolean }
 
@@ -42,9 +45,12 @@ export async function readWitness(folder: string): Promise<WitnessRead> {
   const end = text.lastIndexOf('\n', text.length - 2)
   if (text.slice(end + 1) !== `${crc32(text.slice(0, end + 1))}\n`)
     return { witness: null, isUnreadable: true }
-  const { version, manifest, manifestBytes, manifestCrc, tables } = JSON.parse(text.slice(0, end))
+  const { version, manifest, manifestBytes, manifestCrc, tables, largest } = JSON.parse(text.slice(0, end))
   if (version !== WITNESS_VERSION) return { witness: null, isUnreadable: true }
-  return { witness: { manifest, manifestBytes, manifestCrc, tables: new Map(tables) }, isUnreadable: false }
+  return {
+    witness: { manifest, manifestBytes, manifestCrc, tables: new Map(tables), largest },
+    isUnreadable: false,
+  }
 }
 
 /** Writes the `WITNESS` file. It is durable on return. */

@@ -46,8 +46,9 @@ import type { DirectoryFence } from '../directory-fence.ts'
 import { hasWitness, listFiles, sizeOf, sumManifest, type Witness, writeWitness } from './engine-files.ts'
 import { sumTables, VerifyCount, verifyIdentity, verifyLog, verifyTables } from './engine-verify.ts'
 import { freeBuffer } from './free-buffer.ts'
+import type { LargestValues } from './largest-values.ts'
 import { faultOf } from './rocksdb-fault.ts'
-import { readMany, readRange } from './rocksdb-reader.ts'
+import { readRange, readValues } from './rocksdb-reader.ts'
 import {
   compactionFits,
   compactionSlices,
@@ -85,6 +86,7 @@ export type RocksEngineOptions = {
   readonly isTemporary: boolean
   /** The current contents of the witness file. */
   readonly witness: Witness
+  readonly largest: LargestValues
   readonly fence: DirectoryFence | undefined
   readonly onClosed: () => void
 }
@@ -119,12 +121,14 @@ export class RocksEngine implements Engine {
     this.#watchTables()
   }
 
-  getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
-    return this.#read((database) => readMany(database, keys, false))
+  getMany(keys: readonly ByteString[], isPrefix = false): Promise<readonly (ByteString | null)[]> {
+    return this.#read((database) =>
+      readValues(database, keys, { isFrozen: false, isPrefix, largest: this.#options.largest }),
+    )
   }
 
   range(range: EngineRange): Promise<readonly KeyValue[]> {
-    return this.#read((database) => readRange(database, range))
+    return this.#read((database) => readRange(database, range, this.#options.largest))
   }
 
   write(operations: readonly EngineOperation[]): Promise<void> {
@@ -152,7 +156,7 @@ export class RocksEngine implements Engine {
       const read = <Result>(run: (database: RocksDB) => Promise<Result>): Promise<Result> =>
         this.#readFrom(frozen, null, run)
       this.#snapshots.add(frozen)
-      return new RocksSnapshot(this.#options.name, frozen, read, () => this.#snapshots.delete(frozen))
+      return new RocksSnapshot(this.#options, frozen, read, () => this.#snapshots.delete(frozen))
     })
   }
 
@@ -195,7 +199,7 @@ export class RocksEngine implements Engine {
       await sleep(POLL_MS)
       checkOpen()
     }
-    if (!(await compactionFits(this.#database, freeBytes, checkOpen))) return 'noSpace'
+    if (!(await compactionFits(this.#database, this.#options.largest, freeBytes, checkOpen))) return 'noSpace'
     // If level 0 stalls the flush, report a fault so that the engine is reopened. Reopening clears RocksDB's background error and
     // flushes the tombstones without waiting for level 0.
     await this.#persistInTurn().catch((error: unknown) => {
@@ -283,8 +287,10 @@ export class RocksEngine implements Engine {
     let count = 0
     for (const operation of operations) {
       if (++count % OPERATIONS_PER_TURN === 0) await nextTurn()
-      if (operation.kind === 'put') batch.tryPut(encoder.add(operation.key), encoder.add(operation.value))
-      else if (operation.kind === 'delete') batch.tryDelete(encoder.add(operation.key))
+      if (operation.kind === 'put') {
+        this.#options.largest.add(operation.key, operation.value.length)
+        batch.tryPut(encoder.add(operation.key), encoder.add(operation.value))
+      } else if (operation.kind === 'delete') batch.tryDelete(encoder.add(operation.key))
       else if (operation.from < operation.to)
         batch.tryDeleteRange(encoder.add(operation.from), encoder.add(operation.to))
     }
@@ -374,7 +380,11 @@ export class RocksEngine implements Engine {
   async #updateWitness(): Promise<void> {
     const { folder } = this.#options
     const manifest = await sumManifest(folder)
-    const witness = { ...manifest, tables: await sumTables(this.#options, this.#witness.tables) }
+    const witness = {
+      ...manifest,
+      tables: await sumTables(this.#options, this.#witness.tables),
+      largest: this.#options.largest.saved,
+    }
     await writeWitness(folder, witness)
     this.#witness = witness
   }
@@ -479,33 +489,37 @@ function batchBytes(operations: readonly EngineOperation[]): number {
 
 class RocksSnapshot implements EngineSnapshot {
   readonly #name: string
+  readonly #largest: LargestValues
   readonly #frozen: RocksDB
   readonly #read: <Result>(run: (database: RocksDB) => Promise<Result>) => Promise<Result>
   readonly #onClosed: () => void
   #isClosed = false
 
   constructor(
-    name: string,
+    { name, largest }: RocksEngineOptions,
     frozen: RocksDB,
     read: <Result>(run: (database: RocksDB) => Promise<Result>) => Promise<Result>,
     onClosed: () => void,
   ) {
     this.#onClosed = onClosed
     this.#name = name
+    this.#largest = largest
     this.#frozen = frozen
     this.#read = read
   }
 
-  getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
+  getMany(keys: readonly ByteString[], isPrefix = false): Promise<readonly (ByteString | null)[]> {
     if (this.#isClosed)
       return Promise.reject(new EngineFault('closed', this.#name, 'snapshot used after it was closed'))
-    return this.#read(() => readMany(this.#frozen, keys, true))
+    return this.#read(() =>
+      readValues(this.#frozen, keys, { isFrozen: true, isPrefix, largest: this.#largest }),
+    )
   }
 
   range(range: EngineRange): Promise<readonly KeyValue[]> {
     if (this.#isClosed)
       return Promise.reject(new EngineFault('closed', this.#name, 'snapshot used after it was closed'))
-    return this.#read(() => readRange(this.#frozen, range))
+    return this.#read(() => readRange(this.#frozen, range, this.#largest))
   }
 
   async close(): Promise<void> {

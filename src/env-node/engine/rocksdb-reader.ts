@@ -12,6 +12,7 @@ import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { BatchSize, EngineRange } from '../../env/engine.ts'
 import { freeBuffer } from './free-buffer.ts'
+import type { LargestValues } from './largest-values.ts'
 
 /**
  * The maximum number of keys per native call. Each key blocks the event loop for about 4 µs to convert its argument and
@@ -20,9 +21,24 @@ import { freeBuffer } from './free-buffer.ts'
 const READ_KEYS_MAX = 512
 /** The maximum number of records per thread pool call. All of them are loaded into memory before their sizes are known. */
 const ITERATOR_RECORDS_MAX = 64
+/** A range read with a byte limit up to this is a page of a longer scan. A larger limit only guards against runaway commands. */
+const PAGE_BYTES_MAX = 32 * 1024 * 1024
+const BATCH_GROWTH = 4
+
+/** See `EngineReader.getMany`. */
+export async function readValues(
+  database: RocksDB,
+  keys: readonly ByteString[],
+  { isFrozen, isPrefix, largest }: { isFrozen: boolean; isPrefix: boolean; largest: LargestValues },
+): Promise<(ByteString | null)[]> {
+  const isLimited = isPrefix && keys.length > 1
+  const values = await readMany(database, isLimited ? keys.slice(0, largest.batchRecordsMax) : keys, isFrozen)
+  values.forEach((value, at) => largest.add(keys[at] as ByteString, value?.length ?? 0))
+  return values
+}
 
 /** `isFrozen`: the database is a snapshot, so several calls see the same state. */
-export async function readMany(
+async function readMany(
   database: RocksDB,
   keys: readonly ByteString[],
   isFrozen: boolean,
@@ -64,7 +80,11 @@ function takeBytes(value: Buffer): ByteString {
   return bytes
 }
 
-export function readRange(database: RocksDB, range: EngineRange): Promise<KeyValue[]> {
+export function readRange(
+  database: RocksDB,
+  range: EngineRange,
+  largest: LargestValues,
+): Promise<KeyValue[]> {
   const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = range
   assert(limit >= 0)
   // Return early, because the binding treats an empty bound as unbounded.
@@ -77,12 +97,16 @@ export function readRange(database: RocksDB, range: EngineRange): Promise<KeyVal
     let failure: Error | null = null
     let bytes = 0
     const iterator = database.iterator({ ...bounds, limit }, { capacity })
-    if (range.batchSize !== undefined) limitBatches(iterator, range.batchSize)
+    const batchSize =
+      range.batchSize ?? (bytesMax <= PAGE_BYTES_MAX && largest.hasLarge ? pageBatchSize(bytesMax) : null)
+    if (batchSize !== null) limitBatches(iterator, batchSize, largest)
     iterator
       .on('data', ({ key, value }) => {
+        const name = bufferToBytes(key)
+        largest.add(name, value.length)
         if (bytes > bytesMax) return freeBuffer(value)
         bytes += key.length + value.length
-        records.push({ key: bufferToBytes(key), value: takeBytes(value) })
+        records.push({ key: name, value: takeBytes(value) })
         if (bytes > bytesMax) iterator.destroy()
       })
       .on('error', (error) => {
@@ -96,11 +120,26 @@ export function readRange(database: RocksDB, range: EngineRange): Promise<KeyVal
   })
 }
 
+/** Starts with one record and grows, so that little is read beyond the end of the page. */
+function pageBatchSize(bytesMax: number): BatchSize {
+  let leftBytes = bytesMax
+  const batchSize = {
+    records: 1,
+    adapt(sizes: readonly number[]): void {
+      const bytes = sizes.reduce((sum, size) => sum + size)
+      leftBytes -= bytes
+      const fitting = Math.floor((Math.max(0, leftBytes) * sizes.length) / bytes) + 1
+      batchSize.records = Math.min(fitting, sizes.length * BATCH_GROWTH)
+    },
+  }
+  return batchSize
+}
+
 /**
- * Resizes the iterator's batches, for which the binding has no public option. A new iterator for each batch would decompress a
+ * Resizes the iterator's batches, for which the binding has no public option. A new iterator for each batch would read a
  * block of every level again, and a block is as large as its largest value.
  */
-function limitBatches(iterator: RocksIterator, batchSize: BatchSize): void {
+function limitBatches(iterator: RocksIterator, batchSize: BatchSize, largest: LargestValues): void {
   const allocated = iterator._capacity
   const read = iterator._read.bind(iterator)
   const sizes: number[] = []
@@ -110,7 +149,7 @@ function limitBatches(iterator: RocksIterator, batchSize: BatchSize): void {
   iterator.on('data', ({ key, value }) => sizes.push(key.length + value.length)).on('close', adapt)
   iterator._read = (onRead) => {
     adapt()
-    iterator._capacity = Math.min(allocated, batchSize.records)
+    iterator._capacity = Math.min(allocated, batchSize.records, largest.batchRecordsMax)
     read(onRead)
   }
 }

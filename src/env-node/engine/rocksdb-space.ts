@@ -14,6 +14,7 @@ import type { EngineUsage } from '../../env/engine-space.ts'
 import { retryWhileBusy } from '../busy-files.ts'
 import { readFreeSpace } from '../free-space.ts'
 import type { EngineFolder } from './engine-verify.ts'
+import type { LargestValues } from './largest-values.ts'
 import { readRange } from './rocksdb-reader.ts'
 
 const MIB = 1024 * 1024
@@ -32,7 +33,7 @@ const WRITE_BUFFER_BYTES_MIN = MIB
 const WRITE_BUFFER_BYTES_MAX = 64 * MIB
 /** A manual compaction cannot be cancelled, so it runs in slices of about this size. */
 const SLICE_BYTES = 256 * MIB
-const SCAN_PAGE = { limit: 1_000, bytesMax: 16 * MIB }
+const SCAN_PAGE = { limit: 1_000, bytesMax: 4 * MIB }
 const SETTLE_POLL_MS = 20
 const SETTLE_TIMEOUT_MS = 30_000
 /** The estimated overhead per record in a table: sequence number, lengths, and a share of the index and filter blocks. */
@@ -118,6 +119,7 @@ export function compactionHeadroom(dataBytes: number): number {
  */
 export async function compactionFits(
   database: RocksDB,
+  largest: LargestValues,
   freeBytes: number,
   checkOpen: () => void,
 ): Promise<boolean> {
@@ -125,7 +127,7 @@ export async function compactionFits(
     return true
   for (let from = '\x00', liveBytes = 0; liveBytes <= freeBytes; ) {
     checkOpen()
-    const page = await readRange(database, { from, to: '\xff', ...SCAN_PAGE })
+    const page = await readRange(database, { from, to: '\xff', ...SCAN_PAGE }, largest)
     const last = page.at(-1)
     if (last === undefined) return true
     for (const { key, value } of page) liveBytes += key.length + value.length + RECORD_OVERHEAD_BYTES

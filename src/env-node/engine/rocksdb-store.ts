@@ -14,6 +14,7 @@ import type RocksDatabase from 'rocksdb-native'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
+import { nodeMemory } from '../available-memory.ts'
 import { rename } from '../busy-files.ts'
 import type { DirectoryFence } from '../directory-fence.ts'
 import { pinDirectory, type RevocablePin } from '../file-identity.ts'
@@ -22,6 +23,7 @@ import { loadAddon } from '../load-addon.js'
 import { syncFolder } from '../sync-folder.ts'
 import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness } from './engine-files.ts'
 import { sumTables } from './engine-verify.ts'
+import { LargestValues } from './largest-values.ts'
 import { RocksEngine } from './rocksdb-engine.ts'
 import { faultOf } from './rocksdb-fault.ts'
 import {
@@ -35,6 +37,9 @@ const TABLE_BLOCK_BYTES = 4096
 const FLUSH_BYTES_DEFAULT = 16 * 1024 * 1024
 /** RocksDB flushes on its own, without updating the witness, only beyond this multiple of `flushBytes`. */
 const WRITE_BUFFER_FACTOR = 4
+/** Shares of the process's memory limit for one batch of a read, and for each of an engine's two memtables. */
+const READ_BATCH_SHARE = 1 / 64
+const WRITE_BUFFER_SHARE = 1 / 32
 const BACKGROUND_JOBS_MAX = 2
 const DESTROYED_PREFIX = '.destroyed-'
 /** Holds quarantined engines, at most one per name. */
@@ -46,6 +51,8 @@ export type RocksEngineStoreOptions = {
   /** Created if missing. */
   readonly directory: string
   readonly flushBytes?: number
+  /** Defaults to the memory limit of the process. */
+  readonly memoryBytes?: number
   readonly log?: Logger
   readonly fence?: DirectoryFence
   /** The engines release the disk space that RocksDB preallocates. */
@@ -60,6 +67,7 @@ export function createRocksEngineStore(options: RocksEngineStoreOptions): Engine
 class RocksStore implements EngineStore, EngineSpace {
   readonly #directory: string
   readonly #flushBytes: number
+  readonly #memoryBytes: number
   readonly #isTemporary: boolean
   readonly #log: Logger | undefined
   readonly #fence: DirectoryFence | undefined
@@ -71,6 +79,7 @@ class RocksStore implements EngineStore, EngineSpace {
   constructor(directory: string, options: RocksEngineStoreOptions) {
     this.#directory = directory
     this.#flushBytes = options.flushBytes ?? FLUSH_BYTES_DEFAULT
+    this.#memoryBytes = options.memoryBytes ?? nodeMemory.measure().limitBytes
     this.#isTemporary = options.isTemporary === true
     this.#log = options.log
     this.#fence = options.fence
@@ -199,7 +208,11 @@ class RocksStore implements EngineStore, EngineSpace {
     // Loaded lazily, because only a node that stores data needs the native library.
     const RocksDB = loadAddon('rocksdb-native') as typeof RocksDatabase
     const space = await readFreeSpace(folder)
-    const writeBufferBytes = Math.min(this.#flushBytes * WRITE_BUFFER_FACTOR, writeBufferBytesFor(space))
+    const writeBufferBytes = Math.min(
+      this.#flushBytes * WRITE_BUFFER_FACTOR,
+      writeBufferBytesFor(space),
+      Math.floor(this.#memoryBytes * WRITE_BUFFER_SHARE),
+    )
     const database = new RocksDB(folder, {
       tableBlockSize: TABLE_BLOCK_BYTES,
       writeBufferSize: writeBufferBytes,
@@ -212,7 +225,8 @@ class RocksStore implements EngineStore, EngineSpace {
       if (isNew && this.#isTemporary) await releasePreallocation(folder, /^MANIFEST-/)
       if (await lacksHeadroom(database, folder)) await waitForBackgroundCompaction(database, folder)
       const tables = await sumTables({ folder, name }, witness?.tables ?? new Map())
-      const present = { ...(await sumManifest(folder)), tables }
+      const saved = witness?.largest ?? { sizes: [], isComplete: tables.size === 0 }
+      const present = { ...(await sumManifest(folder)), tables, largest: saved }
       await writeWitness(folder, present)
       const engine = new RocksEngine(database, {
         name,
@@ -221,6 +235,7 @@ class RocksStore implements EngineStore, EngineSpace {
         writeBufferBytes,
         isTemporary: this.#isTemporary,
         witness: present,
+        largest: new LargestValues(saved, this.#memoryBytes * READ_BATCH_SHARE),
         fence: this.#fence,
         onClosed: () => {
           this.#pins.delete(pinned)

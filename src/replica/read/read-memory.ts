@@ -117,7 +117,7 @@ export class ReadLease {
         ...(await this.#step(
           part[0] as ByteString,
           async () => {
-            const found = await engine.getMany(part)
+            const found = await engine.getMany(part, true)
             this.#batchSize.adapt(found.map(sizeOfValue))
             return found
           },
@@ -179,8 +179,8 @@ export class ReadLease {
 export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
   return (engine) => ({
     ioBatches: { firstReads: 1, bytesMax: STEP_BYTES },
-    async getMany(keys) {
-      const values = await engine.getMany(keys)
+    async getMany(keys, isPrefix) {
+      const values = await engine.getMany(keys, isPrefix)
       onFetched?.(values.reduce((sum, value) => sum + sizeOfValue(value), 0))
       return values
     },

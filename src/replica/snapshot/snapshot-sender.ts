@@ -16,6 +16,7 @@ import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { EngineSnapshot } from '../../env/engine.ts'
 import { RequestKind } from '../request-kinds.ts'
+import { bytesOf, isExhausted } from '../state/engine-fetch.ts'
 import {
   APPLIED_KEY,
   dataEpochs,
@@ -34,12 +35,6 @@ import { type RaftSnapshotId, writeBegin, writeChunk, writeEnd } from './snapsho
 /** A chunk ends at whichever limit it reaches first. */
 const CHUNK_BYTES = 256 * 1024
 const CHUNK_RECORDS = 1_024
-/**
- * Each engine call reads about one chunk's bytes, estimated from the previous records, up to this many
- * records.
- */
-const PAGE_RECORDS_MAX = 256
-const FIRST_PAGE_RECORDS = 8
 const ATTEMPTS_MAX = 30
 const ATTEMPT_PAUSE_MS = 200
 const SEND_BUFFER_POLL_MS = 5
@@ -93,7 +88,6 @@ class Transfer {
   /** The start of each chunk, for resuming. */
   readonly #cursors: Cursor[] = []
   #answeredChunks = 0
-  #pageRecords = FIRST_PAGE_RECORDS
 
   constructor(
     dependencies: SnapshotSenderDependencies,
@@ -178,22 +172,18 @@ class Transfer {
     while (bytes < CHUNK_BYTES && records.length < CHUNK_RECORDS) {
       const range = this.#ranges[cursor.range]
       if (range === undefined) break
-      const limit = this.#pageRecords
-      const page = await this.#view.range({ from: cursor.from, to: range.to, limit })
-      let pageBytes = 0
-      let taken = 0
-      for (const record of page) {
-        if (bytes >= CHUNK_BYTES) break
-        records.push({ key: keys.machineKeyOf(record.key), value: record.value })
-        taken += 1
-        pageBytes += record.key.length + record.value.length
-        bytes += record.key.length + record.value.length
-        cursor = { range: cursor.range, from: `${record.key}\x00` }
+      const asked = {
+        from: cursor.from,
+        to: range.to,
+        limit: CHUNK_RECORDS - records.length,
+        bytesMax: CHUNK_BYTES - bytes,
       }
-      if (taken === page.length && page.length < limit) {
-        cursor = { range: cursor.range + 1, from: this.#ranges[cursor.range + 1]?.from ?? '' }
-      }
-      if (taken > 0) this.#pageRecords = pageOf(pageBytes / taken)
+      const page = await this.#view.range(asked)
+      for (const { key, value } of page) records.push({ key: keys.machineKeyOf(key), value })
+      bytes += bytesOf(page)
+      cursor = isExhausted(asked, page)
+        ? { range: cursor.range + 1, from: this.#ranges[cursor.range + 1]?.from ?? '' }
+        : { range: cursor.range, from: `${(page.at(-1) as KeyValue).key}\x00` }
     }
     return { records, bytes, next: cursor }
   }
@@ -215,8 +205,4 @@ class Transfer {
       timeoutResult: null,
     })
   }
-}
-
-function pageOf(recordBytes: number): number {
-  return Math.min(Math.max(Math.floor(CHUNK_BYTES / recordBytes), 1), PAGE_RECORDS_MAX)
 }

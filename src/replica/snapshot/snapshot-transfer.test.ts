@@ -19,8 +19,10 @@ import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { Engine } from '../../env/engine.ts'
 import { RequestKind } from '../request-kinds.ts'
+import { bytesOf } from '../state/engine-fetch.ts'
 import { makeEngineKeys } from '../state/engine-records.ts'
 import type { StateStore } from '../state/state-store.ts'
+import { WholeState } from '../state/whole-state.ts'
 import { RaftSnapshotReceiver } from './snapshot-receiver.ts'
 import { sendRaftSnapshot } from './snapshot-sender.ts'
 
@@ -145,6 +147,29 @@ async function connected(wire: TestNetwork, nodes: readonly TestNetworkNode[]): 
   wire.connect(nodes)
   await wire.wait(100)
 }
+
+test('a snapshot and a backup read large values that follow small ones one at a time', (t) => {
+  const wire = createTestNetwork(1)
+  return wire.run(async () => {
+    const large = Array.from({ length: 9 }, (_, at) => ({ key: `l${at}`, value: 'x'.repeat(300_000) }))
+    const records = [...recordsOf(600, 'a'), ...large]
+    const [from, to] = [await sending(wire, records), await receiving(wire)]
+    await connected(wire, [from.node, to.node])
+    const state = await WholeState.freeze(from.store)
+    const pages: (readonly KeyValue[])[] = []
+    for await (const page of state.pages()) pages.push(page)
+    assert.deepEqual(pages.flat(), records)
+    await state.close()
+    const snapshot = await from.store.snapshot()
+    t.mock.method(from.store, 'snapshot', async () => snapshot)
+    const range = t.mock.method(snapshot.view, 'range')
+    assert.equal(await send(wire, from), INDEX)
+    await install(to)
+    await assertHolds(to, records)
+    for (const { result } of range.mock.calls) pages.push((await result) ?? [])
+    assert(Math.max(...pages.map(bytesOf)) < 600_000)
+  })
+})
 
 test('a complete state is transferred and installed atomically', () => {
   const wire = createTestNetwork(1)

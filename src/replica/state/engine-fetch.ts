@@ -66,7 +66,11 @@ export async function fetchOnce(
   const [found, read] = await Promise.all([
     fetchFirst(
       keys,
-      (part) => engine.getMany(part.map((key) => engineKeys.of(key))),
+      (part) =>
+        engine.getMany(
+          part.map((key) => engineKeys.of(key)),
+          true,
+        ),
       (value) => value?.length ?? 0,
       ioBatches,
     ),
@@ -83,7 +87,7 @@ export async function fetchOnce(
   return { values, bytes, ranges: read.parts, flushCount, keys: engineKeys }
 }
 
-/** Returns results in the order of `wanted`, and stops early once they exceed `bytesMax`. */
+/** Returns results in the order of `wanted`, and stops early once they exceed `bytesMax`. `fetch` may return a prefix. */
 async function fetchFirst<Wanted, Found>(
   wanted: readonly Wanted[],
   fetch: (part: readonly Wanted[]) => Promise<readonly Found[]>,
@@ -92,8 +96,10 @@ async function fetchFirst<Wanted, Found>(
 ): Promise<{ readonly parts: readonly Found[]; readonly bytes: number }> {
   const parts: Found[] = []
   let bytes = 0
-  for (let count = firstReads; parts.length < wanted.length && bytes <= bytesMax; count *= 2) {
-    for (const one of await fetch(wanted.slice(parts.length, parts.length + count))) {
+  for (let count = firstReads; parts.length < wanted.length && bytes <= bytesMax; ) {
+    const found = await fetch(wanted.slice(parts.length, parts.length + count))
+    count = 2 * found.length
+    for (const one of found) {
       bytes += sizeOf(one)
       parts.push(one)
     }

@@ -20,6 +20,7 @@ import {
   type FetchedRange,
   fetchOnce,
   type Guard,
+  type IoBatchLimits,
   isExhausted,
   isSameRange,
 } from './engine-fetch.ts'
@@ -97,13 +98,14 @@ export class FrozenState implements MachineView {
   }
 
   /** Reads the values of `keys`. If the values are large, returns results for only the first few keys. */
-  async values(keys: readonly ByteString[]): Promise<readonly Found[]> {
+  async values(keys: readonly ByteString[], ioBatches?: IoBatchLimits): Promise<readonly Found[]> {
     const { values } = await fetchOnce(
       this.guard(this.#snapshot),
       { keys: this.#keys, ...NOTHING_NEWER },
       0,
       keys,
       [],
+      ioBatches,
     )
     const found: Found[] = []
     // Iterate over `keys` rather than the map, because a key may be requested twice.

@@ -9,9 +9,11 @@ export type Changes = ReadonlyMap<ByteString, ByteString | null>
 
 export function overlayEngineSnapshot(base: EngineSnapshot, changes: Changes): EngineSnapshot {
   return {
-    getMany: async (keys) => {
-      const stored = await base.getMany(keys)
-      return keys.map((key, at) => (changes.has(key) ? changes.get(key) : stored[at]) ?? null)
+    getMany: async (keys, isPrefix) => {
+      const stored = await base.getMany(keys, isPrefix)
+      return keys
+        .slice(0, stored.length)
+        .map((key, at) => (changes.has(key) ? changes.get(key) : stored[at]) ?? null)
     },
     range: (range) => readRange(base, changes, range),
     close: () => base.close(),

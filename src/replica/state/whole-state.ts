@@ -18,12 +18,11 @@ import {
 import type { StateStore } from './state-store.ts'
 import { StoredHash } from './stored-hash.ts'
 
-const PAGE_BYTES = 256 * 1024
 /**
- * The record limit of a page. It is one below 256, because the engine reads one more record in the same I/O batch to detect
+ * The limits of a page. The record limit is one below 256, because the engine reads one more record in the same I/O batch to detect
  * the end of the range.
  */
-const PAGE_RECORDS_MAX = 255
+const PAGE = { limit: 255, bytesMax: 256 * 1024 }
 
 export class WholeState {
   readonly #view: EngineSnapshot
@@ -72,13 +71,13 @@ export class WholeState {
   /** Prefetches the next page while the caller processes the current one. */
   async *#pagesOf({ from, to }: EngineKeyRange): AsyncGenerator<readonly KeyValue[]> {
     const keys = makeEngineKeys(this.applied.epochs)
-    let reading = this.#view.range({ from, to, limit: 1 })
+    let reading = this.#view.range({ from, to, ...PAGE })
     try {
       for (;;) {
         const page = await reading
         const last = page.at(-1)
         if (last === undefined) return
-        reading = this.#view.range({ from: `${last.key}\x00`, to, limit: nextLimit(page) })
+        reading = this.#view.range({ from: `${last.key}\x00`, to, ...PAGE })
         // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
         reading.catch(() => undefined)
         yield page.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value }))
@@ -92,12 +91,4 @@ export class WholeState {
   close(): Promise<void> {
     return this.#view.close()
   }
-}
-
-/** Estimates how many records fit in the next page from the sizes in this one. */
-function nextLimit(page: readonly KeyValue[]): number {
-  let bytes = 0
-  for (const { key, value } of page) bytes += key.length + value.length
-  const fitting = Math.floor((PAGE_BYTES * page.length) / Math.max(1, bytes))
-  return Math.max(1, Math.min(fitting, 2 * page.length, PAGE_RECORDS_MAX))
 }

@@ -13,19 +13,27 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { LogRetention } from '../../replica/log-compactor.ts'
 
 /** The limit on the size of the entries retained for the archiver, which is needed because the log is kept in memory. */
-export const HELD_BYTES_MAX = 128 * 1024 * 1024
+const HELD_BYTES_MAX = 128 * 1024 * 1024
 /**
  * Entries are retained only while at least this much of the disk budget is left. With less, they could cause writes to be
  * rejected.
  */
 export const AVAILABLE_BYTES_MIN = 32 * 1024 * 1024
 
+/** Beyond this share of the memory limit, entries are retained only while twice that share is spare. */
+const HELD_SHARE = 1 / 8
+
+export function heldBytesMax(limitBytes: number, spareBytes: number): number {
+  const shareBytes = limitBytes * HELD_SHARE
+  return spareBytes >= 2 * shareBytes ? HELD_BYTES_MAX : Math.min(HELD_BYTES_MAX, shareBytes)
+}
+
 export type HoldSources = {
   readonly clock: Clock
   readonly groups: () => Iterable<AnyGroup>
   /** False while the cluster does not archive, or this node's disk is short of space. */
   readonly mayHold: () => boolean
-  readonly bytesMax: number
+  readonly bytesMax: () => number
 }
 
 export class LogHold implements LogRetention {
@@ -62,7 +70,7 @@ export class LogHold implements LogRetention {
 
   heldAfter(group: GroupId): LogIndex | null {
     const { mayHold, bytesMax } = this.#sources
-    return mayHold() && this.unarchivedBytes <= bytesMax ? this.#archivedIndex(group) : null
+    return mayHold() && this.unarchivedBytes <= bytesMax() ? this.#archivedIndex(group) : null
   }
 
   #archivedIndex(group: GroupId): LogIndex {

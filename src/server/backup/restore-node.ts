@@ -36,6 +36,8 @@ export type RestoreWorld = {
   readonly disk: Disk
   readonly engines: EngineStore
   readonly clock: Clock
+  /** The memory limit of the process. */
+  readonly memoryBytes?: number
   readonly random: Random
   readonly logger: Logger
 }

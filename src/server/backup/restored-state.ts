@@ -26,9 +26,10 @@ import { type Machines, makeMachines, partitionerOf } from '../machines.ts'
 import { appliedOf } from './saved-state.ts'
 
 const MIB = 1024 * 1024
-/** The memory budgets for the value cache and for unflushed writes, shared by all groups. */
+/** The memory budgets for the value cache and for unflushed writes, shared by all groups. They shrink in proportion below `FULL_MEMORY_BYTES`. */
 const CACHE_BYTES = 128 * MIB
 const OVERLAY_BYTES = 64 * MIB
+const FULL_MEMORY_BYTES = 2_048 * MIB
 /** The number of records per flush. It is larger than on a serving node, because no client waits for the event loop. */
 const FLUSH_RECORDS = 20_000
 
@@ -42,6 +43,8 @@ export type RestoreProgress = {
 type StateWorld = {
   readonly engines: EngineStore
   readonly clock: Clock
+  /** The memory limit of the process. */
+  readonly memoryBytes?: number
   /** The simulator substitutes the state machines of other releases. */
   readonly makeMachines?: typeof makeMachines
 }
@@ -167,7 +170,7 @@ export class RestoredState {
         engine: await this.#engineOf(group),
         machine: this.#machines.of(group).machine,
         clock: this.#world.clock,
-        limits: limitsOf(Math.max(1, groups - 1)),
+        limits: limitsOf(Math.max(1, groups - 1), this.#world.memoryBytes),
       }))
     this.#replays.set(group, replay)
     return replay
@@ -185,13 +188,14 @@ export class RestoredState {
   }
 }
 
-function limitsOf(dataGroups: number): StateStoreLimits {
-  const overlayBytesMax = Math.max(2 * MIB, Math.floor(OVERLAY_BYTES / dataGroups))
+function limitsOf(dataGroups: number, memoryBytes = FULL_MEMORY_BYTES): StateStoreLimits {
+  const share = Math.min(1, memoryBytes / FULL_MEMORY_BYTES) / dataGroups
+  const overlayBytesMax = Math.max(2 * MIB, Math.floor(OVERLAY_BYTES * share))
   return {
     flushRecords: FLUSH_RECORDS,
     flushBytes: overlayBytesMax / 4,
     overlayBytesMax,
-    cacheBytes: Math.floor(CACHE_BYTES / dataGroups),
+    cacheBytes: Math.floor(CACHE_BYTES * share),
   }
 }
 

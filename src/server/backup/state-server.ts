@@ -21,7 +21,6 @@ import { Step, writeDone, writeError, writePage } from './state-codec.ts'
 const IDLE_MS_MAX = 300_000
 const POLL_MS = 30_000
 const HANDLES_MAX = 256
-const CHUNK_BYTES = 4 * 1024 * 1024
 
 type StateHandle = {
   readonly state: FrozenState
@@ -123,25 +122,6 @@ export class StateServer {
   }
 }
 
-/** Splits pages into chunks, because an engine page may exceed the frame limit. */
-async function* inChunks(
-  pages: AsyncIterable<readonly KeyValue[]>,
-): AsyncGenerator<readonly KeyValue[], void, undefined> {
-  for await (const page of pages) {
-    let from = 0
-    let bytes = 0
-    for (const [at, { key, value }] of page.entries()) {
-      if (bytes > CHUNK_BYTES) {
-        yield page.slice(from, at)
-        from = at
-        bytes = 0
-      }
-      bytes += key.length + value.length
-    }
-    yield page.slice(from)
-  }
-}
-
 /** Returns the last page again if it is requested twice, because its response may have been lost. */
 function nextPage(handles: StateHandle, pass: number, page: number): Promise<readonly KeyValue[]> {
   if (pass === handles.pass && page === handles.page) return handles.reading
@@ -152,7 +132,7 @@ function nextPage(handles: StateHandle, pass: number, page: number): Promise<rea
     })
   const before = handles.reading
   const left = isNewPass ? handles.pages : null
-  if (isNewPass) handles.pages = inChunks(handles.state.pages())
+  if (isNewPass) handles.pages = handles.state.pages()[Symbol.asyncIterator]()
   const pages = handles.pages as AsyncIterator<readonly KeyValue[]>
   handles.pass = pass
   handles.page = page

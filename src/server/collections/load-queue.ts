@@ -3,6 +3,7 @@
  * must not start all of them at once.
  */
 import type { Clock } from '../../env/clock.ts'
+import { Latches } from '../../env/latches.ts'
 
 const CONCURRENT_LOADS_MAX = 16
 /** After this time a load no longer counts as running, so that large shards and stalled engines do not block the others. */
@@ -12,6 +13,8 @@ const SLOT_MS = 1_000
 type Load = () => Promise<void>
 
 export class LoadQueue {
+  /** By group. The size of a page is unknown until it is read, so only one page of a group is without a memory lease. */
+  readonly pageReads: Latches = new Latches()
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #queued = new Map<object, Load>()
   readonly #running = new Set<{ readonly untilMs: number }>()

@@ -37,6 +37,7 @@ import { shardPrefix } from '../../kv/record-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
+import { bytesOf } from '../../replica/state/engine-fetch.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { CompactionPace } from './compaction/compaction-pace.ts'
@@ -114,6 +115,8 @@ export class ShardFeed {
   #receivedBytes = 0
   /** Batches applied while earlier ones were still being loaded, by sequence. */
   #late = new Map<number, ByteString>()
+  /** The load has frozen a state, so it depends on `#late` for all later batches. */
+  #isReading = false
   #waiting: Waiting[] = []
   #timer: Timer | null = null
   #isStopped = false
@@ -245,6 +248,7 @@ export class ShardFeed {
     this.#run += 1
     this.#isLoaded = false
     this.#isHere = false
+    this.#isReading = false
     this.#next = 1
     this.#late = new Map()
     this.#receivedBytes = 0
@@ -268,13 +272,12 @@ export class ShardFeed {
 
   /** Restarts the load once the replica has a state in which it serves the shard. */
   #awaitArrival(delayMs = ARRIVAL_MS): void {
+    this.#isReading = false
     this.#timer = this.#world.clock.setTimer(delayMs, () => {
       const { applied, scope } = this.group.store
       if (applied.position.index > 0 && isServed(scope, this.shard)) this.begin()
       else {
-        // The load will read these batches from the engine.
-        this.#late.clear()
-        this.#receivedBytes = 0
+        this.#dropLate()
         this.#awaitArrival(Math.min(RETRY_MS, ARRIVAL_BACKOFF * delayMs))
       }
     })
@@ -287,6 +290,7 @@ export class ShardFeed {
       return
     }
     this.#memoryBudget.begin()
+    this.#isReading = true
     const state = await this.group.store.freeze()
     let head = EMPTY_HEAD
     try {
@@ -341,31 +345,36 @@ export class ShardFeed {
     // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
     let taken: Promise<unknown> = Promise.resolve()
     for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN; isMore; ) {
-      const { records, isLast } = await state.page({
-        from: this.#prefix + batchKey(next),
-        to,
-        limit,
-        bytesMax: 4 * PAGE_BYTES,
-      })
-      await taken
-      if (run !== this.#run) return
-      const batches = records.map(({ key, value }) => ({ sequence: this.#sequenceOf(key) as number, value }))
-      const bytes = records.reduce((sum, { value }) => sum + value.length, 0)
-      limit = Math.min(
-        PAGE_BATCHES,
-        Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * records.length) / (bytes + 1))),
-      )
-      next = (batches.at(-1)?.sequence ?? next - 1) + 1
-      // Take turns with large calls, and have the garbage of earlier pages collected. After a refusal, `#ensureMemory` decides.
+      const range = { from: this.#prefix + batchKey(next), to, limit, bytesMax: 4 * PAGE_BYTES }
       const lease = (this.#world.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.load)
       try {
-        await Promise.allSettled([holdRequest(lease, bytes)])
+        const { records, isLast } = await this.#world.loads.pageReads.run(
+          [String(this.group.id)],
+          async () => {
+            const page = await state.page(range)
+            // Take turns with large calls, and have the garbage of earlier pages collected. After a refusal, `#ensureMemory` decides.
+            await Promise.allSettled([holdRequest(lease, bytesOf(page.records))])
+            return page
+          },
+        )
+        await taken
+        if (run !== this.#run) return
+        const batches = records.map(({ key, value }) => ({
+          sequence: this.#sequenceOf(key) as number,
+          value,
+        }))
+        const bytes = records.reduce((sum, { value }) => sum + value.length, 0)
+        limit = Math.min(
+          PAGE_BATCHES,
+          Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * records.length) / (bytes + 1))),
+        )
+        next = (batches.at(-1)?.sequence ?? next - 1) + 1
+        isMore = !isLast
         yield { batches, bytes }
       } finally {
         lease.release()
       }
       taken = this.#world.views.settled()
-      isMore = !isLast
     }
   }
 
@@ -468,6 +477,13 @@ export class ShardFeed {
     }
     if (isNew && this.#isLoaded) this.#takeLate()
     if (this.#isLoaded) this.#checkFollowerMemory()
+    else if (!this.#isReading && this.#receivedBytes > PAGE_BYTES) this.#dropLate()
+  }
+
+  /** The load will read these batches from the engine. */
+  #dropLate(): void {
+    this.#late.clear()
+    this.#receivedBytes = 0
   }
 
   #mayDeleteRows({ key, value }: Write): boolean {

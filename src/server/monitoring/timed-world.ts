@@ -51,7 +51,7 @@ function timedEngine(engine: Engine, calls: OpenCalls): Engine {
   return {
     write: (operations) => calls.time('engine-flush', engine.write(operations)),
     persist: () => calls.time('engine-persist', engine.persist()),
-    getMany: (keys) => calls.time('engine-read', engine.getMany(keys)),
+    getMany: (keys, isPrefix) => calls.time('engine-read', engine.getMany(keys, isPrefix)),
     range: (range) => calls.time('engine-read', engine.range(range)),
     snapshot: () => engine.snapshot(),
     verify: (onProgress) => engine.verify(onProgress),

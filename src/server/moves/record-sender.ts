@@ -11,6 +11,8 @@ import type { FrozenState } from '../../replica/state/frozen-state.ts'
 
 /** These bound the memory that a move uses on the target. */
 const IMPORTS_OPEN_MAX = 4
+/** An import with a larger record is sent alone. */
+const OPEN_BYTES_MAX = 2 * 1024 * 1024
 const IMPORT_BYTES = 256 * 1024
 const IMPORT_RECORDS_MAX = 512
 const FIRST_PAGE_RECORDS = 32
@@ -21,7 +23,7 @@ export class EpochOver extends Error {
 }
 
 type Bounds = ImportRecords['bounds']
-type Open = { readonly command: ImportRecords; readonly reply: Promise<Reply> }
+type Open = { readonly command: ImportRecords; readonly bytes: number; readonly reply: Promise<Reply> }
 
 export class RecordSender {
   readonly #ask: (command: KvCommand, bytes: number) => Promise<Reply>
@@ -39,9 +41,16 @@ export class RecordSender {
     this.#epoch = epoch
   }
 
-  /** Sends all records in the ranges. The target deletes any others that it has there. */
-  async sendRanges(state: FrozenState, ranges: readonly Pick<KeyRange, 'from' | 'to'>[]): Promise<void> {
-    for (const { from, to } of ranges) {
+  /**
+   * Sends all records in the ranges. The target deletes any others that it has there. Returns the unsent rest of the ranges if
+   * `shouldStop` is true after a page.
+   */
+  async sendRanges(
+    state: FrozenState,
+    ranges: readonly KeyRange[],
+    shouldStop: () => boolean,
+  ): Promise<readonly KeyRange[]> {
+    for (const [at, { from, to, limit }] of ranges.entries()) {
       let begin = from
       while (begin < to) {
         const page = await state.page({ from: begin, to, limit: this.#pageRecords, bytesMax: IMPORT_BYTES })
@@ -50,14 +59,19 @@ export class RecordSender {
         const end = isLast ? to : `${taken.at(-1)?.key}\x00`
         await this.#send({ from: begin, to: end }, taken)
         begin = end
+        if (shouldStop()) return [{ from: begin, to, limit }, ...ranges.slice(at + 1)]
       }
     }
+    return []
   }
 
   /** Sends the current records of `keys`. The target deletes those that no longer exist. */
   async sendKeys(state: FrozenState, keys: readonly ByteString[]): Promise<void> {
     for (let at = 0; at < keys.length; ) {
-      const found = await state.values(keys.slice(at, at + this.#pageRecords))
+      const found = await state.values(keys.slice(at, at + this.#pageRecords), {
+        firstReads: this.#pageRecords,
+        bytesMax: IMPORT_BYTES,
+      })
       const taken = this.#fitting(found)
       await this.#send(null, taken)
       at += taken.length
@@ -96,8 +110,15 @@ export class RecordSender {
       bounds,
       records,
     }
-    while (this.#open.length >= IMPORTS_OPEN_MAX) await this.#settleFirst()
-    this.#open.push({ command, reply: this.#submit(command) })
+    const bytes = sizeOf(command)
+    while (!this.#hasCapacity(bytes)) await this.#settleFirst()
+    this.#open.push({ command, bytes, reply: this.#submit(command) })
+  }
+
+  #hasCapacity(bytes: number): boolean {
+    const { length } = this.#open
+    const totalBytes = this.#open.reduce((sum, open) => sum + open.bytes, bytes)
+    return length === 0 || (length < IMPORTS_OPEN_MAX && totalBytes <= OPEN_BYTES_MAX)
   }
 
   async #settleFirst(): Promise<void> {
@@ -116,11 +137,13 @@ export class RecordSender {
   }
 
   #submit(command: ImportRecords): Promise<Reply> {
-    let bytes = 0
-    for (const { key, value } of command.records) bytes += key.length + (value?.length ?? 0) + 8
-    const reply = this.#ask(command, bytes)
+    const reply = this.#ask(command, sizeOf(command))
     // Avoid an unhandled rejection. The error is thrown when the reply is awaited.
     reply.catch(() => undefined)
     return reply
   }
+}
+
+function sizeOf({ records }: ImportRecords): number {
+  return records.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0) + 8, 0)
 }

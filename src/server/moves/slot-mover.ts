@@ -21,6 +21,7 @@ import {
   keyCountKey,
   moveProgressKey,
   readU64,
+  slotOfMovingRecord,
   VERSION_COUNTER_KEY,
 } from '../../kv/record-keys.ts'
 import type { Reply } from '../../kv/reply.ts'
@@ -29,7 +30,7 @@ import { scopeOf } from '../../kv/slots/scope.ts'
 import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot-command.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { Group } from '../../replica/group.ts'
-import { ChangedRecords } from './changed-records.ts'
+import { ChangedRecords } from '../../replica/state/changed-records.ts'
 import { EpochOver, RecordSender } from './record-sender.ts'
 
 /** The local replica of the source group. */
@@ -66,6 +67,7 @@ const CHANGES_LEFT_MAX = 200
 const ROUNDS_MAX = 12
 /** How often slots whose hashes differ after the freeze are resent before the move restarts. */
 const RESENDS_MAX = 3
+const CHANGED_KEY_BYTES_MAX = 8 * 1024 * 1024
 const STEP_BYTES = 64
 const BYTES_PER_HASH = 8
 
@@ -134,7 +136,10 @@ export class SlotMover {
   async #transfer(): Promise<void> {
     const { source } = this.#world
     const { first, last, from, number } = this.move
-    const changed = new ChangedRecords(source.store, first, last)
+    const changed = new ChangedRecords(source.store, (key) => {
+      const slot = slotOfMovingRecord(key)
+      return slot !== null && slot >= first && slot <= last
+    })
     try {
       for (;;) {
         try {
@@ -168,7 +173,7 @@ export class SlotMover {
     const sender = new RecordSender((command, bytes) => this.#ask(to, command, bytes), number, this.#epoch)
     const { first, last } = this.move
     const data = dataOf(differing, await this.#usedDatabases())
-    await this.#sendRanges(sender, [...data, ...companionRangesOfSlots(first, last, 1)])
+    await this.#copyRanges(sender, changed, [...data, ...companionRangesOfSlots(first, last, 1)])
     for (let round = 0; round < ROUNDS_MAX && changed.count > CHANGES_LEFT_MAX; round++)
       await this.#sendChanges(sender, changed)
     await this.#step(this.move.from, { kind: 'freezeSlots', move: number })
@@ -224,11 +229,34 @@ export class SlotMover {
     }
   }
 
-  async #sendRanges(sender: RecordSender, ranges: readonly KeyRange[]): Promise<void> {
+  /** Interrupts the copy to send the changed records, whose keys would otherwise fill the memory. The copy keeps half of the time. */
+  async #copyRanges(
+    sender: RecordSender,
+    changed: ChangedRecords,
+    ranges: readonly KeyRange[],
+  ): Promise<void> {
+    const { clock } = this.#world
+    let dueMs = Number.NEGATIVE_INFINITY
+    const shouldStop = (): boolean => changed.bytes > CHANGED_KEY_BYTES_MAX && clock.monotonicMs() >= dueMs
+    for (let rest = ranges; ; ) {
+      rest = await this.#sendRanges(sender, rest, shouldStop)
+      if (rest.length === 0) return
+      const startMs = clock.monotonicMs()
+      await this.#sendChanges(sender, changed)
+      dueMs = 2 * clock.monotonicMs() - startMs
+    }
+  }
+
+  async #sendRanges(
+    sender: RecordSender,
+    ranges: readonly KeyRange[],
+    shouldStop = (): boolean => false,
+  ): Promise<readonly KeyRange[]> {
     const state = await this.#world.source.store.freeze()
     try {
-      await sender.sendRanges(state, ranges)
+      const rest = await sender.sendRanges(state, ranges, shouldStop)
       await sender.settle()
+      return rest
     } finally {
       await state.close()
       this.#count(sender)

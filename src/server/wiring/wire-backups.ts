@@ -6,7 +6,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { readLastBackup } from '../../storage/backup/last-backup.ts'
 import { Archiver } from '../archive/archiver.ts'
-import { AVAILABLE_BYTES_MIN, HELD_BYTES_MAX, LogHold } from '../archive/log-hold.ts'
+import { AVAILABLE_BYTES_MIN, heldBytesMax, LogHold } from '../archive/log-hold.ts'
 import { LogSource } from '../archive/log-source.ts'
 import { NO_SCHEDULE } from '../backup/backup-options.ts'
 import { BackupService } from '../backup/backup-service.ts'
@@ -122,12 +122,13 @@ export function wireArchive(
   const isSupported = (): boolean => node.upgrade.clusterVersion >= FEATURE_VERSIONS.archive
   const hasSpace = (): boolean =>
     space.monitor.budget.latest === null || space.availableBytes >= AVAILABLE_BYTES_MIN
+  const limitBytes = node.options.memory?.measure().limitBytes ?? Number.POSITIVE_INFINITY
   const hold = new LogHold({
     clock,
     groups: () => node.host?.groups.values() ?? [],
     // Also retain entries during startup, because the cluster version is unknown while the replicas recover.
     mayHold: () => (isSupported() || !node.isServing) && hasSpace(),
-    bytesMax: archive?.heldBytesMax ?? HELD_BYTES_MAX,
+    bytesMax: () => archive?.heldBytesMax ?? heldBytesMax(limitBytes, node.workingMemory.entryBytesMax()),
   })
   const source = new LogSource({
     clock,

@@ -28,8 +28,9 @@ import { BoundHints } from './bound-hints.ts'
 
 /** The size of the first read of a header. It covers the header of a cluster with 30 groups. */
 const HEADER_READ_BYTES = 4_096
-/** The number of objects to prefetch. With objects of up to about 16 MiB, this bounds the memory of a sequential read. */
+/** A sequential read prefetches objects of up to about 16 MiB: this many, or fewer after large ones. */
 const READ_AHEAD_OBJECTS = 6
+const READ_AHEAD_BYTES = 24 * 1024 * 1024
 
 /** `findDamaged` checks this many objects by default: almost three hours at an interval of 5 s. */
 export const CHECKED_OBJECTS_MAX = 2_000
@@ -218,9 +219,10 @@ export class Archive {
   async *read({ first, last }: Bounds, previous: string | null = null): AsyncGenerator<FetchedObject> {
     const reads: Promise<FetchedObject>[] = []
     let expected = previous
+    let readsMax = 1
     try {
       for (let next = first; next <= last || reads.length > 0; ) {
-        while (next <= last && reads.length < READ_AHEAD_OBJECTS) {
+        while (next <= last && reads.length < readsMax) {
           const read = this.fetch(next++)
           // The error surfaces when the promise is awaited.
           read.catch(() => undefined)
@@ -231,6 +233,8 @@ export class Archive {
         if (expected !== null && header.previous !== expected)
           throw this.corrupt(header.sequence, 'it does not follow the previous object')
         expected = header.hash
+        const bytes = object.chunks.reduce((sum, { length }) => sum + length, 0)
+        readsMax = Math.min(readsMax + 1, Math.ceil(READ_AHEAD_BYTES / bytes), READ_AHEAD_OBJECTS)
         yield object
       }
     } finally {

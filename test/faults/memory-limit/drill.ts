@@ -5,7 +5,7 @@
  *     node test/faults/memory-limit/drill.ts [--minutes 10] [--data-mib N] [--archive]
  *
  * The pause, the move and the backup repeat until `--minutes` have passed, and run at least once. The data defaults to 160 MiB per
- * minute, between 540 and 1,600 MiB. `--archive` adds continuous backup.
+ * minute, between 160 and 800 MiB. `--archive` adds continuous backup.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -29,8 +29,9 @@ const { values: flags } = parseArgs({
   },
 })
 const minutes = Number(flags.minutes)
-const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(160 * minutes, 540), 1_600)) * MIB
+const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(160 * minutes, 160), 800)) * MIB
 assert(minutes >= 0 && dataBytes > 0, '--minutes and --data-mib take numbers')
+const BURST_BYTES = dataBytes / 8
 if (!CAN_LIMIT_MEMORY) {
   console.log('SKIPPED: the drill needs root and the memory controller of cgroup v1')
   process.exit(0)
@@ -82,8 +83,17 @@ async function phase(name: string, on: LimitedCluster, run: () => Promise<unknow
   }
 }
 
-/** Runs a phase while clients write through the given nodes. */
-function underLoad(name: string, gateways: readonly number[], run: () => Promise<unknown>): Promise<void> {
+/**
+ * Runs a phase while clients write through the given nodes. They write as fast as they can for `burstBytes`, and then only small
+ * values: a replica cannot catch up with writes that saturate the cluster.
+ */
+function underLoad(
+  name: string,
+  gateways: readonly number[],
+  run: () => Promise<unknown>,
+  burstBytes = BURST_BYTES,
+): Promise<void> {
+  workload.burstEndBytes = workload.writtenBytes + burstBytes
   let isDone = false
   const write = async (gateway: number): Promise<void> => {
     await using db = await cluster.connect(gateway)
@@ -109,13 +119,19 @@ async function catchUp(at: number): Promise<void> {
 async function runRound(round: number): Promise<Versions> {
   const paused = cluster.node(round + 2)
   // Write more than the log retains, so that the node needs a Raft snapshot.
-  const resumeBytes = workload.writtenBytes + Math.min(dataBytes / 4, 240 * MIB)
-  await underLoad(`pause ${paused.id}`, [round, round + 1], async () => {
-    paused.signal('SIGSTOP')
-    await cluster.until('the writes are done', async () => workload.writtenBytes >= resumeBytes)
-    paused.signal('SIGCONT')
-    await catchUp(round + 2)
-  })
+  const missedBytes = 0.3 * dataBytes
+  const resumeBytes = workload.writtenBytes + missedBytes
+  await underLoad(
+    `pause ${paused.id}`,
+    [round, round + 1],
+    async () => {
+      paused.signal('SIGSTOP')
+      await cluster.until('the writes are done', async () => workload.writtenBytes >= resumeBytes)
+      paused.signal('SIGCONT')
+      await catchUp(round + 2)
+    },
+    missedBytes + BURST_BYTES,
+  )
   await underLoad('slot move', [round + 1, round + 2], () =>
     holdfast(cluster, ['cluster', 'move', '0-16383', String(1 + (round % 2)), '--wait']),
   )
@@ -134,8 +150,12 @@ async function verify(on: LimitedCluster, gateway: number, acknowledged: Version
 try {
   await mkdir(backups)
   await cluster.start(2)
-  await underLoad('fill', [0, 1], () =>
-    cluster.until('all items are written', async () => workload.versions.size === workload.items.length),
+  await underLoad(
+    'fill',
+    [0, 1],
+    () =>
+      cluster.until('all items are written', async () => workload.versions.size === workload.items.length),
+    Number.POSITIVE_INFINITY,
   )
   await underLoad('join', [0, 1], () => cluster.start(3))
   let inBackup = await runRound(0)

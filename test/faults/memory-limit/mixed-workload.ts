@@ -14,6 +14,7 @@ const JOB_BYTES_MAX = 1_000_000
 const NOISE = createHash('shake256', { outputLength: VALUE_BYTES_MAX }).digest('base64')
 const TRANSIENT_CODES = new Set(['memoryExhausted', 'OOM', 'deadlineExceeded', 'outcomeUnknown'])
 const RETRY_TIMEOUT_MS = 180_000
+const LIGHT_LOAD = { pauseMs: 100, bytesMax: 50_000 }
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2
 
 type Item = { readonly kind: 'key' | 'row' | 'job'; readonly name: string; readonly bytes: number }
@@ -26,6 +27,8 @@ export class MixedWorkload {
   readonly retries: Record<string, number> = {}
   readonly items: readonly Item[]
   writtenBytes = 0
+  /** Once `writtenBytes` reaches this, the writers pause between writes and skip the large items. */
+  burstEndBytes = Number.POSITIVE_INFINITY
   readonly #busy = new Set<Item>()
   #writeCount = 0
 
@@ -37,10 +40,13 @@ export class MixedWorkload {
   async run(db: Database, isDone: () => boolean): Promise<void> {
     const client = await this.#retry(() => openClient(db))
     while (!isDone()) {
+      const isLight = this.writtenBytes >= this.burstEndBytes
+      if (isLight) await sleep(LIGHT_LOAD.pauseMs)
       const number = this.#writeCount++
       const item = this.items[number % this.items.length] as Item
       const version = (this.versions.get(item) ?? 0) + 1
       if (this.#busy.has(item) || (item.kind === 'job' && version > 1)) continue
+      if (isLight && item.bytes > LIGHT_LOAD.bytesMax) continue
       this.#busy.add(item)
       await this.#retry(() => client[item.kind].write(item.name, contentOf(item, version)))
       this.versions.set(item, version)
