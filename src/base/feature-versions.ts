@@ -103,4 +103,6 @@ export const FEATURE_VERSIONS = {
   stagedWrites: 7,
   /** Maintenance, slot imports and the removal of a dropped shard read at most about 4 MiB per command. */
   smallBatches: 7,
+  /** A Raft snapshot may end with the records that changed during its transfer. */
+  snapshotUpdates: 7,
 } as const

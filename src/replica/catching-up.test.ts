@@ -8,6 +8,8 @@ import {
   query,
   ReplicaCluster,
 } from '../../test/support/replica-cluster.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
+import { WholeState } from './state/whole-state.ts'
 
 const VALUE = 'v'.repeat(1_000)
 const KEYS = 4_000
@@ -36,6 +38,42 @@ test('a replica that receives a snapshot under heavy writes catches up without a
     const sent = cluster.log.lines.filter(({ message }) => message === 'sending a snapshot')
     assert.equal(sent.length, 1)
   })
+})
+
+test('a snapshot that outlasts the retained log is completed with the changed records', async () => {
+  for (let seed = 1; seed <= 3; seed++) {
+    const cluster = new ReplicaCluster(seed, { logBytesMax: 10_000, logKeepBytes: 2_500 })
+    cluster.version = FEATURE_VERSIONS.snapshotUpdates
+    await cluster.run(async () => {
+      await cluster.found(3)
+      const leader = await cluster.leader()
+      const behind = cluster.nodes.find((node) => node !== leader) as ClusterNode
+      cluster.crash(behind, false)
+      for (let at = 0; at < 60; at++)
+        await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE.repeat(100) })
+      await cluster.start(behind)
+      behind.engineDelayMs = 100
+      const progress = () => groupOf(leader)?.raft.status().progress?.get(behind.id)
+      // The writes overwrite, delete and add records, and do not stop until the replica has caught up.
+      for (let at = 0; at < 100 || progress()?.state !== 'replicate'; at++) {
+        assert(at < 1_500, `seed ${seed}: the replica does not catch up`)
+        const key = `k${50 + (at % 23)}`
+        void propose(leader, at % 5 === 0 ? { kind: 'delete', key } : { kind: 'set', key, value: VALUE + at })
+        await cluster.wait(10)
+      }
+      const isEqual = (): boolean => groupOf(behind)?.store.digest() === groupOf(leader)?.store.digest()
+      await cluster.until('the states are equal', isEqual, 5_000)
+      const read = async (node: ClusterNode): Promise<unknown> => {
+        const state = await WholeState.freeze(groupOf(node)?.store ?? assert.fail())
+        const records = []
+        for await (const page of state.pages()) records.push(...page)
+        await state.close()
+        return records
+      }
+      assert.deepEqual(await read(behind), await read(leader))
+      assert.equal(cluster.log.lines.filter(({ message }) => message === 'sending a snapshot').length, 1)
+    })
+  }
 })
 
 test('reads continue when one follower has just restarted and the other crashes', async () => {

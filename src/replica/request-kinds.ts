@@ -5,6 +5,7 @@ export const RequestKind = {
   snapshotEnd: 3,
   sendState: 4,
   followerAhead: 5,
+  snapshotUpdate: 6,
   forward: 10,
   join: 11,
   propose: 12,

@@ -57,6 +57,8 @@ export class ReplicaCluster {
   readonly network: SimNetwork
   readonly log: SimLog
   readonly nodes: ClusterNode[] = []
+  /** The state machine version of nodes that start later. */
+  version = 1
   readonly #random: SimRandom
   readonly #clock: Clock
   readonly #options: GroupOptions
@@ -135,12 +137,13 @@ export class ReplicaCluster {
         engines,
         transport: node.transport,
         incarnation: node.starts,
+        clusterVersion: () => this.version,
         probe: () => probe.run(),
       },
       this.#options,
       {
         machineOf: () => ({
-          machine: createTinyMachine(),
+          machine: createTinyMachine(this.version),
           advanceTime: { kind: 'time' },
           makesStateGrow: ({ kind }) => kind === 'set',
         }),

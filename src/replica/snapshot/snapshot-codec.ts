@@ -1,5 +1,5 @@
 /**
- * The three requests that carry a snapshot (docs/internals/formats/snapshot-stream.md).
+ * The requests that carry a snapshot (docs/internals/formats/snapshot-stream.md).
  */
 import assert from 'node:assert/strict'
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
@@ -7,7 +7,7 @@ import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { makeTerm, type Term } from '../../base/log-entry.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import type { Found, KeyValue } from '../../base/machine.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 
 export type RaftSnapshotId = { readonly group: GroupId; readonly number: number }
@@ -23,6 +23,15 @@ export type RaftSnapshotChunk = {
   readonly id: RaftSnapshotId
   readonly ordinal: number
   readonly records: readonly KeyValue[]
+}
+export type RaftSnapshotUpdate = {
+  readonly id: RaftSnapshotId
+  /** Continues the numbering of the chunks. */
+  readonly ordinal: number
+  /** Replaces the applied record of `begin`. */
+  readonly applied: ByteString
+  /** The keys are distinct. */
+  readonly records: readonly Found[]
 }
 export type RaftSnapshotEnd = {
   readonly id: RaftSnapshotId
@@ -63,6 +72,25 @@ export function readChunk(reader: ByteReader): RaftSnapshotChunk {
   for (let at = 0; at < count; at++) records.push({ key: reader.byteString(), value: reader.byteString() })
   reader.expectEnd()
   return { id, ordinal, records }
+}
+
+export function writeUpdate(writer: ByteWriter, update: RaftSnapshotUpdate): void {
+  writeId(writer, update.id)
+  writer.varint(update.ordinal)
+  writer.byteString(update.applied)
+  for (const { key, value } of update.records) {
+    writer.byteString(key)
+    writer.u8(value === null ? 0 : 1)
+    if (value !== null) writer.byteString(value)
+  }
+}
+
+export function readUpdate(reader: ByteReader): RaftSnapshotUpdate {
+  const header = { id: readId(reader), ordinal: reader.varint(), applied: reader.byteString() }
+  const records: Found[] = []
+  while (reader.remaining > 0)
+    records.push({ key: reader.byteString(), value: reader.u8() === 0 ? null : reader.byteString() })
+  return { ...header, records }
 }
 
 export function writeEnd(writer: ByteWriter, end: RaftSnapshotEnd): void {

@@ -6,6 +6,7 @@
  * failure of this replica, so another replica must lead and send the snapshot.
  */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type OperationLatencies, type OperationStatus, statusOf } from '../../base/operation-latencies.ts'
@@ -18,6 +19,7 @@ import type { SpaceGate } from '../space-gate.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { Transport } from '../transport/transport.ts'
 import { sendRaftSnapshot } from './snapshot-sender.ts'
+import type { LogTail } from './snapshot-updates.ts'
 
 export type SnapshotDispatchWorld = {
   readonly clock: Clock
@@ -29,7 +31,7 @@ export type SnapshotDispatchWorld = {
 }
 
 /** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
-type Transfer = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
+type Transfer = { isReported: boolean; sentBytes: number; from: LogIndex }
 /**
  * A peer that has received a snapshot and still needs the entries after index `from`. `sinceMs` is when its log reached that
  * index.
@@ -40,6 +42,8 @@ type Served = { readonly from: LogIndex; readonly sinceMs: number }
 const SILENT_MS_MAX = 5_000
 /** How long entries are retained if that peer still answers heartbeats, because it may still be installing the snapshot. */
 const INSTALL_MS_MAX = 60_000
+/** With a longer log tail, the writes during the installation of a snapshot could exceed the retention limit. */
+const TAIL_BYTES_MAX = 8 * 1024 * 1024
 
 export class RaftSnapshotDispatch {
   readonly #group: GroupId
@@ -119,6 +123,17 @@ export class RaftSnapshotDispatch {
     return this.#world.space?.peerAcceptsSnapshot(this.#group, peer) === false
   }
 
+  #logTailFor(transfer: Transfer): LogTail | undefined {
+    if (!transfer.isReported || this.#store.applied.machineVersion < FEATURE_VERSIONS.snapshotUpdates)
+      return undefined
+    return {
+      reaches: (index) => this.#raft.termAt(index) !== null && this.#raft.bytesAfter(index) <= TAIL_BYTES_MAX,
+      retainAfter: (index) => {
+        transfer.from = index
+      },
+    }
+  }
+
   #send(to: ReplicaId, isReported: boolean): void {
     const known = this.#transfers.get(to)
     if (known !== undefined) {
@@ -147,7 +162,7 @@ export class RaftSnapshotDispatch {
     logger.info('sending a snapshot', { group, to })
     const isReceiverFull = (): boolean => this.#isFull(to)
     const dependencies = { store: this.#store, transport, clock, isCancelled, isReceiverFull, onChunkSent }
-    sendRaftSnapshot(dependencies, target).then(
+    sendRaftSnapshot({ ...dependencies, log: this.#logTailFor(sending) }, target).then(
       (index) => {
         // A null index means that the transfer was abandoned or the snapshot was no longer wanted.
         if (index !== null) time('success')

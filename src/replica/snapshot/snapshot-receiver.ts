@@ -16,7 +16,7 @@ import { type AppliedRecord, decodeApplied } from '../state/engine-records.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import type { Respond } from '../transport/transport.ts'
-import { readBegin, readChunk, readEnd } from './snapshot-codec.ts'
+import { type RaftSnapshotUpdate, readBegin, readChunk, readEnd, readUpdate } from './snapshot-codec.ts'
 
 export type ReceivedRaftSnapshot = { readonly applied: AppliedRecord; readonly hash: StoredHash }
 
@@ -24,7 +24,7 @@ type Receiving = {
   readonly number: number
   readonly from: ReplicaId
   readonly term: Term
-  readonly applied: AppliedRecord
+  applied: AppliedRecord
   readonly epoch: number
   readonly hash: StoredHash
   nextOrdinal: number
@@ -93,7 +93,32 @@ export class RaftSnapshotReceiver {
   }
 
   chunk(from: ReplicaId, body: ByteReader, respond: Respond): void {
-    const chunk = readChunk(body)
+    this.#stage(from, readChunk(body), respond)
+  }
+
+  update(from: ReplicaId, body: ByteReader, respond: Respond): void {
+    const update = readUpdate(body)
+    const { store, partitionOf, requireVersion } = this.#dependencies
+    this.#stage(from, update, respond, async (receiving) => {
+      const sent = decodeApplied(update.applied)
+      requireVersion(sent.machineVersion)
+      receiving.applied = { ...sent, epochs: receiving.applied.epochs }
+      for (const keys = update.records.map(({ key }) => key); keys.length > 0; ) {
+        for (const value of await store.readStaged(receiving.epoch, keys)) {
+          const key = keys.shift() as ByteString
+          if (value !== null) receiving.hash.subtract(partitionOf(key), key, value)
+        }
+      }
+    })
+  }
+
+  /** `prepare` runs before the records are written, unless the request is a duplicate. */
+  #stage(
+    from: ReplicaId,
+    chunk: Omit<RaftSnapshotUpdate, 'applied'>,
+    respond: Respond,
+    prepare?: (receiving: Receiving) => Promise<void>,
+  ): void {
     this.#enqueue(respond, async () => {
       const receiving = this.#receiving
       const isExpected = receiving !== null && receiving.from === from && receiving.number === chunk.id.number
@@ -102,9 +127,10 @@ export class RaftSnapshotReceiver {
         return
       }
       if (chunk.ordinal === receiving.nextOrdinal) {
+        if (prepare !== undefined) await prepare(receiving)
         await this.#dependencies.store.stage(receiving.epoch, chunk.records)
         for (const { key, value } of chunk.records) {
-          receiving.hash.add(this.#dependencies.partitionOf(key), key, value)
+          if (value !== null) receiving.hash.add(this.#dependencies.partitionOf(key), key, value)
         }
         receiving.nextOrdinal += 1
         this.#chunksTaken += 1

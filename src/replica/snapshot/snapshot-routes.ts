@@ -23,7 +23,7 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
     take: (receiver: RaftSnapshotReceiver, from: ReplicaId, body: ByteReader, respond: Respond) => void,
   ): void =>
     transport.handle(kind, (from, body, respond) => {
-      // The group ID is the first field of all three requests. The receiver decodes the whole body again.
+      // The group ID is the first field of each request. The receiver decodes the whole body again.
       const group = parties.receiving(body.peekVarint() as GroupId)
       if (from === null || group?.health.kind !== 'healthy') respond(null)
       else take(group.receiver, from, body, respond)
@@ -33,6 +33,7 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
     else receiver.begin(from, body, respond)
   })
   route(RequestKind.snapshotChunk, (receiver, from, body, respond) => receiver.chunk(from, body, respond))
+  route(RequestKind.snapshotUpdate, (receiver, from, body, respond) => receiver.update(from, body, respond))
   route(RequestKind.snapshotEnd, (receiver, from, body, respond) => receiver.end(from, body, respond))
   transport.handle(RequestKind.sendState, (from, body, respond) => {
     const group = parties.sending(readGroupId(body))

@@ -30,7 +30,8 @@ import type { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
-import { type RaftSnapshotId, writeBegin, writeChunk, writeEnd } from './snapshot-codec.ts'
+import { type RaftSnapshotId, writeBegin, writeChunk, writeEnd, writeUpdate } from './snapshot-codec.ts'
+import { type LogTail, type SentState, SnapshotUpdates } from './snapshot-updates.ts'
 
 /** A chunk ends at whichever limit it reaches first. */
 const CHUNK_BYTES = 256 * 1024
@@ -59,6 +60,8 @@ export type SnapshotSenderDependencies = {
   readonly isReceiverFull?: () => boolean
   /** The receiver has acknowledged a chunk of this size. */
   readonly onChunkSent?: (bytes: number) => void
+  /** Absent if the receiver may not support updates. */
+  readonly log?: LogTail | undefined
 }
 
 type Cursor = { readonly range: number; readonly from: ByteString }
@@ -69,17 +72,22 @@ export async function sendRaftSnapshot(
   dependencies: SnapshotSenderDependencies,
   target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
 ): Promise<LogIndex | null> {
-  const { view } = await dependencies.store.snapshot()
+  const { store, log } = dependencies
+  const updates = log === undefined ? null : new SnapshotUpdates(store, log)
+  let view: EngineSnapshot | undefined
   try {
-    return await new Transfer(dependencies, view, target).run()
+    view = (await (updates ?? store).snapshot()).view
+    return await new Transfer(dependencies, view, updates, target).run()
   } finally {
-    await view.close()
+    updates?.stop()
+    await view?.close()
   }
 }
 
 class Transfer {
   readonly #dependencies: SnapshotSenderDependencies
   readonly #view: EngineSnapshot
+  readonly #updates: SnapshotUpdates | null
   readonly #to: ReplicaId
   readonly #term: Term
   readonly #id: RaftSnapshotId
@@ -92,10 +100,12 @@ class Transfer {
   constructor(
     dependencies: SnapshotSenderDependencies,
     view: EngineSnapshot,
+    updates: SnapshotUpdates | null,
     target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
   ) {
     this.#dependencies = dependencies
     this.#view = view
+    this.#updates = updates
     this.#to = target.to
     this.#term = target.term
     this.#id = { group: target.group, number: target.number }
@@ -113,8 +123,8 @@ class Transfer {
     let failures = 0
     while (failures < ATTEMPTS_MAX && !this.#dependencies.isCancelled()) {
       const answeredBefore = this.#answeredChunks
-      const accepted = await this.#attempt(encoded, digest)
-      if (accepted !== null) return accepted ? applied.position.index : null
+      const outcome = await this.#attempt(encoded, { index: applied.position.index, digest })
+      if (outcome !== 'retry') return outcome
       // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
       // Abandon the transfer if the receiver is short of space. It estimates a snapshot's size from the leader's current data, so
@@ -125,24 +135,46 @@ class Transfer {
     return null
   }
 
-  /**
-   * Returns whether the receiver accepted the snapshot, or null after a broken connection or a temporary
-   * rejection.
-   */
-  async #attempt(encoded: ByteString, digest: ByteString): Promise<boolean | null> {
+  /** Returns the index that the receiver accepted, null if the transfer has failed, or 'retry' if it can resume. */
+  async #attempt(encoded: ByteString, first: SentState): Promise<LogIndex | null | 'retry'> {
     const begun = await this.#request(RequestKind.snapshotBegin, (writer) =>
       writeBegin(writer, { id: this.#id, term: this.#term, applied: encoded }),
     )
-    if (begun === null) return null
+    if (begun === null) return 'retry'
     const next = begun.varint()
     // Count chunks that arrived although their replies timed out.
     this.#answeredChunks = Math.max(this.#answeredChunks, next)
     const chunks = await this.#sendFrom(next)
-    if (chunks === null) return null
+    if (chunks === null) return 'retry'
+    let ordinal = chunks
+    const sent =
+      this.#updates === null
+        ? first
+        : await this.#updates.catchUp(first, (applied, records, bytes) => {
+            const update = { id: this.#id, ordinal: ordinal++, applied, records }
+            return this.#sendUpdate((writer) => writeUpdate(writer, update), bytes)
+          })
+    if (sent === null) return null
     const ended = await this.#request(RequestKind.snapshotEnd, (writer) =>
-      writeEnd(writer, { id: this.#id, chunks, digest }),
+      writeEnd(writer, { id: this.#id, chunks: ordinal, digest: sent.digest }),
     )
-    return ended === null ? null : ended.u8() === 1
+    if (ended !== null) return ended.u8() === 1 ? sent.index : null
+    return this.#updates?.hasAdvanced === true ? null : 'retry'
+  }
+
+  /** Retries only this request, because earlier updates cannot be read again. */
+  async #sendUpdate(write: (writer: ByteWriter) => void, bytes: number): Promise<boolean> {
+    const { clock, isCancelled, isReceiverFull, onChunkSent } = this.#dependencies
+    for (let failures = 0; failures < ATTEMPTS_MAX && !isCancelled(); failures++) {
+      await this.#waitForSendBuffer()
+      if ((await this.#request(RequestKind.snapshotUpdate, write, bytes)) !== null) {
+        onChunkSent?.(bytes)
+        return true
+      }
+      if (isReceiverFull?.() === true) break
+      await sleep(clock, ATTEMPT_PAUSE_MS)
+    }
+    return false
   }
 
   /** Returns the snapshot's total chunk count, or null if the attempt failed. */

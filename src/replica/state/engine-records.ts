@@ -1,9 +1,11 @@
 /** Keys and codecs of a group's engine records (docs/internals/formats/engine-records.md). */
+
 import assert from 'node:assert/strict'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import { type LogPosition, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import type { EngineOperation } from '../../env/engine.ts'
 import { isMetaKey } from './overlay.ts'
 
 export const APPLIED_KEY: ByteString = 'A'
@@ -131,4 +133,8 @@ export function isInstalled(value: ByteString): boolean {
 function epochBytes(epoch: number): ByteString {
   assert(Number.isInteger(epoch) && epoch >= 0 && epoch <= EPOCH_MAX, `not an epoch: ${epoch}`)
   return String.fromCharCode((epoch >>> 24) & 0xff, (epoch >>> 16) & 0xff, (epoch >>> 8) & 0xff, epoch & 0xff)
+}
+
+export function putOrDelete(key: ByteString, value: ByteString | null): EngineOperation {
+  return value === null ? { kind: 'delete', key } : { kind: 'put', key, value }
 }

@@ -15,7 +15,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { LogIndex, LogPosition } from '../../base/log-entry.ts'
-import type { KeyRange, KeyValue, Write } from '../../base/machine.ts'
+import type { Found, KeyRange, KeyValue, Write } from '../../base/machine.ts'
 import {
   type Engine,
   EngineFault,
@@ -32,6 +32,7 @@ import {
   encodeApplied,
   makeEngineKeys,
   metaEpochs,
+  putOrDelete,
 } from './engine-records.ts'
 import { FrozenState } from './frozen-state.ts'
 import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
@@ -420,14 +421,15 @@ export class StateStore {
     return { view: await this.#engine.snapshot(), keys: this.#memory.keys }
   }
 
-  /**
-   * Like `snapshot`, but returns a state that reads with the epochs stored in the engine snapshot. It covers every write
-   * that watchers have seen so far, so it waits for a partly applied entry to finish.
-   */
-  async freeze(): Promise<FrozenState> {
+  /** Like `snapshot`, but covers every write that watchers have seen so far, so it waits for a partly applied entry to finish. */
+  async snapshotOfWatched(): Promise<EngineSnapshot> {
     await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
-    const { view } = await this.snapshot()
-    return FrozenState.open(view)
+    return (await this.snapshot()).view
+  }
+
+  /** Like `snapshotOfWatched`, but returns a state that reads with the epochs stored in the engine snapshot. */
+  async freeze(): Promise<FrozenState> {
+    return FrozenState.open(await this.snapshotOfWatched())
   }
 
   /** As `freeze`, and also works while the engine rejects writes, as on a full disk. */
@@ -448,13 +450,20 @@ export class StateStore {
     return this.#memory.allocateEpoch()
   }
 
-  /** Writes received records under an epoch that nothing reads yet. */
-  async stage(epoch: number, records: readonly KeyValue[]): Promise<void> {
+  /** Writes received records under an epoch that nothing reads yet. A null value deletes. */
+  async stage(epoch: number, records: readonly Found[]): Promise<void> {
     const keys = makeEngineKeys({ data: epoch, meta: epoch })
     for (let at = 0; at < records.length; at += STAGED_RECORDS_PER_BATCH) {
       const batch = records.slice(at, at + STAGED_RECORDS_PER_BATCH)
-      await this.#write(batch.map(({ key, value }) => ({ kind: 'put', key: keys.of(key), value })))
+      await this.#write(batch.map(({ key, value }) => putOrDelete(keys.of(key), value)))
     }
+  }
+
+  /** The staged values of the first of `keys`, at least one. */
+  readStaged(epoch: number, keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
+    const staged = makeEngineKeys({ data: epoch, meta: epoch })
+    const engineKeys = keys.map((key) => staged.of(key))
+    return this.#engine.getMany(engineKeys, true)
   }
 
   /** Deletes the records staged under an epoch that will never be installed. */

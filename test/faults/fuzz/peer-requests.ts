@@ -21,7 +21,12 @@ import { encodeCommand } from '../../../src/kv/command-codec.ts'
 import type { Reply } from '../../../src/kv/reply.ts'
 import { encodeReply } from '../../../src/kv/reply-codec.ts'
 import { NoticeKind, RequestKind } from '../../../src/replica/request-kinds.ts'
-import { writeBegin, writeChunk, writeEnd } from '../../../src/replica/snapshot/snapshot-codec.ts'
+import {
+  writeBegin,
+  writeChunk,
+  writeEnd,
+  writeUpdate,
+} from '../../../src/replica/snapshot/snapshot-codec.ts'
 import { FrameSplitter, FrameType, makeFrame } from '../../../src/replica/transport/frame.ts'
 import { PROTOCOL_VERSION } from '../../../src/replica/transport/peer-connection.ts'
 import { writeRequest } from '../../../src/server/collections/view-codec.ts'
@@ -79,6 +84,13 @@ function requestBodies(
   return {
     snapshotBegin: (writer) => writeBegin(writer, { id, term: makeTerm(0), applied: randomApplied(random) }),
     snapshotChunk: (writer) => writeChunk(writer, { id, ordinal: 0, records: [{ key: 'k', value: 'v' }] }),
+    snapshotUpdate: (writer) =>
+      writeUpdate(writer, {
+        id,
+        ordinal: 1,
+        applied: randomApplied(random),
+        records: [{ key: 'k', value: null }],
+      }),
     snapshotEnd: (writer) => writeEnd(writer, { id, chunks: 1, digest: 'digest' }),
     sendState: varints(GROUP),
     forward: (writer) => {

@@ -2,10 +2,10 @@
  * Three nodes of 512 MiB hold more keys, rows and jobs than fit in memory. Under load they go through a join, a pause, a slot move
  * and a backup, which is then restored under the same limit. No node may exit, and no acknowledged write may be lost.
  *
- *     node test/faults/memory-limit/drill.ts [--minutes 10] [--data-mib N] [--archive]
+ *     node test/faults/memory-limit/drill.ts [--minutes 10] [--data-mib N] [--burst-mib N] [--archive] [--verbose]
  *
  * The pause, the move and the backup repeat until `--minutes` have passed, and run at least once. The data defaults to 160 MiB per
- * minute, between 160 and 800 MiB. `--archive` adds continuous backup.
+ * minute, between 160 and 800 MiB. `--archive` adds continuous backup, and `--verbose` prints the logs of the nodes.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -25,13 +25,15 @@ const { values: flags } = parseArgs({
   options: {
     minutes: { type: 'string', default: '10' },
     'data-mib': { type: 'string' },
+    'burst-mib': { type: 'string' },
+    verbose: { type: 'boolean', default: false },
     archive: { type: 'boolean', default: false },
   },
 })
 const minutes = Number(flags.minutes)
 const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(160 * minutes, 160), 800)) * MIB
 assert(minutes >= 0 && dataBytes > 0, '--minutes and --data-mib take numbers')
-const BURST_BYTES = dataBytes / 8
+const BURST_BYTES = Number(flags['burst-mib'] ?? dataBytes / MIB / 8) * MIB
 if (!CAN_LIMIT_MEMORY) {
   console.log('SKIPPED: the drill needs root and the memory controller of cgroup v1')
   process.exit(0)
@@ -63,14 +65,24 @@ async function holdfast(
   await promisify(execFile)(program, rest)
 }
 
+const printedLines = new Set<string>()
+
+function printLogs({ nodes }: LimitedCluster): void {
+  for (const line of nodes.flatMap(({ log }) => log.split('\n'))) {
+    if (!printedLines.has(line)) console.log(line)
+    printedLines.add(line)
+  }
+}
+
 async function phase(name: string, on: LimitedCluster, run: () => Promise<unknown>): Promise<void> {
   const [startMs, startBytes] = [performance.now(), workload.writtenBytes]
   let peaks = on.cgroups.map(() => 0)
   const sampler = setInterval(() => {
+    if (flags.verbose) printLogs(on)
     peaks = on.cgroups.map((cgroup, at) =>
       Math.max(peaks[at] ?? 0, Math.round(cgroup.anonymousBytes() / MIB)),
     )
-  }, 50)
+  }, 100)
   try {
     await on.survive(run())
   } finally {
