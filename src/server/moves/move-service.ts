@@ -5,6 +5,7 @@ import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import { Latches } from '../../env/latches.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -54,6 +55,8 @@ export class MoveService {
   readonly #pausedUntilMs = new Map<number, number>()
   /** By move number, how many times this node has transferred leadership for that move. */
   readonly #handOvers = new Map<number, number>()
+  /** By target group, so that an unresponsive group does not block the moves to others. */
+  readonly #pageCopies = new Latches()
   readonly #progress: MoveProgressTracker
   readonly #timer: Timer
   #epochs = 0
@@ -122,6 +125,7 @@ export class MoveService {
             isFrozen(source.store.scope, first),
           )
         },
+        inTurn: (copyPage) => this.#pageCopies.run([String(to)], copyPage),
         slotsOf: (group) => this.#options.catalog()?.groups.find((one) => one.group === group)?.slots ?? [],
         isCancelled: () => this.#isCancelled(number),
         nextEpoch: (term) => {

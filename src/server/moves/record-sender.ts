@@ -11,8 +11,8 @@ import type { FrozenState } from '../../replica/state/frozen-state.ts'
 
 /** These bound the memory that a move uses on the target. */
 const IMPORTS_OPEN_MAX = 4
-/** An import with a larger record is sent alone. */
-const OPEN_BYTES_MAX = 2 * 1024 * 1024
+/** After a larger import, nothing more is read until the target has it. */
+const PIPELINED_BYTES_MAX = 512 * 1024
 const IMPORT_BYTES = 256 * 1024
 const IMPORT_RECORDS_MAX = 512
 const FIRST_PAGE_RECORDS = 32
@@ -22,11 +22,15 @@ export class EpochOver extends Error {
   override readonly name = 'EpochOver'
 }
 
+/** Concurrent moves take turns to copy a page, so that only one of them holds a large record. */
+export type InTurn = (copyPage: () => Promise<void>) => Promise<void>
+
 type Bounds = ImportRecords['bounds']
-type Open = { readonly command: ImportRecords; readonly bytes: number; readonly reply: Promise<Reply> }
+type Open = { readonly command: ImportRecords; readonly reply: Promise<Reply> }
 
 export class RecordSender {
   readonly #ask: (command: KvCommand, bytes: number) => Promise<Reply>
+  readonly #inTurn: InTurn
   readonly #move: number
   readonly #epoch: number
   readonly #open: Open[] = []
@@ -35,7 +39,13 @@ export class RecordSender {
   /** Key and value bytes. */
   sentBytes = 0
 
-  constructor(ask: (command: KvCommand, bytes: number) => Promise<Reply>, move: number, epoch: number) {
+  constructor(
+    ask: (command: KvCommand, bytes: number) => Promise<Reply>,
+    inTurn: InTurn,
+    move: number,
+    epoch: number,
+  ) {
+    this.#inTurn = inTurn
     this.#ask = ask
     this.#move = move
     this.#epoch = epoch
@@ -53,12 +63,15 @@ export class RecordSender {
     for (const [at, { from, to, limit }] of ranges.entries()) {
       let begin = from
       while (begin < to) {
-        const page = await state.page({ from: begin, to, limit: this.#pageRecords, bytesMax: IMPORT_BYTES })
-        const taken = this.#fitting(page.records)
-        const isLast = page.isLast && taken.length === page.records.length
-        const end = isLast ? to : `${taken.at(-1)?.key}\x00`
-        await this.#send({ from: begin, to: end }, taken)
-        begin = end
+        await this.#untilCapacity()
+        await this.#inTurn(async () => {
+          const page = await state.page({ from: begin, to, limit: this.#pageRecords, bytesMax: IMPORT_BYTES })
+          const taken = this.#fitting(page.records)
+          const isLast = page.isLast && taken.length === page.records.length
+          const end = isLast ? to : `${taken.at(-1)?.key}\x00`
+          await this.#send({ from: begin, to: end }, taken)
+          begin = end
+        })
         if (shouldStop()) return [{ from: begin, to, limit }, ...ranges.slice(at + 1)]
       }
     }
@@ -68,6 +81,7 @@ export class RecordSender {
   /** Sends the current records of `keys`. The target deletes those that no longer exist. */
   async sendKeys(state: FrozenState, keys: readonly ByteString[]): Promise<void> {
     for (let at = 0; at < keys.length; ) {
+      await this.#untilCapacity()
       const found = await state.values(keys.slice(at, at + this.#pageRecords), {
         firstReads: this.#pageRecords,
         bytesMax: IMPORT_BYTES,
@@ -110,15 +124,12 @@ export class RecordSender {
       bounds,
       records,
     }
-    const bytes = sizeOf(command)
-    while (!this.#hasCapacity(bytes)) await this.#settleFirst()
-    this.#open.push({ command, bytes, reply: this.#submit(command) })
+    this.#open.push({ command, reply: this.#submit(command) })
+    if (sizeOf(command) > PIPELINED_BYTES_MAX) await this.settle()
   }
 
-  #hasCapacity(bytes: number): boolean {
-    const { length } = this.#open
-    const totalBytes = this.#open.reduce((sum, open) => sum + open.bytes, bytes)
-    return length === 0 || (length < IMPORTS_OPEN_MAX && totalBytes <= OPEN_BYTES_MAX)
+  async #untilCapacity(): Promise<void> {
+    while (this.#open.length >= IMPORTS_OPEN_MAX) await this.#settleFirst()
   }
 
   async #settleFirst(): Promise<void> {

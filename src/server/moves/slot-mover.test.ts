@@ -20,6 +20,7 @@ async function stepsOf(applied: { machineVersion: number }, reply: () => Reply):
         steps.push(`${kind} at ${group}`)
         return Promise.resolve(reply())
       },
+      inTurn: (copyPage) => copyPage(),
       slotsOf: () => [],
       isCancelled: () => false,
       nextEpoch: () => 1,

@@ -31,7 +31,7 @@ import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot
 import type { Raft } from '../../raft/raft.ts'
 import type { Group } from '../../replica/group.ts'
 import { ChangedRecords } from '../../replica/state/changed-records.ts'
-import { EpochOver, RecordSender } from './record-sender.ts'
+import { EpochOver, type InTurn, RecordSender } from './record-sender.ts'
 
 /** The local replica of the source group. */
 export type MoveSource = Pick<
@@ -48,6 +48,7 @@ export type MoverWorld = {
   readonly ask: (group: GroupId, command: KvCommand, bytes: number) => Promise<Reply>
   /** A group's slots in the catalog, needed if it has never sent or received any. */
   readonly slotsOf: (group: GroupId) => readonly (readonly [number, number])[]
+  readonly inTurn: InTurn
   readonly isCancelled: () => boolean
   /** Returns an epoch higher than any that an earlier driver used for this move. */
   readonly nextEpoch: (term: Term) => number
@@ -170,7 +171,12 @@ export class SlotMover {
     const taken = compared === Refusal.wrongState ? await this.#askTaken() : null
     if (taken !== null) return taken
     const differing = joinOverEmpty(rangesOf(compared, 'differs'), hashes, this.move.first)
-    const sender = new RecordSender((command, bytes) => this.#ask(to, command, bytes), number, this.#epoch)
+    const sender = new RecordSender(
+      (command, bytes) => this.#ask(to, command, bytes),
+      this.#world.inTurn,
+      number,
+      this.#epoch,
+    )
     const { first, last } = this.move
     const data = dataOf(differing, await this.#usedDatabases())
     await this.#copyRanges(sender, changed, [...data, ...companionRangesOfSlots(first, last, 1)])
