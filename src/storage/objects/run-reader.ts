@@ -1,7 +1,7 @@
 /**
  * Reads runs, and merges several into one state: for each key, the newest run wins.
  *
- * Memory use is a few chunks per run plus the largest value. Corruption throws an error that names the
+ * Memory use is a few chunks and one value per run. Corruption throws an error that names the
  * object.
  */
 import { Buffer } from 'node:buffer'
@@ -15,6 +15,8 @@ import type { Run } from './run-records.ts'
 import { RecordJoiner, type RunRecord } from './run-records.ts'
 
 const PREFETCH_CHUNKS = 2
+/** A merge prefetches only for its oldest runs, which include the full one. */
+const PREFETCHED_RUNS = 4
 const HASH_BYTES = 32
 const LIST_ENTRY_BYTES = HASH_BYTES + 8
 const BATCH_RECORDS = 1_000
@@ -42,6 +44,7 @@ export async function* readRun(
   source: RunSource,
   run: Run,
   from: ByteString = '',
+  prefetchChunks: number = PREFETCH_CHUNKS,
 ): AsyncGenerator<readonly RunRecord[]> {
   const chunks = await readList(source, run)
   const first = from === '' ? 0 : await seek(source, run, chunks, from)
@@ -49,7 +52,7 @@ export async function* readRun(
   const ahead: Promise<Buffer>[] = []
   let records = 0
   for (let at = first, next = first; at < chunks.length; at++) {
-    while (next < chunks.length && next <= at + PREFETCH_CHUNKS) {
+    while (next < chunks.length && next <= at + prefetchChunks) {
       const fetching = readChunk(source.store, source.codec, run.id, chunks[next] as ChunkName)
       // Avoid an unhandled rejection if the consumer stops early. Otherwise the failure is thrown below.
       fetching.catch(() => undefined)
@@ -144,7 +147,9 @@ export async function* readState(
   from: ByteString = '',
 ): AsyncGenerator<readonly KeyValue[]> {
   // Newest first, so that the first cursor with a key wins.
-  const cursors = runs.map((run) => new Cursor(readRun(source, run, from))).reverse()
+  const cursors = runs
+    .map((run, at) => new Cursor(readRun(source, run, from, at < PREFETCHED_RUNS ? PREFETCH_CHUNKS : 0)))
+    .reverse()
   try {
     for (const cursor of cursors) await cursor.load()
     let batch: KeyValue[] = []

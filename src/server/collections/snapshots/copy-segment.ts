@@ -15,6 +15,8 @@ import type { SnapshotContext } from './snapshot-context.ts'
 
 /** The maximum number of concurrent imports. It overlaps reading with replication, and bounds the task's memory. */
 const IMPORTS_IN_FLIGHT = 3
+/** After a larger import, nothing more is read until the shard has it. */
+const PIPELINED_BYTES_MAX = 4 * 1024 * 1024
 
 type Router = SnapshotContext['router']
 type Import = { readonly range: RecordRange; readonly cursor: Promise<number> }
@@ -44,7 +46,10 @@ export function copySegmentTask(
         const cursor = send(range)
         // `settle` reports the failure, unless an earlier one has already ended the task.
         cursor.catch(() => undefined)
-        if (inFlight.push({ range, cursor }) === IMPORTS_IN_FLIGHT) await settle(inFlight.shift() as Import)
+        inFlight.push({ range, cursor })
+        const bytes = range.records.reduce((sum, { record }) => sum + record.length, 0)
+        while (inFlight.length >= (bytes > PIPELINED_BYTES_MAX ? 1 : IMPORTS_IN_FLIGHT))
+          await settle(inFlight.shift() as Import)
       }
       for (const pending of inFlight) await settle(pending)
     },
