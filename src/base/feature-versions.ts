@@ -105,4 +105,6 @@ export const FEATURE_VERSIONS = {
   smallBatches: 7,
   /** A Raft snapshot may end with the records that changed during its transfer. */
   snapshotUpdates: 7,
+  /** Changes to the fields of a collection, the library's defaults, and merges that erase dropped fields. */
+  schemaChanges: 7,
 } as const

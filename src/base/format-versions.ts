@@ -41,8 +41,8 @@ export const FORMAT_VERSIONS = {
   vectorIndex: 3,
   /** The control group's record of collection snapshots and restore jobs. Replicated, from cluster version 2. */
   snapshotCatalog: 1,
-  /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. 2 adds analyzer revisions, and 3 the definitions of cluster version 6. */
-  snapshotManifest: 3,
+  /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. 2 adds analyzer revisions, and 3 and 4 the definitions of cluster versions 6 and 7. */
+  snapshotManifest: 4,
   /** A backup's manifest. */
   backupManifest: 1,
   /** Backup chunks: the last character of their magic string. */

@@ -23,7 +23,7 @@ function columnOf({ columns }: Rows, field: number): Column {
   return columns.get(field) ?? assert.fail(`the rows lack field ${field}`)
 }
 
-function joinColumns(parts: readonly Column[]): Column {
+export function joinColumns(parts: readonly Column[]): Column {
   const [first] = parts
   assert(
     first !== undefined && parts.every(({ kind }) => kind === first.kind),

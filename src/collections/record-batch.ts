@@ -43,6 +43,8 @@ export const BATCH_BYTES: number = 256 * 1024
  * unsigned integer. Other rows use the timestamp of their record. Collection fields have higher ids.
  */
 export const SECONDS_FIELD = 1
+/** The schema revision with which each row was written; 0 if the column is absent. See `Field.backfill`. */
+export const REVISION_FIELD = 3
 const EMPTY_ROWS: Rows = { count: 0, columns: new Map() }
 
 /** Reused for encoding, because allocating a buffer per batch costs ten times as much as filling it. */

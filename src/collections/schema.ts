@@ -57,8 +57,20 @@ export type Field = {
   readonly hints?: Readonly<Record<string, string>>
   /** Marks the JSON field that holds all values not declared in the schema. */
   readonly isDynamic: boolean
-  /** The value of rows that lack the field; null if there is no default. */
+  /** The value of rows that lack the field; null if there is no default. JSON text for an array or a JSON field. */
   readonly defaultValue: ScalarValue | null
+  /**
+   * Present once the library has set a default. A nullable field then stores an explicit null. Stored rows read `value` if they lack the
+   * column, or have a null from before the schema's `revision`. It never changes, so a later default affects only new rows.
+   */
+  readonly backfill?: { readonly value: ScalarValue | null; readonly revision: number }
+  /** How the field encoded an absent value before that first changed. Request tags keep using it. */
+  readonly original?: Pick<Field, 'defaultValue' | 'isNullable' | 'backfill'>
+  /** Names that still refer to the field after a rename. */
+  readonly formerNames?: readonly string[]
+  readonly hasChangedNullability?: true
+  /** Set while a nullable field is being made required: the constraint revision from which writes refuse nulls. */
+  readonly requiredSince?: number
   /** Present if the field has `enable_analyzer`: the JSON text of `analyzer_params`, or empty for the default. */
   readonly analyzerParams?: string
   /** Selects the terms that `analyzerParams` produce. If absent, it is 1 in the catalog, and the newest in a request. */
@@ -71,6 +83,10 @@ export type Field = {
 export type Schema = {
   /** In declaration order. */
   readonly fields: readonly Field[]
+  /** Increases whenever an existing field changes or is dropped. Default: 0. */
+  readonly revision?: number
+  /** Stored rows may have values of these fields until compaction erases them. */
+  readonly dropped?: readonly Field[]
 }
 
 export const FIRST_FIELD_ID = 100
@@ -150,11 +166,31 @@ export function fieldOfColumn({ fields }: Schema, column: string): Field | null 
   return fields.find(({ hints }) => hints?.[COLUMN_HINT] === column) ?? null
 }
 
+/** Also resolves a former name. */
 export function fieldNamed({ fields }: Schema, name: string): Field | null {
-  return fields.find((field) => field.name === name) ?? null
+  return fields.find((field) => field.name === name || field.formerNames?.includes(name)) ?? null
+}
+
+export function namesOf({ name, formerNames = [] }: Field): string[] {
+  return [name, ...formerNames]
+}
+
+/** Whether the name belonged to a dropped field, and no field has it now. */
+export function isDropped(schema: Schema, name: string): boolean {
+  return fieldNamed({ fields: schema.dropped ?? [] }, name) !== null && fieldNamed(schema, name) === null
+}
+
+/** Whether a write may store a null. */
+export function acceptsNull({ isNullable, requiredSince }: Field): boolean {
+  return isNullable && requiredSince === undefined
 }
 
 /** The schema without the output fields of BM25 functions, which clients neither write nor read. */
 export function storedSchema({ fields }: Schema): Schema {
   return { fields: fields.filter(({ bm25 }) => bm25 === undefined) }
+}
+
+/** The members of a new field with a default of the library. */
+export function withDefault(value: ScalarValue | null): Required<Pick<Field, 'defaultValue' | 'backfill'>> {
+  return { defaultValue: value, backfill: { value, revision: 0 } }
 }

@@ -6,6 +6,7 @@
 
 import { Buffer } from 'node:buffer'
 import type { CollectionsChange } from '../collections/catalog/change.ts'
+import { isJsonDefault } from '../collections/missing-values.ts'
 import { RequestError } from '../collections/request/request-error.ts'
 import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from '../collections/request/schema-rules.ts'
 import {
@@ -15,6 +16,7 @@ import {
   isDenseVector,
   isVector,
   type ScalarValue,
+  withDefault,
 } from '../collections/schema.ts'
 import { typeName } from '../collections/type-names.ts'
 import { toMilvusField } from '../collections/values/bytes-fields.ts'
@@ -49,6 +51,9 @@ const ELEMENT_TYPES: ReadonlySet<number> = new Set([
   DataType.varChar,
 ])
 
+/** Marks a default of the library, and carries that of an array or a JSON field, for which `default_value` has no form. */
+const DEFAULT_PARAMETER = 'holdfast.default'
+
 export function decodeField(message: FieldSchemaMessage, id: number): Field {
   const { name, data_type: type } = message
   checkFieldName(name)
@@ -78,12 +83,23 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
     ...decodeTextSettings(message),
   }
   checkKeys(field)
-  return { ...field, defaultValue: defaultValueOf(field, message.default_value ?? null) }
+  const defaultValue = defaultValueOf(field, message.default_value ?? null)
+  const text = valueOf(message.type_params, DEFAULT_PARAMETER)
+  if (text === null) return { ...field, defaultValue }
+  if (!hasJsonDefault(field)) return { ...field, ...withDefault(defaultValue) }
+  if (!isJsonDefault(field, text)) throw invalid(name, `has an invalid ${DEFAULT_PARAMETER}`)
+  return { ...field, ...withDefault(text) }
+}
+
+function hasJsonDefault({ type }: Field): boolean {
+  return type === DataType.array || type === DataType.json
 }
 
 /** Returns the type parameters that Holdfast stores but does not interpret, such as `mmap.enabled`. */
 function decodeHints(parameters: readonly KeyValue[]): Pick<Field, 'hints'> {
-  const hints = checkFlags(parameters).filter(({ key }) => !INTERPRETED_PARAMETERS.has(key))
+  const hints = checkFlags(parameters).filter(
+    ({ key }) => !INTERPRETED_PARAMETERS.has(key) && key !== DEFAULT_PARAMETER,
+  )
   return hints.length === 0 ? {} : { hints: Object.fromEntries(hints.map(({ key, value }) => [key, value])) }
 }
 
@@ -129,6 +145,9 @@ export function encodeField(stored: Field): FieldSchemaMessage {
       .map(([key, value]) => ({ key, value: String(value) }))
       .concat(
         encodeTextSettings(field),
+        field.backfill && defaultValue !== null
+          ? [{ key: DEFAULT_PARAMETER, value: String(defaultValue) }]
+          : [],
         Object.entries(field.hints ?? {}).map(([key, value]) => ({ key, value })),
       ),
     is_primary_key: field.isPrimaryKey,
@@ -138,7 +157,9 @@ export function encodeField(stored: Field): FieldSchemaMessage {
     is_dynamic: field.isDynamic,
     nullable: field.isNullable,
     is_function_output: field.bm25 !== undefined,
-    ...(defaultValue === null ? {} : { default_value: encodeDefault(field.type, defaultValue) }),
+    ...(defaultValue === null || hasJsonDefault(field)
+      ? {}
+      : { default_value: encodeDefault(field.type, defaultValue) }),
   }
 }
 

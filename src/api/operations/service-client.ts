@@ -14,7 +14,7 @@ import type {
   AuthenticatedContext,
   CallDispatcher,
 } from '../../server/collections/service/call-dispatcher.ts'
-import { collectionToRead } from '../../server/collections/service/read-rows.ts'
+import { collectionToRead, isSchemaChange } from '../../server/collections/service/read-rows.ts'
 import { newestVersion } from '../../server/collections/service/shard-draft.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
@@ -146,7 +146,7 @@ async function retryWhileLoading<Reply>(execute: () => Promise<Reply>, readsRows
     } catch (error) {
       if (!(error instanceof StorageError && error.name === 'groupUnavailable')) throw error
       // Any other call reads rows only to check a constraint.
-      if (!readsRows && !error.message.includes(NOT_YET_LOADED)) throw error
+      if (!readsRows && !error.message.includes(NOT_YET_LOADED) && !isSchemaChange(error)) throw error
     }
   }
   return execute()

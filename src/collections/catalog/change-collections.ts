@@ -4,9 +4,10 @@
  */
 
 import { unreachable } from '../../base/unreachable.ts'
-import { DataType, FIRST_FIELD_ID, type Field } from '../schema.ts'
+import { DataType, FIRST_FIELD_ID, type Field, fieldNamed, withDefault } from '../schema.ts'
 import { refuseAnotherCollection } from './catalog-limits.ts'
 import { type CollectionsChange, type Outcome, put, type Refusal, refuse, withProperties } from './change.ts'
+import { changeSchema } from './change-fields.ts'
 import { changeIndex } from './change-indexes.ts'
 import { changePartitions } from './change-partitions.ts'
 import {
@@ -115,6 +116,8 @@ function changeCollection(
     case 'alterAlias':
     case 'setAlias':
       return putAlias(collections, collection, change)
+    case 'changeSchema':
+      return changeSchema(collections, collection, change, timeMs)
     case 'constrain':
       return changeConstraints(collections, collection, change)
     case 'createIndex':
@@ -270,8 +273,8 @@ function addField(
   { field, marksField }: Extract<CollectionsChange, { readonly kind: 'addField' }>,
   updatedMs: number,
 ): Outcome {
-  const known = collection.schema.fields.find(({ name }) => name === field.name)
-  if (known !== undefined) {
+  const known = fieldNamed(collection.schema, field.name)
+  if (known !== null) {
     if (isSameField(field, known)) return { collections }
     return refuse('invalid', `collection ${collection.name} already has a field ${field.name}`)
   }
@@ -280,10 +283,14 @@ function addField(
       'limitExceeded',
       `collection ${collection.name} has reached its limit of ${FIELDS_MAX} fields`,
     )
-  const added = { ...field, id: collection.nextFieldId }
+  const added = {
+    ...field,
+    id: collection.nextFieldId,
+    ...(field.backfill && withDefault(field.defaultValue)),
+  }
   return put(collections, {
     ...collection,
-    schema: { fields: [...collection.schema.fields, added] },
+    schema: { ...collection.schema, fields: [...collection.schema.fields, added] },
     nextFieldId: added.id + 1,
     ...(marksField && { firstAddedField: collection.firstAddedField ?? added.id }),
     updatedMs,
@@ -296,9 +303,8 @@ function alterField(
   change: Extract<CollectionsChange, { readonly kind: 'alterField' }>,
   updatedMs: number,
 ): Outcome {
-  const known = collection.schema.fields.find(({ name }) => name === change.field)
-  if (known === undefined)
-    return refuse('invalid', `collection ${collection.name} has no field ${change.field}`)
+  const known = fieldNamed(collection.schema, change.field)
+  if (known === null) return refuse('invalid', `collection ${collection.name} has no field ${change.field}`)
   const isText = known.type === DataType.varChar || known.elementType === DataType.varChar
   if (change.maxLength !== null && !isText)
     return refuse('invalid', `max_length applies only to strings, and field ${change.field} holds no strings`)
@@ -312,7 +318,7 @@ function alterField(
     ...(change.hints && { hints: withProperties(known.hints ?? {}, change.hints.set, change.hints.remove) }),
   }
   const fields = collection.schema.fields.map((field) => (field === known ? altered : field))
-  return put(collections, { ...collection, schema: { fields }, updatedMs })
+  return put(collections, { ...collection, schema: { ...collection.schema, fields }, updatedMs })
 }
 
 function putAlias(
@@ -334,10 +340,10 @@ function putAlias(
   return { collections: { ...collections, aliases: [...aliases, { database, name, collection: id }] } }
 }
 
-/** Ignores the id, which the collection assigns, the hints and the analyzer revision. */
+/** Ignores the id, which the collection assigns, the hints, the analyzer revision and the backfill. */
 function isSameField(left: Field, right: Field): boolean {
   return Object.entries(left).every(
     ([name, value]) =>
-      ['id', 'hints', 'analyzerRevision'].includes(name) || right[name as keyof Field] === value,
+      ['id', 'hints', 'analyzerRevision', 'backfill'].includes(name) || right[name as keyof Field] === value,
   )
 }

@@ -3,7 +3,13 @@
  * identified by their client-visible names.
  */
 import type { Field } from '../schema.ts'
-import type { Collection, Collections, ConstraintChange, Properties } from './collections.ts'
+import {
+  type Collection,
+  type Collections,
+  type ConstraintChange,
+  type Properties,
+  type SchemaChange,
+} from './collections.ts'
 
 type OfCollection = { readonly database: string; readonly collection: string }
 
@@ -89,6 +95,8 @@ export type CollectionsChange =
     })
   /** Applies only if the name still refers to the collection `id`. */
   | (OfCollection & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
+  | (OfCollection &
+      Deduplicated & { readonly kind: 'changeSchema'; readonly id: number; readonly change: SchemaChange })
   /** Null `partitions` means all, including future ones. */
   | (OfCollection & { readonly kind: 'load'; readonly partitions: readonly string[] | null })
   | (OfCollection & { readonly kind: 'release'; readonly partitions: readonly string[] | null })

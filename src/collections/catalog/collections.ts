@@ -1,5 +1,5 @@
 /** The collection catalog: the control group's state for vector databases and collections. Rows are stored in shards. */
-import type { Field, Schema } from '../schema.ts'
+import { type Field, type ScalarValue, type Schema } from '../schema.ts'
 
 export type Properties = Readonly<Record<string, string>>
 
@@ -38,6 +38,20 @@ export type ConstraintChange =
   | { readonly kind: 'givenKeys'; readonly end: number }
   | { readonly kind: 'keyFloor'; readonly floor: number }
 
+/** The tombstone of an index that `create()` must not restore. Each column is a field's name, followed by a JSON path. */
+export type RemovedIndex = { readonly isUnique: boolean; readonly columns: readonly (readonly string[])[] }
+
+/** `field` is an ID, so a repeated change cannot reach a later field of the same name. */
+export type FieldChange = { readonly field: number } & (
+  | { readonly kind: 'drop' | 'optional' | 'require' }
+  | { readonly kind: 'rename'; readonly to: string }
+  | { readonly kind: 'default'; readonly value: ScalarValue | null }
+  /** Ends the `require` that set `requiredSince` to `since`. */
+  | { readonly kind: 'validate' | 'abandon'; readonly since: number }
+)
+
+export type SchemaChange = FieldChange | { readonly kind: 'removeIndex'; readonly index: RemovedIndex }
+
 export type Collection = {
   /** Never reused, so that the shard ids of different collections cannot collide. */
   readonly id: number
@@ -58,6 +72,7 @@ export type Collection = {
   readonly hasPartitionKey: boolean
   readonly indexes: readonly Index[]
   readonly constraints?: Constraints
+  readonly removedIndexes?: readonly RemovedIndex[]
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
   /**

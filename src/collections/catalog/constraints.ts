@@ -29,6 +29,9 @@ export function changeConstraints(
   { id, change }: { readonly id: number; readonly change: ConstraintChange },
 ): Outcome {
   if (collection.id !== id) return refuse('collectionNotFound', 'the collection was renamed or dropped')
+  // A field of the constraint may have been dropped since the gateway resolved it.
+  if (change.kind === 'add' && collection.schema.dropped?.some((field) => change.fields.includes(field.id)))
+    return refuse('invalid', 'a field of the constraint was dropped')
   const changed = changedPart(collection, change)
   if (changed === null) return { collections }
   const constraints = { ...constraintsOf(collection), ...changed }

@@ -4,7 +4,9 @@
  * Replay must never trip them, so they cover only what the state machine of every release decides itself. The contents of a new
  * collection are not covered: they come from a gateway, or from the snapshot of another cluster.
  */
+
 import assert from 'node:assert/strict'
+import { namesOf } from '../schema.ts'
 import type { Collection, Collections } from './collections.ts'
 
 export function assertCatalogChange(before: Collections, after: Collections): void {
@@ -30,13 +32,14 @@ function assertRowsStayReadable(earlier: Collection, later: Collection): void {
   const { id, shardCount, nextFieldId, schema } = earlier
   assert.equal(later.shardCount, shardCount, `collection ${id} changed its number of shards`)
   assert(later.nextFieldId >= nextFieldId, `collection ${id} would reuse a field ID`)
-  for (const [at, field] of schema.fields.entries())
-    for (const property of ['id', 'name', 'type', 'elementType', 'dimension', 'isPrimaryKey'] as const)
-      assert.equal(
-        later.schema.fields[at]?.[property],
-        field[property],
-        `field ${field.id} of collection ${id} changed its ${property}`,
-      )
+  const known = [...later.schema.fields, ...(later.schema.dropped ?? [])]
+  for (const field of schema.fields) {
+    const kept = known.find((one) => one.id === field.id)
+    const changed = `field ${field.id} of collection ${id} changed its`
+    for (const property of ['id', 'type', 'elementType', 'dimension', 'isPrimaryKey'] as const)
+      assert.equal(kept?.[property], field[property], `${changed} ${property}`)
+    assert(kept !== undefined && namesOf(kept).includes(field.name), `${changed} name`)
+  }
 }
 
 /** An alias can have the name of its own collection, but never that of another. */

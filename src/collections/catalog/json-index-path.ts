@@ -24,6 +24,12 @@ export function pathWithin(fieldName: string, parameters: Properties): readonly 
   return path[0] === fieldName ? path.slice(1) : path
 }
 
+/** The parameters of the same index after its field was renamed. */
+export function withRenamedPath(parameters: Properties, from: string, to: string): Properties {
+  const keys = pathWithin(from, parameters).map((key) => (key.includes('"') ? `['${key}']` : `["${key}"]`))
+  return jsonPathOf(parameters).length === 0 ? parameters : { ...parameters, json_path: to + keys.join('') }
+}
+
 /** Some clients send the parameters of an index type as one JSON object. */
 function nestedPath(params: string | undefined): string {
   try {

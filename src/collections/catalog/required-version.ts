@@ -6,11 +6,14 @@ import type { Collection } from './collections.ts'
 export function collectionVersion({
   schema,
   constraints,
-}: Pick<Collection, 'schema' | 'constraints'>): number {
+  removedIndexes,
+}: Pick<Collection, 'schema' | 'constraints' | 'removedIndexes'>): number {
+  if ((schema.revision ?? removedIndexes) !== undefined) return FEATURE_VERSIONS.schemaChanges
   return Math.max(fieldsVersion(schema.fields), constraints === undefined ? 1 : FEATURE_VERSIONS.transactions)
 }
 
 export function fieldsVersion(fields: readonly Field[]): number {
+  if (fields.some(({ backfill }) => backfill !== undefined)) return FEATURE_VERSIONS.schemaChanges
   if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
     return FEATURE_VERSIONS.correctedAnalyzers
   if (hasLargeValues(fields)) return FEATURE_VERSIONS.largeValues

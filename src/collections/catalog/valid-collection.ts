@@ -2,6 +2,7 @@
  * Validates a collection that a restore has read from an object store. The collection enters the replicated catalog, where a
  * malformed definition would fail on every node at every start.
  */
+
 import {
   integerBetween,
   isBoolean,
@@ -14,6 +15,7 @@ import {
   optional,
   recordOf,
 } from '../../base/json-shape.ts'
+import { isJsonDefault } from '../missing-values.ts'
 import {
   ANALYZER_REVISIONS,
   DataType,
@@ -46,6 +48,10 @@ const hasFieldShape = objectWith({
   isPartitionKey: isBoolean,
   isNullable: isBoolean,
   isDynamic: isBoolean,
+  backfill: optional(objectWith({ revision: isCount })),
+  original: optional(objectWith({ isNullable: isBoolean })),
+  formerNames: optional(listOf(isString)),
+  requiredSince: optional(isCount),
   hints: optional(isProperties),
   analyzerParams: optional(isString),
   analyzerRevision: optional(oneOf(ANALYZER_REVISIONS)),
@@ -55,7 +61,12 @@ const hasFieldShape = objectWith({
 const hasCollectionShape = objectWith({
   name: isString,
   description: isString,
-  schema: objectWith({ fields: listOf(hasFieldShape) }),
+  schema: objectWith({
+    fields: listOf(hasFieldShape),
+    revision: optional(isCount),
+    dropped: optional(listOf(hasFieldShape)),
+  }),
+  removedIndexes: optional(listOf(objectWith({ isUnique: isBoolean, columns: listOf(listOf(isString)) }))),
   nextFieldId: integerBetween(FIRST_FIELD_ID, FIELD_ID_MAX),
   shardCount: integerBetween(1, SHARDS_MAX),
   consistencyLevel: Number.isSafeInteger,
@@ -82,6 +93,9 @@ export function isValidCollection(value: unknown): boolean {
     keys.length === 1 &&
     keys.every(({ type }) => KEY_TYPES.includes(type)) &&
     new Set(fields.map(({ id }) => id)).size === fields.length &&
+    (schema.dropped ?? []).every(
+      (field) => isConsistent(field, schema) && fields.every(({ id }) => id !== field.id),
+    ) &&
     fields.every((field) => isConsistent(field, schema)) &&
     (!hasPartitionKey || fields.some(({ isPartitionKey }) => isPartitionKey)) &&
     (constraints?.unique ?? []).every(
@@ -102,10 +116,16 @@ function isConsistent(field: Field, { fields }: Schema): boolean {
     !fields.some(({ id, analyzerParams }) => id === bm25.input && analyzerParams !== undefined)
   )
     return false
-  return field.defaultValue === null || hasTypedDefault(field)
+  const { defaultValue, backfill = { value: null }, original = field } = field
+  return [defaultValue, backfill.value, original.defaultValue].every(
+    (value) => value === null || isTypedDefault(field, value),
+  )
 }
 
-function hasTypedDefault({ type, defaultValue }: Field): boolean {
+function isTypedDefault(field: Field, defaultValue: unknown): boolean {
+  const { type, backfill } = field
+  if (backfill !== undefined && (type === DataType.array || type === DataType.json))
+    return typeof defaultValue === 'string' && isJsonDefault(field, defaultValue)
   if (type === DataType.bool) return isBoolean(defaultValue)
   if (type === DataType.float || type === DataType.double) return Number.isFinite(defaultValue)
   if (type <= DataType.int64 || type === DataType.timestamptz)

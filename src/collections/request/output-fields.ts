@@ -19,7 +19,7 @@ import type { TimeFormat } from '../values/timestamps.ts'
 import { RequestError } from './request-error.ts'
 
 export type OutputFields = {
-  /** In the order of the schema. */
+  /** In the order of the schema. A field that was asked for by a former name follows, under that name. */
   readonly fields: readonly Field[]
   /** The keys to return from the dynamic field; null returns all. */
   readonly dynamicKeys: readonly string[] | null
@@ -33,6 +33,7 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
   const names = new Set<string>()
   const ids = new Set<number>()
   const dynamicKeys: string[] = []
+  const renamed: Field[] = []
   const dynamic = dynamicFieldOf(schema)
   for (const name of asked.map((text) => withoutMeta(text.trim()))) {
     const field = fieldNamed(schema, name) ?? fieldOfColumn(schema, name)
@@ -41,6 +42,11 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
         'parameterInvalid',
         `field '${name}' is the output of a BM25 function and cannot be returned`,
       )
+    if (field?.formerNames?.includes(name)) {
+      if (!names.has(name)) renamed.push({ ...field, name })
+      names.add(name)
+      continue
+    }
     const fields = name === '*' ? storedSchema(schema).fields : field === null ? [] : [field]
     for (const { id, name: own } of fields) {
       ids.add(id)
@@ -55,7 +61,7 @@ export function resolveOutputFields(schema: Schema, asked: readonly string[]): O
   const isWhole = dynamic !== null && ids.has(dynamic.id)
   if (dynamic !== null && dynamicKeys.length > 0) ids.add(dynamic.id)
   return {
-    fields: schema.fields.filter(({ id }) => ids.has(id)),
+    fields: [...schema.fields.filter(({ id }) => ids.has(id)), ...renamed],
     dynamicKeys: isWhole || dynamicKeys.length === 0 ? null : dynamicKeys,
     names: [...names],
   }
@@ -69,7 +75,12 @@ function withoutMeta(name: string): string {
 /** Adds the primary key to the output fields, because queries always return it. */
 export function withPrimaryKey(schema: Schema, output: OutputFields): OutputFields {
   if (output.fields.some(({ isPrimaryKey }) => isPrimaryKey)) return output
-  const fields = schema.fields.filter((field) => field.isPrimaryKey || output.fields.includes(field))
+  const fields = [
+    ...new Set([
+      ...schema.fields.filter((field) => field.isPrimaryKey || output.fields.includes(field)),
+      ...output.fields,
+    ]),
+  ]
   const key = fields.find(({ isPrimaryKey }) => isPrimaryKey)
   return { ...output, fields, names: key === undefined ? output.names : [key.name, ...output.names] }
 }

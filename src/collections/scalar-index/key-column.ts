@@ -25,9 +25,10 @@ export function keyColumn(field: Field, path: JsonPath): KeyColumn {
 
 function createColumn(field: Field, path: JsonPath): KeyColumn {
   const keys = path.map(({ key }) => Buffer.from(key).toString())
+  const id = `${field.id} ${JSON.stringify(keys)}`
   const root = field.isDynamic && /^[a-z_]\w*$/i.test(keys[0] ?? '') ? keys.shift() : field.name
   const name = `${root}${keys.map((key) => `[${JSON.stringify(key)}]`).join('')}`
-  return { id: `${field.id} ${name}`, name, field, path, keyType: keyTypeOf(field) }
+  return { id, name, field, path, keyType: keyTypeOf(field) }
 }
 
 export function isIndexable({ type }: Field, path: readonly unknown[]): boolean {

@@ -35,7 +35,7 @@ export class ScalarIndex {
   readonly columns: readonly KeyColumn[]
   readonly leading: KeyColumn
   readonly #hasMemoryFor: MemoryCheck
-  readonly #parts = new WeakMap<Segment, SegmentIndex>()
+  #parts = new WeakMap<Segment, SegmentIndex>()
 
   constructor(schema: Schema, definition: ScalarIndexDefinition, hasMemoryFor: MemoryCheck) {
     const declared = [definition, ...(definition.rest ?? [])].map(({ field, path }) =>
@@ -50,6 +50,12 @@ export class ScalarIndex {
     this.id = declared.map(({ id }) => id).join()
     this.name = declared.length === 1 ? this.leading.name : `(${declared.map(({ name }) => name).join(', ')})`
     this.#hasMemoryFor = hasMemoryFor
+  }
+
+  /** This index under the field names of `other`, which has the same ID. */
+  renamedTo(other: ScalarIndex): ScalarIndex {
+    other.#parts = this.#parts
+    return other.name === this.name ? this : other
   }
 
   memoryBytesOf(segment: Segment): number {

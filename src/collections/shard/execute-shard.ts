@@ -37,7 +37,7 @@ import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotSte
  *
  *   write         inserted row count, batches …
  *   guardedWrite  inserted row count, guards, batches …
- *   merge         merge count, first, last, primary key field, 1 to keep tombstones, bitmap of live rows
+ *   merge         merge count, first, last, primary key field, 1 to keep tombstones, bitmap of live rows, dropped fields …
  *   want          (requests compaction of all current records)
  *   swept         merge count, sequence
  *   head
@@ -146,7 +146,7 @@ function merge(
   merges: ShardMerges,
   args: readonly ByteString[],
 ): ByteString | undefined {
-  const [, first, last, keyField, keepsDeletions, living] = args
+  const [, first, last, keyField, keepsDeletions, living, ...droppedFields] = args
   assert(living !== undefined, 'a merge needs the bitmap of live rows')
   const pins = records.get(PINS_KEY)
   if (pins === undefined) return undefined
@@ -159,6 +159,7 @@ function merge(
     keyField: Number(keyField),
     keepsDeletions: keepsDeletions === '1',
     living: bytesToBuffer(living),
+    droppedFields: droppedFields.map(Number),
   }
   const sequenced = run.map(({ key, value }) => ({ sequence: sequenceOfBatch(key) as number, record: value }))
   for (const { sequence, record } of mergeRun(sequenced, order)) records.write(batchKey(sequence), record)
@@ -215,10 +216,10 @@ export type MergeRequest = MergeOrder & {
 }
 
 export function formatMerge(request: MergeRequest): readonly ByteString[] {
-  const { merges, first, last, keyField, keepsDeletions, living } = request
+  const { merges, first, last, keyField, keepsDeletions, living, droppedFields = [] } = request
   const numbers = [merges, first, last, keyField, keepsDeletions ? 1 : 0].map(String)
   const bits = Buffer.from(living.buffer, living.byteOffset, living.length)
-  return [ShardStep.merge, ...numbers, bufferToBytes(bits)]
+  return [ShardStep.merge, ...numbers, bufferToBytes(bits), ...droppedFields.map(String)]
 }
 
 /** Null: the shard was dropped. */

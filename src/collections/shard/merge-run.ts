@@ -33,6 +33,8 @@ export type MergeOrder = {
   readonly living: Uint8Array
   /** Set if earlier records may contain rows that this run deletes. */
   readonly keepsDeletions: boolean
+  /** The IDs of the fields whose values are erased. */
+  readonly droppedFields?: readonly number[]
 }
 
 /** A null `record` deletes the record. */
@@ -86,7 +88,9 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
     else if (part.kind === 'deletion') deleted.push(part.rows)
     else if (part.kind === 'expiry') expiredSeconds = Math.max(expiredSeconds, part.beforeSeconds)
     else {
-      const { living, dead } = divide(part.rows, order.living, first + rowCount)
+      const columns = new Map(part.rows.columns)
+      for (const id of order.droppedFields ?? []) if (columns.delete(id)) hasGarbage = true
+      const { living, dead } = divide({ count: part.rows.count, columns }, order.living, first + rowCount)
       rowCount += part.rows.count
       if (living.count > 0) rows.push({ partition: part.partition, rows: withSeconds(living, time) })
       if (dead !== null) deleted.push(keysOf(dead, order.keyField))

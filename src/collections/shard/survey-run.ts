@@ -10,20 +10,28 @@ export type RunSurvey = {
   readonly keys: Column | null
   /** The number of tombstones: deleted keys, dropped partitions and expiries. */
   readonly deletions: number
+  /** The IDs of the columns that any row has. */
+  readonly fields: ReadonlySet<number>
 }
 
 export function surveyRun(run: readonly SequencedRecord[], keyField: number): RunSurvey {
   const keys: Rows[] = []
   let deletions = 0
+  const fields = new Set<number>()
   for (const { record } of run) {
     for (const batch of plainBatches(decodeRecord(record).batch)) {
       if (batch.kind === 'droppedPartition' || batch.kind === 'expiry') deletions += 1
       else if (batch.kind === 'deletion') deletions += batch.rows.count
       else {
         const column = batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key')
+        for (const id of batch.rows.columns.keys()) fields.add(id)
         keys.push({ count: batch.rows.count, columns: new Map([[keyField, column]]) })
       }
     }
   }
-  return { keys: keys.length === 0 ? null : (joinRows(keys).columns.get(keyField) as Column), deletions }
+  return {
+    keys: keys.length === 0 ? null : (joinRows(keys).columns.get(keyField) as Column),
+    deletions,
+    fields,
+  }
 }

@@ -2,7 +2,7 @@
 import type { Column, Rows } from '../column.ts'
 import { RequestError } from '../request/request-error.ts'
 import { rowsBytes } from '../rows-codec.ts'
-import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
+import { acceptsNull, type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
 import { typeName } from '../type-names.ts'
 import { isOptional, makeFiller, spreadColumn } from './spread-column.ts'
 
@@ -70,7 +70,7 @@ function checkSize({ fields }: Schema, given: ReadonlyMap<number, unknown>, coun
 
 /** Expands `values` to one for each byte of `valid`, if the field accepts nulls. */
 export function withNullRows(field: Field, values: Column, valid: Uint8Array): Column {
-  if (!field.isNullable && field.defaultValue === null)
+  if (!acceptsNull(field) && field.defaultValue === null)
     throw invalidField(field, `cannot be null, as in row ${valid.indexOf(0)}; give it a value`)
   return spreadColumn(field, values, valid)
 }

@@ -3,14 +3,20 @@
  *
  * Clients send either a value for every row or only the non-null values. Both forms become one value per row.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, kindOf, makeNumbers, type Validity } from '../column.ts'
-import { type Field, vectorBytes } from '../schema.ts'
+import { fillNulls } from '../missing-values.ts'
+import { acceptsNull, type Field, vectorBytes } from '../schema.ts'
 import { joinBytes } from './joined-bytes.ts'
 
 /** `valid` has one byte per row: 1 if it has a value. `column` has either all rows or only the valid ones. */
 export function spreadColumn(field: Field, column: Column, valid: Uint8Array): Column {
+  if (field.backfill !== undefined && field.defaultValue !== null) {
+    const withNulls = spreadColumn({ ...field, defaultValue: null }, column, valid)
+    return acceptsNull(field) ? withNulls : fillNulls(field, withNulls, field.defaultValue, () => true)
+  }
   const length = valid.length
   const isCompact = column.length !== length
   const places = new Int32Array(length)
@@ -25,12 +31,13 @@ export function spreadColumn(field: Field, column: Column, valid: Uint8Array): C
 
 /** The column for an omitted field: its default, or null, in every row. */
 export function makeFiller(field: Field, length: number): Column {
-  return spreadColumn(field, makeEmptyColumn(field, 0), new Uint8Array(length))
+  const column = spreadColumn(field, makeEmptyColumn(field, 0), new Uint8Array(length))
+  return fillNulls(field, column, field.defaultValue, () => true)
 }
 
 /** Whether rows may be sent without the field. */
-export function isOptional({ isNullable, isDynamic, defaultValue }: Field): boolean {
-  return isNullable || isDynamic || defaultValue !== null
+export function isOptional(field: Field): boolean {
+  return acceptsNull(field) || field.isDynamic || field.defaultValue !== null
 }
 
 /** A column of `length` null rows, or an empty column if `length` is 0. */

@@ -2,10 +2,12 @@
  * A scalar column of a segment. Short values are in memory. A long string, JSON value or byte string is in a file
  * (long-values.ts), and has an empty placeholder in memory.
  */
+
 import type { Column } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { gatherColumn } from '../gather-rows.ts'
+import { backfilled } from '../missing-values.ts'
 import { DataType, type Field } from '../schema.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { LongValues } from './long-values.ts'
@@ -29,7 +31,7 @@ export function longBytesIn(column: TextColumn): number {
 }
 
 export class SegmentColumn {
-  readonly #short: ColumnBuffer
+  #short: ColumnBuffer
   /** Null if all values stay in memory. */
   readonly #storage: VectorStorage | null
   #long: LongValues | null = null
@@ -95,6 +97,14 @@ export class SegmentColumn {
       rows.length === column.length ? column : (gatherColumn(column, rows) as TextColumn),
     )
     this.#short.append(resized(column, (row) => (isLong(row) ? 0 : lengthAt(column, row))))
+  }
+
+  /** See `backfilled`. */
+  backfill(field: Field, revisions: ArrayLike<number>): void {
+    const filled = backfilled(field, this.#short.column, revisions)
+    if (filled === this.#short.column) return
+    this.#short = new ColumnBuffer(field)
+    this.#short.append(filled)
   }
 
   appendNulls(count: number): void {

@@ -19,6 +19,7 @@ import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.t
 import { finish, type Task } from '../task.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 import type { Choice } from './choice.ts'
+import { EarlyColumns } from './early-columns.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
 
@@ -40,8 +41,6 @@ const UNCACHED_USES_MAX = 8
 
 /** The searchable table of a dense vector field, and a bitmap of the rows that have a value. */
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
-
-type EarlyColumn = { readonly first: number; readonly column: Column }
 
 /** A segment's rows at one moment. Their values never change, so it needs only their number and liveness. */
 export type SegmentSnapshot = {
@@ -69,8 +68,7 @@ export class Segment {
   #aliveCount = 0
   /** The size of the long values of dead rows. */
   #deadBytes = 0
-  /** Columns of fields that the schema lacks so far, because rows can arrive before the schema change. */
-  readonly #early = new Map<number, EarlyColumn[]>()
+  readonly #early = new EarlyColumns()
   /**
    * Cached filter results. The keys are weak, so that the cache does not retain the possibly large plan of a filter that is
    * used once.
@@ -85,15 +83,28 @@ export class Segment {
   constructor(arena: VectorArena, schema: Schema, storage: VectorStorage | null = null) {
     this.#arena = arena
     this.#storage = storage
-    this.addFields(schema)
+    this.changeSchema(schema, [])
   }
 
-  /** Creates the columns of new fields. A filter may reference a field even if no row has a value for it. */
-  addFields(schema: Schema): void {
+  /** Creates the columns of new fields and frees the dropped ones. `backfills`: the fields whose existing nulls get a default. */
+  changeSchema(schema: Schema, backfills: readonly Field[]): void {
     for (const field of schema.fields)
       if (!isDenseVector(field.type)) this.#scalarsOf(field)
       else if (this.#early.has(field.id)) this.#tableOf(field)
+    for (const field of backfills) this.#scalarsOf(field).backfill(field, this.#early.revisions(this.#count))
+    for (const { id } of schema.dropped ?? []) this.#dropColumn(id)
+    this.#early.prune(schema)
     this.#updateIndexes(schema)
+  }
+
+  #dropColumn(id: number): void {
+    const column = this.#scalars.get(id)
+    if (column === undefined) return
+    if (this.#deadBytes > 0)
+      for (let row = 0; row < this.#count; row++)
+        if (!this.isAlive(row)) this.#deadBytes -= column.longBytesAt(row)
+    column.free()
+    this.#scalars.delete(id)
   }
 
   /** Inverted indexes, by the id of the indexed field. */
@@ -103,7 +114,7 @@ export class Segment {
 
   /** True if no column is waiting for a schema change. Only then can the segment be copied. */
   get isKnown(): boolean {
-    return this.#early.size === 0
+    return this.#early.isEmpty
   }
 
   /** Includes dead rows. */
@@ -218,11 +229,11 @@ export class Segment {
   }
 
   /** `seconds` is the write time of the record. It applies unless the rows have a column of write times. */
-  append({ fields }: Schema, rows: Rows, partition: number, seconds: number): void {
+  append(schema: Schema, rows: Rows, partition: number, seconds: number): void {
     const first = this.#count
     const end = first + rows.count
     assert(end <= SEGMENT_ROWS_MAX, 'the segment exceeds its row limit')
-    for (const field of fields) {
+    for (const field of schema.fields) {
       const column = rows.columns.get(field.id)
       if (isDenseVector(field.type)) {
         // The table is created with the first vector.
@@ -234,9 +245,7 @@ export class Segment {
         else buffer.append(column)
       }
     }
-    for (const [id, column] of rows.columns)
-      if (id !== SECONDS_FIELD && !fields.some((field) => field.id === id))
-        this.#early.set(id, [...(this.#early.get(id) ?? []), { first, column }])
+    this.#early.add(schema, rows, first)
     if (end > this.#partitions.length) {
       this.#partitions = grown(this.#partitions, new Uint32Array(Math.max(end, 2 * this.#partitions.length)))
       this.#seconds = grown(this.#seconds, new Uint32Array(this.#partitions.length))
@@ -247,7 +256,7 @@ export class Segment {
     setBits(this.#alive, first, end)
     this.#count = end
     this.#aliveCount += rows.count
-    this.#updateIndexes({ fields })
+    this.#updateIndexes(schema)
   }
 
   /** Keeps the current rows readable until `closeSnapshot`, even if they are deleted or the segment is freed. */
@@ -540,14 +549,7 @@ export class Segment {
 
   /** Builds the column of a new field for the existing rows. */
   #valuesBefore(field: Field): SegmentColumn {
-    const buffer = new SegmentColumn(field, this.#storage)
-    for (const { first, column } of this.#early.get(field.id) ?? []) {
-      appendMissing(buffer, field, first - buffer.length)
-      buffer.append(column)
-    }
-    appendMissing(buffer, field, this.#count - buffer.length)
-    this.#early.delete(field.id)
-    return buffer
+    return this.#early.moveTo(new SegmentColumn(field, this.#storage), field, this.#count)
   }
 
   #tableOf(field: Field): Vectors {

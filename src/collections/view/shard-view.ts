@@ -26,6 +26,7 @@ import {
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
 import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
+import { withBackfills } from './early-columns.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
 import { gatherResult } from './result-size.ts'
@@ -55,6 +56,8 @@ export class ShardView {
   #sequence = 0
   #wasteCount = 0
   #lastFieldId = 0
+  /** The number of applied rows that had each column. */
+  readonly #valueCounts = new Map<number, number>()
   #wasteBytes = 0
   readonly compactor: SegmentCompactor
   readonly texts: TextIndexer
@@ -196,10 +199,20 @@ export class ShardView {
     }
   }
 
-  /** The new schema may only add fields. */
+  /** A new `revision` changes columns in place, so no read that has started may continue. Call `declareIndexes` afterwards. */
   changeSchema(schema: Schema): void {
+    const { revision = 0 } = this.#schema
+    const backfills = schema.fields.filter(({ backfill }) => (backfill?.revision ?? 0) > revision)
     this.#schema = schema
-    for (const segment of this.#segments) segment.addFields(schema)
+    for (const segment of this.#segments) segment.changeSchema(schema, backfills)
+    this.#scalarIndexes = this.#scalarIndexes.filter(
+      ({ columns }) => !columns.some(({ field }) => backfills.some(({ id }) => id === field.id)),
+    )
+  }
+
+  /** The number of applied values whose fields are now dropped. Compaction can erase them, unless it already has. */
+  get droppedValueCount(): number {
+    return (this.#schema.dropped ?? []).reduce((sum, { id }) => sum + (this.#valueCounts.get(id) ?? 0), 0)
   }
 
   /** Replaces the declared scalar indexes. Those that remain keep their contents. */
@@ -207,7 +220,7 @@ export class ShardView {
     const declared = new Map<string, ScalarIndex>()
     for (const definition of [{ field: this.keyField.id, path: [] }, ...definitions]) {
       const index = new ScalarIndex(this.#schema, definition, this.#hasMemoryFor)
-      declared.set(index.id, this.#scalarIndexes.find(({ id }) => id === index.id) ?? index)
+      declared.set(index.id, this.#scalarIndexes.find(({ id }) => id === index.id)?.renamedTo(index) ?? index)
     }
     this.#scalarIndexes = [...declared.values()]
   }
@@ -363,13 +376,16 @@ export class ShardView {
   }
 
   #insert(rows: Rows, partition: number): void {
-    for (const id of rows.columns.keys()) this.#lastFieldId = Math.max(this.#lastFieldId, id)
+    for (const id of rows.columns.keys()) {
+      this.#lastFieldId = Math.max(this.#lastFieldId, id)
+      this.#valueCounts.set(id, (this.#valueCounts.get(id) ?? 0) + rows.count)
+    }
     if (rows.count === 0) return
     const keys = this.#keysOf(rows)
     const last = this.#segments.at(-1)
     assert(last !== undefined, 'the shard has no segment to append to')
     const first = placeOf(this.#segments.length - 1, last.count)
-    last.append(this.#schema, rows, partition, secondsOf(this.#time))
+    last.append(this.#schema, withBackfills(this.#schema, rows), partition, secondsOf(this.#time))
     for (const index of this.#scalarIndexes) index.appended(last)
     for (let row = 0; row < rows.count; row++) {
       const before = this.#keys.get(keys, row)

@@ -9,11 +9,11 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
-import { countBits } from '../../collections/bitmap.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import { gatherRows } from '../../collections/gather-rows.ts'
 import type { HybridTime } from '../../collections/hybrid-time.ts'
+import { storedRows } from '../../collections/missing-values.ts'
 import {
   batchesOf,
   deletionsOf,
@@ -215,24 +215,13 @@ function isRefusal(error: unknown): boolean {
   return error instanceof RequestError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
 }
 
-/**
- * Drops all-null columns. Readers treat a missing column as null, and null vectors would take as much space
- * as real ones.
- */
-function withoutEmpty(rows: Rows): Rows {
-  const { count, columns } = rows
-  const hasValues = ({ validity }: Column): boolean => validity === null || countBits(validity, count) > 0
-  if ([...columns.values()].every(hasValues)) return rows
-  return { count, columns: new Map([...columns].filter(([, column]) => hasValues(column))) }
-}
-
 function batchesOfPartitions(
   collection: Collection,
   all: Rows,
   partition: number | readonly number[],
 ): readonly RecordBatch[] {
   checkRowSizes(collection.schema, all)
-  const rows = withoutEmpty(all)
+  const rows = storedRows(collection.schema, all)
   const key = collection.schema.fields.find(({ isPartitionKey }) => isPartitionKey)
   if (key === undefined) {
     if (typeof partition === 'number') return batchesOf(rows, partition)

@@ -203,7 +203,8 @@ export class ShardReader {
     nowMs = this.#sources.clock.wallMs(),
   ): Promise<ViewReply | null> {
     const { views } = this.#sources
-    const { lifeSeconds, expiryField } = feed.definition
+    const { lifeSeconds, expiryField, schema } = feed.definition
+    if ((request.schemaRevision ?? 0) > (schema.revision ?? 0)) return null
     const asked =
       expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
     const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)

@@ -12,6 +12,7 @@ import {
   encodeRecordBatch,
   extractBatch,
   plainBatches,
+  REVISION_FIELD,
   SECONDS_FIELD,
 } from '../../collections/record-batch.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
@@ -116,10 +117,10 @@ export class StoredCounts {
     const { views, clock } = this.#sources
     const expiryField = expiryFieldOf(collection)
     const fields = [primaryKeyOf(collection.schema), ...(expiryField === null ? [] : [expiryField])]
-    const kept = [SECONDS_FIELD, ...fields.map(({ id }) => id)]
+    const kept = [SECONDS_FIELD, REVISION_FIELD, ...fields.map(({ id }) => id)]
     const prefix = shardPrefix(shard)
     this.#isViewLost = false
-    views.open(TEMPORARY_VIEW, { schema: { fields }, graphs: [], lifeSeconds: null })
+    views.open(TEMPORARY_VIEW, { schema: { ...collection.schema, fields }, graphs: [], lifeSeconds: null })
     try {
       for (let from = 1, isMore = true; isMore; ) {
         const page = await state.page({ from: prefix + batchKey(from), to: prefix + batchKey(end), ...PAGE })
@@ -136,7 +137,12 @@ export class StoredCounts {
       const nowMs = clock.wallMs()
       const expiry = expiryField === null ? {} : { expiry: { field: expiryField.id, nowMs } }
       const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
-      return await views.ask(TEMPORARY_VIEW, { ...question, ...expiry }, sinceSeconds, signal)
+      return await views.ask(
+        TEMPORARY_VIEW,
+        { ...question, ...expiry, schemaRevision: collection.schema.revision ?? 0 },
+        sinceSeconds,
+        signal,
+      )
     } finally {
       views.close(TEMPORARY_VIEW)
     }

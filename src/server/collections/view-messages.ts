@@ -72,8 +72,11 @@ export type ViewRequest = RowsQuestion & {
   readonly resultBytesMax?: number
   /** A view that has values of this or a later field refuses with `UNKNOWN_FIELD`. Nodes before release 0.6 ignore it. */
   readonly nextFieldId?: number
+  /** The gateway's `Schema.revision`, from cluster version 7. A view with another one refuses with `SCHEMA_CHANGED`. */
+  readonly schemaRevision?: number
 }
 
+export const SCHEMA_CHANGED = 'the schema of the collection changed during the call'
 export const UNKNOWN_FIELD = 'the shard has a field that the gateway does not know'
 
 /** Fields are named by their ids; the primary key is always returned. */

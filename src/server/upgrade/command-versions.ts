@@ -27,9 +27,12 @@ type StepName = (typeof ShardStep)[keyof typeof ShardStep]
 
 const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision|requests|givenKeys|generatedKeys)":/
 
+/** The length of a merge that names no dropped field. */
+const MERGE_ARGUMENTS = 7
+
 const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   write: 1,
-  merge: 1,
+  merge: (args) => (args.length > MERGE_ARGUMENTS ? FEATURE_VERSIONS.schemaChanges : 1),
   want: 1,
   swept: 1,
   head: 1,
@@ -93,6 +96,7 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   dropIndex: 1,
   alterIndex: 1,
   constrain: FEATURE_VERSIONS.transactions,
+  changeSchema: FEATURE_VERSIONS.schemaChanges,
   load: 1,
   release: 1,
   allocateRowIds: 1,

@@ -1,7 +1,7 @@
 /**
  * Schedules shard compaction on the leader of each shard's group, one shard at a time. Small records are merged soon. A whole
  * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or as soon as it has any
- * dead row while a disk is full. Also writes the tombstones of expired rows. It visits a shard only after a change, or when
+ * dead row while a disk is full, or any value of a dropped field. Also writes the tombstones of expired rows. It visits a shard only after a change, or when
  * its oldest row expires.
  *
  * Failure model: a failed compaction is retried at the next poll.
@@ -136,7 +136,8 @@ export class CompactionScheduler {
     const waste = since(status.wasteCount, before?.wasteCount)
     const isBulky =
       since(status.wasteBytes, before?.wasteBytes) >= Math.max(WASTE_BYTES_MIN, status.liveBytes)
-    const isRequested = merges.wanted > merges.swept
+    const hasDroppedValues = since(status.droppedValueCount, before?.droppedValueCount) > 0
+    const isRequested = merges.wanted > merges.swept || hasDroppedValues
     if (waste === 0 && !isRequested && this.#released.isHeld(feed.shard))
       return this.#released.finish(feed.shard)
     const isUrgent = this.#wasDiskFull || this.#released.isHeld(feed.shard)

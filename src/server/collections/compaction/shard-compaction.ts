@@ -130,7 +130,10 @@ export class ShardCompaction {
     const { shard, group } = this.#feed
     const [first, last] = [run[0], run.at(-1)]
     if (first === undefined || last === undefined) return true
-    const { keys, deletions } = surveyRun(run, this.#keyField)
+    const { keys, deletions, fields } = surveyRun(run, this.#keyField)
+    const droppedFields = (this.#feed.definition.schema.dropped ?? [])
+      .map(({ id }) => id)
+      .filter((id) => fields.has(id))
     // The liveness check needs a fully loaded view. The view serves it in order, after all batches applied so far.
     if (isStopped() || !group.isLeader || !this.#feed.isLoaded) return false
     let living = new Uint8Array()
@@ -141,9 +144,15 @@ export class ShardCompaction {
     }
     const isAllAlive = keys === null || countBits(living, keys.length) === keys.length
     const hasWaste = !isAllAlive || (this.#isWhole && deletions > 0)
-    if (!hasWaste && !canBeJoined(run)) return true
+    if (!hasWaste && droppedFields.length === 0 && !canBeJoined(run)) return true
     if (!this.#world.disk.canRewrite && living.some((bits) => bits !== 0)) return false
-    const request = { first: first.sequence, last: last.sequence, keyField: this.#keyField, living }
+    const request = {
+      first: first.sequence,
+      last: last.sequence,
+      keyField: this.#keyField,
+      living,
+      droppedFields,
+    }
     const order = { ...request, merges: this.#merges, keepsDeletions: !this.#isWhole }
     if (!hasMerged(await router.ask(shard, formatMerge(order), true))) return false
     this.#merges += 1

@@ -6,6 +6,7 @@ import type { Collection } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
+import { SCHEMA_CHANGED } from '../view-messages.ts'
 import { authorized } from './authorize.ts'
 import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
 import { type Fenced, fenceFormerTargets } from './former-targets.ts'
@@ -21,6 +22,8 @@ import {
 import { holdsInDraft, holdsInStore, isGuard, type ReadGuard } from './read-guards.ts'
 import { isReadableByKey, type KeyRead, ShardDraft } from './shard-draft.ts'
 import type { Key } from './staged-rows.ts'
+import { planMutation } from './plan-mutation.ts'
+import { refusalError } from './read-rows.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
@@ -121,7 +124,12 @@ export async function resolveStatements(
 }
 
 export function statementOf(call: Call, collection: Collection, request: RowRequest): Statement {
-  return { request, call, collection, mutation: request.planner?.(call, collection) }
+  return {
+    request,
+    call,
+    collection,
+    mutation: request.planner && planMutation(call, collection, request.planner),
+  }
 }
 
 /** Whether two names refer to one collection. */
@@ -286,6 +294,8 @@ export class CommitPlan {
     const unused = (): never => assert.fail('a statement reads only through its drafts')
     const ask: Call['reader']['ask'] = async (shard, request) => {
       const draft = this.#draftOf(statement, parseShardId(shard).number)
+      if (draft.collection.schema.revision !== statement.collection.schema.revision)
+        throw refusalError(SCHEMA_CHANGED)
       if (request.kind === 'count') return { kind: 'count', count: await draft.count(request.choice) }
       assert(request.kind === 'query' || request.kind === 'keys', 'a transaction cannot search')
       return { kind: 'rows', rows: await draft.read(request) }

@@ -26,6 +26,7 @@ import {
 import { isValidAnalyzer } from '../../../collections/text/analyzer.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
+import { requireSchemaChanges } from './alter-fields.ts'
 import { checkAutoIdMin } from './auto-ids.ts'
 import {
   type Call,
@@ -161,6 +162,7 @@ function checkHashTag(properties: Properties, shardCount: number): void {
 /** Below cluster version 3, a field is stored without the attributes that earlier releases do not know. */
 function storableField(call: Call, given: Field): Field {
   const field = fromMilvusField(given)
+  if (field.backfill !== undefined) requireSchemaChanges(call, `the default of '${field.name}'`)
   if (hasLargeValues([field]))
     requireVersion(call, FEATURE_VERSIONS.largeValues, `storing bytes or long strings in '${field.name}'`)
   if (field.type === DataType.geometry && field.defaultValue !== null)

@@ -18,7 +18,7 @@ import { shardId } from '../../../collections/shard/shard-records.ts'
 import { sleep } from '../../../env/clock.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
-import { asRejection } from './mutation.ts'
+import { asRejection, shardNumbers } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
 import { ShardDraft } from './shard-draft.ts'
 import { type Key, keysOf } from './staged-rows.ts'
@@ -47,14 +47,7 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
   requireLoaded(found)
   const collection = await constrain(call, found, { kind: 'add', fields })
   const id = uniqueOn(collection, fields)?.id ?? 0
-  const guards = {
-    keyField: primaryKeyOf(collection.schema).id,
-    constraintRevision: constraintsOf(collection).revision,
-    enforcesRevision: true,
-  }
-  const shard = shardId({ collection: collection.id, number: 0 })
-  if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
-  await call.writer.apply([{ shard, batches: [], guards }], () => {})
+  await fenceWriters(call, collection)
   const duplicate = await validate(call, collection, fields).catch(asRejection)
   const changed = await constrain(call, collection, { kind: duplicate ? 'abandon' : 'validate', id })
   if (uniqueOn(changed, fields)?.isValid !== true)
@@ -79,6 +72,22 @@ async function validate(call: Call, collection: Collection, fields: readonly num
     const last = keysOf(schema, page).at(-1) as Key
     choice = everyRow(collection, `${primaryKeyOf(schema).name} > {last}`, new Map([['last', last]]))
   }
+}
+
+/** Makes the shards refuse rows that were planned without the collection's newest constraint. */
+export async function fenceWriters(call: Call, collection: Collection): Promise<void> {
+  const guards = {
+    keyField: primaryKeyOf(collection.schema).id,
+    constraintRevision: constraintsOf(collection).revision,
+    enforcesRevision: true,
+  }
+  await Promise.all(
+    shardNumbers(collection).map(async (number) => {
+      const shard = shardId({ collection: collection.id, number })
+      if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
+      await call.writer.apply([{ shard, batches: [], guards }], () => {})
+    }),
+  )
 }
 
 /** Follows the collection through a concurrent rename. */

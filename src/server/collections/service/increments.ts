@@ -4,7 +4,14 @@ import { Buffer } from 'node:buffer'
 import { type Column, makeNumbers } from '../../../collections/column.ts'
 import { joinObject, splitObject } from '../../../collections/json-object.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { DataType, dynamicFieldOf, type Field, fieldNamed, type Schema } from '../../../collections/schema.ts'
+import {
+  DataType,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  namesOf,
+  type Schema,
+} from '../../../collections/schema.ts'
 import { joinBytes, splitBytes } from '../../../collections/values/joined-bytes.ts'
 import { parseStoredJson } from '../../../collections/values/stored-values.ts'
 import { Rejection } from './mutation.ts'
@@ -36,7 +43,7 @@ export function resolveIncrement(schema: Schema, name: string, by: Amount): Fiel
   if (typeof by !== 'bigint' && !Number.isFinite(by)) refuse('the amount must be a finite number')
   if (INTEGER_BITS.has(field.type)) {
     if (!isInteger(by)) refuse('the amount must be a safe integer or a bigint')
-  } else if (field.name === name && field.type !== DataType.float && field.type !== DataType.double)
+  } else if (namesOf(field).includes(name) && field.type !== DataType.float && field.type !== DataType.double)
     refuse('it is not a numeric field')
   return { field, name, by }
 }

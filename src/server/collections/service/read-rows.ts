@@ -1,20 +1,26 @@
 /** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 
 import assert from 'node:assert/strict'
-import { storageError } from '../../../base/errors/errors.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
 import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
+import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
 import { mergeHits, mergeRows } from '../merge-replies.ts'
 import { withStatistics } from '../search/sparse-search.ts'
 import { withinGroups } from '../search/within-groups.ts'
-import type { Hits, RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
+import {
+  type Hits,
+  type RowChoice,
+  SCHEMA_CHANGED,
+  type ViewReply,
+  type ViewRequest,
+} from '../view-messages.ts'
 import {
   type Call,
   databaseOf,
@@ -132,13 +138,14 @@ async function hitsOfShards(
 }
 
 export async function askAll(
-  { reader, signal, earlySequences, detectsNewFields }: Call,
-  { id, shardCount, nextFieldId }: Collection,
+  { reader, signal, earlySequences, detectsNewFields, clusterVersion }: Call,
+  { id, shardCount, nextFieldId, schema }: Collection,
   request: ViewRequest,
   isStrong: boolean,
 ): Promise<readonly ViewReply[]> {
   // Each request is built for one read, so it needs no copy.
   if (detectsNewFields === true) (request as { nextFieldId?: number }).nextFieldId = nextFieldId
+  setSchemaRevision(request, schema, clusterVersion())
   const ask = (number: number): Promise<ViewReply> =>
     reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
   const replies =
@@ -149,7 +156,7 @@ export async function askAll(
   // than this read.
   earlySequences.discard()
   for (const reply of replies) {
-    if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
+    if (reply.kind === 'refused') throw refusalError(reply.message)
     if (
       detectsNewFields === true &&
       'rows' in reply &&
@@ -162,6 +169,23 @@ export async function askAll(
       })
   }
   return replies
+}
+
+export function setSchemaRevision(request: ViewRequest, { revision }: Schema, clusterVersion: number): void {
+  if (revision !== undefined || clusterVersion >= FEATURE_VERSIONS.schemaChanges)
+    (request as { schemaRevision?: number }).schemaRevision = revision ?? 0
+}
+
+export function refusalError(message: string): Error {
+  return message === SCHEMA_CHANGED
+    ? storageError('groupUnavailable', { message, hint: 'Try again.' })
+    : new RequestError('parameterInvalid', message)
+}
+
+export function isSchemaChange(error: unknown): boolean {
+  return (
+    error instanceof StorageError && error.name === 'groupUnavailable' && error.message === SCHEMA_CHANGED
+  )
 }
 
 export function requireLoaded({ name, loaded }: Collection): void {

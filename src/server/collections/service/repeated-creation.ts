@@ -27,7 +27,7 @@ export async function createOrRepeat({ catalog }: Call, creation: Creation): Pro
     if (difference === null) return
     throw new ChangeRefused(
       'collectionExists',
-      `collection already exists: ${name}, with different ${difference}; drop it first, or use another name`,
+      `collection already exists: ${name}, with different ${difference}; use it as it is, or choose another name`,
     )
   }
 }

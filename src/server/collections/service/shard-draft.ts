@@ -30,6 +30,7 @@ import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } fro
 import type { ShardWrite } from '../write-batcher.ts'
 import type { Call } from './call.ts'
 import { holdWrite } from './leased-writes.ts'
+import { refusalError, setSchemaRevision } from './read-rows.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
@@ -213,7 +214,7 @@ export class ShardDraft {
     })
   }
 
-  /** Null if a field was added that the draft does not know, so that it would erase values. */
+  /** Null if a field was added or changed since the draft began, so that it could erase values. */
   async toWrite(): Promise<ShardWrite | null> {
     const { collection, shard, givenKeys, generatedKeys } = this
     const admission = this.admit(0)
@@ -302,16 +303,18 @@ export class ShardDraft {
   /** Every read sees at least the batches that precede the first one. */
   async #ask(request: ViewRequest): Promise<ViewReply> {
     const { reader, signal } = this.call
+    setSchemaRevision(request, this.collection.schema, this.call.clusterVersion())
     const { sequence, isOutdated } = await this.#started()
     const [reply] = await Promise.all([reader.askAt(this.shard, request, sequence, signal), isOutdated])
-    if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
+    if (reply.kind === 'refused') throw refusalError(reply.message)
     return reply
   }
 
   /** A catalog that is read after the sequence has every field of the batches before that sequence. */
   async #hasNewFields(): Promise<boolean> {
-    const { id, nextFieldId } = this.collection
-    return (collectionWithId(await this.call.catalog.read(), id)?.nextFieldId ?? 0) > nextFieldId
+    const { id, nextFieldId, schema } = this.collection
+    const current = collectionWithId(await this.call.catalog.read(), id) ?? this.collection
+    return current.nextFieldId > nextFieldId || current.schema.revision !== schema.revision
   }
 }
 

@@ -43,7 +43,7 @@ export function updateRows(
   return (_call, collection) => {
     const { schema, properties } = collection
     const changes = source(
-      { fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
+      { ...schema, fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
       { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
     )
     const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))

@@ -31,6 +31,8 @@ import {
   Rejection,
   type Write,
 } from './mutation.ts'
+import { planIfValid, planMutation, taggedContent } from './plan-mutation.ts'
+import { isSchemaChange } from './read-rows.ts'
 import { explicitTag, inferredTag } from './request-tags.ts'
 import { ShardDraft } from './shard-draft.ts'
 import { requireUnique } from './unique-rows.ts'
@@ -50,11 +52,11 @@ export async function writeOnce(
   const catalog = await call.catalog.read()
   const fenced = await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
   const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
-  const mutation = planner(call, collection)
-  const { content, infersTag } = mutation
+  const mutation = planMutation(call, collection, planner)
+  const [tagged, content] = taggedContent(call, collection, planner, mutation)
   const found =
-    (await explicitTag(call, collection, content)) ??
-    (infersTag ? await inferredTag(call, collection, content) : null)
+    (await explicitTag(call, tagged, content)) ??
+    (mutation.infersTag ? await inferredTag(call, tagged, content) : null)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   await declareGivenKeys(call, collection, mutation)
   const effects = await queueWrite({ call, collection, mutation, tag }, applyToShards)
@@ -64,16 +66,9 @@ export async function writeOnce(
 
 /** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
 async function receiptIn(call: Call, collection: Collection, planner: Planner): Promise<string | undefined> {
-  try {
-    return (await explicitTag(call, collection, planner(call, collection).content))?.id
-  } catch (error) {
-    const isInvalid =
-      error instanceof RequestError
-        ? error.isInputError
-        : (error as { code?: unknown }).code === 'parameterInvalid'
-    if (isInvalid) return undefined
-    throw error
-  }
+  const mutation = planIfValid(call, collection, planner)
+  if (mutation === null) return undefined
+  return (await explicitTag(call, ...taggedContent(call, collection, planner, mutation)))?.id
 }
 
 /** All shards are planned before any is written, so an invalid request changes nothing. */
@@ -128,7 +123,10 @@ async function planShard(request: Write, number: number, isSlow = false): Promis
   const isSerializable =
     mutation.preventsPhantoms === true && !isSlow && call.clusterVersion() >= FEATURE_VERSIONS.transactions
   const draft = new ShardDraft(call, collection, number, isSerializable)
-  const effect = await stage(draft, mutation).catch(asRejection)
+  const effect = await stage(draft, mutation).catch((error: unknown) =>
+    isSchemaChange(error) ? null : asRejection(error),
+  )
+  if (effect === null) return call.catalog.read().then(() => planShard(request, number, isSlow))
   const write = await draft.toWrite()
   if (write === null) return planShard(request, number, isSlow)
   const isRejected = effect instanceof Rejection

@@ -31,7 +31,8 @@ export class ScalarIndexBuilds {
       const { view, rowCount } = lagging
       lagging.rowCount = view.rowCount
       if (view.rowCount - rowCount >= LARGE_BUILD_ROWS) continue
-      const isOpen = (): boolean => this.#lagging.get(shard) === lagging
+      const { revision } = view.schema
+      const isOpen = (): boolean => this.#lagging.get(shard) === lagging && view.schema.revision === revision
       for (const index of view.laggingIndexes) {
         if (!isOpen()) break
         try {

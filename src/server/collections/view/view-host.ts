@@ -18,7 +18,7 @@ import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { decodeStoredBatch } from '../../../collections/record-batch.ts'
 import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
 import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { cancellable, finish, finishWithin, type Task } from '../../../collections/task.ts'
+import { cancellable, finish, finishWithin, runWhile, type Task } from '../../../collections/task.ts'
 import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
 import { searchGroups } from '../../../collections/view/group-hits.ts'
 import { LiveRows } from '../../../collections/view/live-rows.ts'
@@ -41,6 +41,7 @@ import {
   type Expiry,
   PARTITION_FIELD,
   type RowChoice,
+  SCHEMA_CHANGED,
   type ShardDefinition,
   UNKNOWN_FIELD,
   type ViewReply,
@@ -101,6 +102,8 @@ export type ShardStatus = {
   readonly wasteCount: number
   /** `ShardView.wasteBytes`. */
   readonly wasteBytes: number
+  /** `ShardView.droppedValueCount`. */
+  readonly droppedValueCount: number
   /** The sum of `Segment.liveBytes`. */
   readonly liveBytes: number
   /** `ShardView.oldestSeconds`. */
@@ -373,8 +376,11 @@ export class ViewHost {
   ): Task<ViewReply> {
     if (request.kind === 'deleted') return this.#deletions.sum(shard, request.first, request.next)
     const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled, pinned)
+    const revision = request.schemaRevision ?? hosted.schema.revision ?? 0
+    const isCurrent = (): boolean => (hosted.view.schema.revision ?? 0) === revision
     try {
-      const reply = yield* cancellable(answer(hosted, request, prepared), checkCancelled)
+      const reply = yield* cancellable(runWhile(answer(hosted, request, prepared), isCurrent), checkCancelled)
+      if (reply === null) return { kind: 'refused', message: SCHEMA_CHANGED }
       const { trace } = hosted
       const plan = request.explain
         ? trace.plan
@@ -430,6 +436,7 @@ export class ViewHost {
       isCorrupt: view.isCorrupt,
       wasteCount: view.wasteCount,
       wasteBytes: view.wasteBytes,
+      droppedValueCount: view.droppedValueCount,
       liveBytes: view.segments.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
       oldestSeconds: view.oldestSeconds,
       pending: this.#indexes?.pendingRows(shard) ?? [],

@@ -1,0 +1,256 @@
+/**
+ * Changes the fields of a collection without rewriting its rows (docs/internals/design/schema-changes.md). Pure. A change that is
+ * already in effect succeeds.
+ */
+
+import {
+  acceptsNull,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  isDropped,
+  isVector,
+  namesOf,
+  type ScalarValue,
+  withDefault,
+} from '../schema.ts'
+import { type Outcome, put, refuse, withProperties } from './change.ts'
+import {
+  type Collection,
+  type Collections,
+  type FieldChange,
+  fieldWithId,
+  type Properties,
+  type RemovedIndex,
+  type SchemaChange,
+} from './collections.ts'
+import { compoundIndexesOf, propertyOfIndex } from './compound-indexes.ts'
+import { constraintsOf } from './constraints.ts'
+import { pathWithin, withRenamedPath } from './json-index-path.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from './row-life.ts'
+
+const FORMER_NAMES_MAX = 32
+
+/** Applies only if the name still refers to the collection `id`. */
+export function changeSchema(
+  collections: Collections,
+  collection: Collection,
+  { id, change }: { readonly id: number; readonly change: SchemaChange },
+  updatedMs: number,
+): Outcome {
+  if (collection.id !== id) return refuse('collectionNotFound', 'the collection was renamed or dropped')
+  if (change.kind === 'removeIndex') {
+    if (isRemoved(collection, change.index)) return { collections }
+    return put(collections, {
+      ...collection,
+      removedIndexes: [...(collection.removedIndexes ?? []), change.index],
+    })
+  }
+  const field = fieldWithId(collection, change.field)
+  if (field === null)
+    return change.kind === 'drop' ? { collections } : refuse('invalid', 'the field was dropped')
+  const changed = refuseFixed(field) ?? changeField(collection, field, change)
+  if (typeof changed === 'string')
+    return refuse(
+      'invalid',
+      `cannot change field '${field.name}' of collection '${collection.name}': ${changed}`,
+    )
+  if (changed === collection) return { collections }
+  return put(collections, {
+    ...changed,
+    schema: { ...changed.schema, revision: nextRevision(collection) },
+    updatedMs,
+  })
+}
+
+export function isRemoved({ schema, removedIndexes = [] }: Collection, index: RemovedIndex): boolean {
+  const keyOf = ({ isUnique, columns }: RemovedIndex): string =>
+    JSON.stringify([isUnique, columns.map(([name = '', ...path]) => [fieldNamed(schema, name)?.id, path])])
+  return removedIndexes.some((removed) => keyOf(removed) === keyOf(index))
+}
+
+function nextRevision({ schema }: Collection): number {
+  return (schema.revision ?? 0) + 1
+}
+
+function refuseFixed(field: Field): string | null {
+  return isFixed(field)
+    ? 'keys, vectors and full-text fields change only through collections.rebuild()'
+    : null
+}
+
+function isFixed({ isPrimaryKey, isPartitionKey, isDynamic, type, analyzerParams }: Field): boolean {
+  return isPrimaryKey || isPartitionKey || isDynamic || isVector(type) || analyzerParams !== undefined
+}
+
+/** A string is the reason for a refusal. */
+function changeField(collection: Collection, field: Field, change: FieldChange): Collection | string {
+  const { requiredSince, ...settled } = field
+  // The default of a Milvus client replaces every null, which an optional field must be able to store.
+  const history =
+    field.defaultValue === null ? {} : historyOf(field, withDefault(field.defaultValue).backfill)
+  switch (change.kind) {
+    case 'drop':
+      return dropField(collection, field)
+    case 'rename':
+      return renameField(collection, field, change.to)
+    case 'default':
+      return setDefault(collection, field, change.value)
+    case 'optional':
+      if (acceptsNull(field)) return collection
+      return withField(collection, { ...settled, ...history, isNullable: true, hasChangedNullability: true })
+    case 'require': {
+      if (!acceptsNull(field)) return collection
+      const constraints = { ...constraintsOf(collection), revision: constraintsOf(collection).revision + 1 }
+      return withField(
+        { ...collection, constraints },
+        { ...field, ...history, requiredSince: constraints.revision },
+      )
+    }
+    case 'validate':
+      if (requiredSince !== change.since) return collection
+      return withField(collection, { ...settled, isNullable: false, hasChangedNullability: true })
+    case 'abandon':
+      return requiredSince === change.since ? withField(collection, settled) : collection
+  }
+}
+
+/** The first change of a default sets these members, and later ones keep them. */
+function historyOf(
+  { defaultValue, isNullable, backfill, original }: Field,
+  first: Required<Field>['backfill'],
+): Pick<Field, 'backfill' | 'original'> {
+  return {
+    backfill: backfill ?? first,
+    original: original ?? { defaultValue, isNullable, ...(backfill && { backfill }) },
+  }
+}
+
+function setDefault(collection: Collection, field: Field, value: ScalarValue | null): Collection | string {
+  if (value === field.defaultValue) return collection
+  const fillsNulls = field.isNullable && field.defaultValue === null && field.backfill === undefined
+  if (fillsNulls && constraintsOf(collection).unique.some(({ fields }) => fields.includes(field.id)))
+    return 'a default could give existing rows equal values in a unique constraint; make the field required first'
+  const backfill = fillsNulls
+    ? { value, revision: nextRevision(collection) }
+    : withDefault(field.defaultValue).backfill
+  return withField(collection, { ...field, ...historyOf(field, backfill), defaultValue: value })
+}
+
+function renameField(collection: Collection, field: Field, to: string): Collection | string {
+  const { schema } = collection
+  if (to === field.name) return collection
+  if (dynamicFieldOf(schema) !== null)
+    return 'the new name could hide values of the dynamic field; use collections.rebuild()'
+  if ((fieldNamed(schema, to) ?? field) !== field) return `the name '${to}' refers to another field`
+  // A repetition of "drop a, rename b to a" would drop the values of b.
+  if (isDropped(schema, to))
+    return `the name '${to}' belonged to a dropped field; choose another, or use collections.rebuild()`
+  const formerNames = namesOf(field).filter((name) => name !== to)
+  if (formerNames.length > FORMER_NAMES_MAX) return `a field has at most ${FORMER_NAMES_MAX} former names`
+  const renamed = { ...field, name: to, formerNames }
+  return {
+    ...withField(collection, renamed),
+    properties: propertiesAfter(collection, field, renamed),
+    indexes: collection.indexes.map((index) =>
+      index.field === field.id
+        ? { ...index, parameters: withRenamedPath(index.parameters, field.name, to) }
+        : index,
+    ),
+  }
+}
+
+function dropField(collection: Collection, field: Field): Collection {
+  const { schema, indexes, constraints } = collection
+  const unique = constraintsOf(collection).unique.filter(({ fields }) => !fields.includes(field.id))
+  return {
+    ...collection,
+    schema: {
+      fields: schema.fields.filter((one) => one !== field),
+      dropped: [...(schema.dropped ?? []), field],
+    },
+    properties: propertiesAfter(collection, field, null),
+    indexes: indexes.filter((index) => index.field !== field.id),
+    ...(constraints && { constraints: { ...constraints, unique } }),
+  }
+}
+
+/** Updates the properties that name the field. `renamed` is null if the field is dropped. */
+function propertiesAfter(collection: Collection, field: Field, renamed: Field | null): Properties {
+  const indexes = compoundIndexesOf(collection).filter(({ columns }) =>
+    columns.some((one) => one.field === field),
+  )
+  const set: Record<string, string> = {}
+  if (renamed !== null)
+    for (const { columns } of indexes)
+      set[propertyOfIndex(columns.map((one) => (one.field === field ? { ...one, field: renamed } : one)))] =
+        'true'
+  if (expiryFieldOf(collection) === field) set[EXPIRY_FIELD_PROPERTY] = renamed?.name ?? ''
+  return withProperties(
+    collection.properties,
+    set,
+    indexes.map(({ property }) => property),
+  )
+}
+
+function withField(collection: Collection, changed: Field): Collection {
+  const { schema } = collection
+  const fields = schema.fields.map((field) => (field.id === changed.id ? changed : field))
+  return { ...collection, schema: { ...schema, fields } }
+}
+
+/**
+ * Gives `target`, which replaces `source`, what earlier deployments depend on: former names, and the tombstones of the fields, defaults,
+ * expiry and indexes that it lacks.
+ */
+export function inheritHistory(source: Collection, target: Collection): Collection {
+  const isFree = (name: string): boolean => fieldNamed(target.schema, name) === null
+  const fields = target.schema.fields.map((field): Field => {
+    const before = fieldNamed(source.schema, field.name)
+    if (before === null || isFixed(field)) return field
+    const formerNames = namesOf(before).filter(isFree)
+    const hasChanged = before.hasChangedNullability === true || before.isNullable !== field.isNullable
+    return {
+      ...field,
+      ...(formerNames.length > 0 && { formerNames }),
+      ...(hasChanged && { hasChangedNullability: true }),
+      ...(before.backfill && withDefault(field.defaultValue)),
+    }
+  })
+  const dropped = [...(source.schema.dropped ?? []), ...source.schema.fields]
+    .filter((field) => !field.isDynamic && field.bm25 === undefined && namesOf(field).every(isFree))
+    .map((field, at) => ({ ...field, id: target.nextFieldId + at }))
+  const kept = { ...target, schema: { fields }, removedIndexes: tombstonesOf(target) }
+  return {
+    ...target,
+    schema: { fields, revision: nextRevision(target), ...(dropped.length > 0 && { dropped }) },
+    nextFieldId: target.nextFieldId + dropped.length,
+    properties: {
+      ...(EXPIRY_FIELD_PROPERTY in source.properties && { [EXPIRY_FIELD_PROPERTY]: '' }),
+      ...target.properties,
+    },
+    removedIndexes: [...(source.removedIndexes ?? []), ...tombstonesOf(source)].filter(
+      (index) => !isRemoved(kept, index),
+    ),
+  }
+}
+
+/** The tombstone that each index and unique constraint would leave. */
+function tombstonesOf(collection: Collection): RemovedIndex[] {
+  const nameOf = (id: number): string => fieldWithId(collection, id)?.name ?? ''
+  const plain = [
+    ...collection.indexes.map(({ field, parameters }) => [
+      [nameOf(field), ...pathWithin(nameOf(field), parameters)],
+    ]),
+    ...compoundIndexesOf(collection).map(({ columns }) =>
+      columns.map(({ field, path }) => [field.name, ...path]),
+    ),
+  ]
+  return [
+    ...plain.map((columns) => ({ isUnique: false, columns })),
+    ...constraintsOf(collection).unique.map(({ fields }) => ({
+      isUnique: true,
+      columns: fields.map((id) => [nameOf(id)]),
+    })),
+  ]
+}

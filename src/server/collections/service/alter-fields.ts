@@ -1,0 +1,102 @@
+/**
+ * Changes the fields of a collection in place (docs/internals/design/schema-changes.md).
+ *
+ * Failure model: an interrupted `requireField` leaves a field that refuses new nulls. Calling it again validates or relaxes the field.
+ */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  type Collection,
+  collectionWithId,
+  fieldWithId,
+  type SchemaChange,
+} from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { acceptsNull, type Field } from '../../../collections/schema.ts'
+import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { randomHex } from '../../../env/random.ts'
+import { type Call } from './call.ts'
+import { fenceWriters } from './define-constraints.ts'
+import { shardNumbers } from './mutation.ts'
+import { requireLoaded } from './read-rows.ts'
+import { newestVersion, ShardDraft } from './shard-draft.ts'
+import { everyRow } from './unique-rows.ts'
+
+const RECEIPT_BYTES = 16
+
+export function requireSchemaChanges({ clusterVersion }: Call, feature: string): void {
+  if (clusterVersion() < FEATURE_VERSIONS.schemaChanges)
+    throw storageError('clusterVersionTooLow', {
+      message: `${feature} requires cluster version ${FEATURE_VERSIONS.schemaChanges}, but the cluster is at version ${clusterVersion()}`,
+    })
+}
+
+/** Resolves with the collection as it is afterwards. */
+export async function alterSchema(
+  call: Call,
+  collection: Collection,
+  change: SchemaChange,
+): Promise<Collection> {
+  requireSchemaChanges(call, 'a schema change')
+  const { id, database, name } = newestVersion(call, collection)
+  const receipt = randomHex(call.random, RECEIPT_BYTES)
+  const catalog = await call.catalog.change({
+    kind: 'changeSchema',
+    database,
+    collection: name,
+    id,
+    change,
+    receipt,
+  })
+  return collectionWithId(catalog, id) ?? collection
+}
+
+/** A loaded shard notices dropped values itself. The request also reaches a released one. */
+export async function requestErasure({ router }: Call, collection: Collection): Promise<void> {
+  await Promise.all(
+    shardNumbers(collection).map((number) =>
+      router.ask(shardId({ collection: collection.id, number }), [ShardStep.want], true),
+    ),
+  )
+}
+
+/** Declares, fences, validates and publishes, as for a unique constraint. */
+export async function requireField(call: Call, found: Collection, field: Field): Promise<void> {
+  if (!field.isNullable) return
+  requireLoaded(found)
+  const refusal = (reason: string): RequestError =>
+    new RequestError(
+      'parameterInvalid',
+      `cannot make field '${field.name}' of collection '${found.name}' required: ${reason}`,
+    )
+  const advice =
+    field.backfill === undefined ? 'give the field a default, or update those rows' : 'update those rows'
+  const withNulls = (count: number): RequestError => refusal(`it is null in ${count} of the rows; ${advice}`)
+  // Check first, so that a call which is bound to fail refuses no writes meanwhile.
+  const knownNulls = acceptsNull(field) ? await countNulls(call, found, field) : 0
+  if (knownNulls > 0) throw withNulls(knownNulls)
+  let collection = await alterSchema(call, found, { kind: 'require', field: field.id })
+  const since = fieldWithId(collection, field.id)?.requiredSince
+  if (since !== undefined) {
+    await fenceWriters(call, collection)
+    const nulls = await countNulls(call, collection, field)
+    collection = await alterSchema(call, collection, {
+      kind: nulls > 0 ? 'abandon' : 'validate',
+      field: field.id,
+      since,
+    })
+    if (nulls > 0) throw withNulls(nulls)
+  }
+  if (fieldWithId(collection, field.id)?.isNullable !== false)
+    throw refusal('a concurrent call has changed it; try again')
+}
+
+async function countNulls(call: Call, collection: Collection, { name }: Field): Promise<number> {
+  const choice = everyRow(collection, `${name} is null`, new Map())
+  const counts = await Promise.all(
+    shardNumbers(collection).map((number) => new ShardDraft(call, collection, number, false).count(choice)),
+  )
+  return counts.reduce((sum, count) => sum + count)
+}
