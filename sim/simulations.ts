@@ -24,6 +24,7 @@ export const SIMULATION_NAMES = [
   'commits',
   'ingestion',
   'rows',
+  'fields',
   'transactions',
   'library',
   'cluster',
@@ -74,6 +75,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return
     case 'ingestion':
     case 'rows':
+    case 'fields':
     case 'transactions':
       await runLibrary(seed, name)
       return

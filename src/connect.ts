@@ -2,6 +2,7 @@
 import type { ConnectOptions, Database } from './api/api.ts'
 
 export type { Aggregate, AggregateOptions, Aggregates } from './api/aggregate-types.ts'
+export type { SchemaChanges } from './api/alter-types.ts'
 export type {
   Argument,
   BackupInfo,

@@ -76,7 +76,11 @@ export class Application {
     const url = `holdfast://${cluster.nodes.map(({ host }) => host).join()}`
     const options = random.pick([{}, {}, {}, { deadlineMs: 3_000, attemptTimeoutMs: 400 }])
     this.db = this.retry(() =>
-      connectDatabase(url, options, { env, openSocket: (address) => openSimSocket(sockets, address) }),
+      connectDatabase(
+        url,
+        { onLog: () => {}, ...options },
+        { env, openSocket: (address) => openSimSocket(sockets, address) },
+      ),
     )
   }
 

@@ -3,6 +3,7 @@
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { LibraryWorkload, LibraryWorld } from './application.ts'
 import { BlockingPops } from './blocking-pops.ts'
+import { FieldRounds } from './field-rounds.ts'
 import { GracefulStops } from './graceful-stops.ts'
 import { IngestionWorkers } from './ingestion-workers.ts'
 import { JobWorkers } from './job-workers.ts'
@@ -26,6 +27,7 @@ const SHARED_PACE = 8
 /** The workloads that also run alone, where a seed costs less. */
 const FOCUSED = {
   ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
+  fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
   transactions: (world: LibraryWorld) => ({
     transactions: new Transactions(world),

@@ -63,9 +63,32 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
       hashTag,
       unique: listed(true),
       indexes: listed(false),
+      defaults: defaultsOf(model, listed(true).flat()),
     },
     references,
   }
+}
+
+/**
+ * The constant defaults, for the rows that predate a field. An optional field other than a boolean gets none, because a null in it may
+ * be deliberate.
+ */
+function defaultsOf({ fields }: AuthModel, unique: readonly string[]): Record<string, unknown> {
+  const defaults: Record<string, unknown> = {}
+  for (const [field, { fieldName = field, type, required, defaultValue, transform }] of Object.entries(
+    fields,
+  )) {
+    const isConstant =
+      defaultValue !== undefined && typeof defaultValue !== 'function' && transform?.input === undefined
+    if (
+      isConstant &&
+      field !== 'id' &&
+      !unique.includes(fieldName) &&
+      (required !== false || type === 'boolean')
+    )
+      defaults[fieldName] = defaultValue
+  }
+  return defaults
 }
 
 /** A row must satisfy every AND clause and, if there are OR clauses, one of those. */

@@ -8,6 +8,7 @@ import type {
   SnapshotInfo,
 } from '../server/collections/snapshots/snapshot-info.ts'
 import type { Aggregates } from './aggregate-types.ts'
+import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { Keys } from './key-types.ts'
 import type { Queues } from './queue-types.ts'
@@ -220,10 +221,10 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
 
 type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 
-export interface Collections {
+export interface Collections extends SchemaChanges {
   /**
    * Creates, indexes and loads a collection with a column for each field of `schema`. If it exists, checks it against the
-   * options and adds the optional fields and the indexes that it lacks.
+   * options and adds the optional fields, the defaults and the indexes that it lacks, unless a migration has removed them.
    *
    * @example
    * const notes = await db.collections.create('notes', {

@@ -41,6 +41,8 @@ export const CREATE_OPTIONS: Readonly<Record<keyof TypedOptions, true>> = {
   schema: true,
   indexes: true,
   unique: true,
+  defaults: true,
+  expiryField: true,
   vectorIndex: true,
   onDisk: true,
   optionalVector: true,

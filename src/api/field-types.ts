@@ -2,8 +2,10 @@
  * The run-time definitions of the field types in a collection's `schema` option: the column type of each, and how stored
  * values are converted for reads.
  */
+
 import { isUint8Array } from 'node:util/types'
-import { DataType } from '../collections/schema.ts'
+import { typeName } from '../collections/filter/compile-operands.ts'
+import { DataType, type Field } from '../collections/schema.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 import type { FieldType } from './schema-types.ts'
 
@@ -75,4 +77,15 @@ export function parseSchema(schema: unknown): SchemaField[] {
     const column = COLUMNS[base as keyof typeof COLUMNS]
     return { name, declared: declared as string, isOptional: base !== declared, ...column }
   })
+}
+
+/** The type of a column as `schema` declares it, or its Milvus name if the library has no such type. */
+export function declaredType({
+  type,
+  elementType,
+  isNullable,
+}: Pick<Field, 'type' | 'elementType' | 'isNullable'>): string {
+  const [name = `${typeName(elementType ?? type)}${elementType === null ? '' : '[]'}`] =
+    Object.entries(COLUMNS).find(([, one]) => one.type === type && one.elementType === elementType) ?? []
+  return isNullable ? `${name}?` : name
 }

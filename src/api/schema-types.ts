@@ -104,13 +104,15 @@ export type RowOf<O extends TypedOptions> = Flatten<
     }
 >
 
-type Content<O extends TypedOptions, Schema = O['schema']> = SearchFields<
-  O,
-  Vector,
-  { vector?: Vector | null | undefined }
-> & {
-  [Name in Exclude<keyof Schema, OptionalNames<Schema>>]: InputOf<Schema[Name]>
-} & { [Name in OptionalNames<Schema>]?: InputOf<Schema[Name]> | undefined }
+type DefaultedNames<O> = O extends { readonly defaults: infer Defaults } ? keyof Defaults : never
+
+type Content<
+  O extends TypedOptions,
+  Schema = O['schema'],
+  Omittable = OptionalNames<Schema> | DefaultedNames<O>,
+> = SearchFields<O, Vector, { vector?: Vector | null | undefined }> & {
+  [Name in Exclude<keyof Schema, Omittable>]: InputOf<Schema[Name]>
+} & { [Name in Omittable & keyof Schema]?: InputOf<Schema[Name]> | undefined }
 
 /** A row as `insert` accepts it. */
 export type NewRowOf<O extends TypedOptions> = Flatten<
@@ -160,6 +162,8 @@ export interface Indexes<Name extends string = string, R = Row> {
    * @throws `collectionNotFound`; `parameterInvalid` if the field cannot have a scalar index.
    */
   createIndex(field: Name | `${Name}[${string}]` | readonly (Name | `${Name}[${string}]`)[]): Promise<void>
+  /** With `permanent`, which is the default inside `db.migrate()`, `create()` does not restore the index. `createIndex` still can. */
+  dropIndex(field: string | readonly string[], options: { readonly permanent?: boolean }): Promise<void>
   /** Takes the argument of `createIndex`, or a name from `listIndexes`. Has no effect if the index does not exist. */
   dropIndex(field: string | readonly string[]): Promise<void>
   /**

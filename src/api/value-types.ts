@@ -48,6 +48,13 @@ export type CollectionOptions = {
   /** The fields of `schema`, and lists of them, in which no two rows may be equal: `['email', ['tenant', 'slug']]`. Each is indexed. */
   readonly unique?: readonly (string | readonly string[])[]
   /**
+   * The values of the fields of `schema` that a new row omits: `{ banned: false }`. Existing rows without a value read a field's first
+   * default too.
+   */
+  readonly defaults?: Readonly<Record<string, unknown>>
+  /** A date field of `schema`. A row expires at that time, or never if it is null. */
+  readonly expiryField?: string
+  /**
    * The build parameters of the HNSW graph. Lower values build faster; searches then need more time for the same recall.
    * Default: the existing collection's setting.
    */

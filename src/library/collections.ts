@@ -14,6 +14,8 @@ import type { HandleTransport } from './handle-policy.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
 import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder } from './row-decoder.ts'
 import { toPlainData, trim } from './row-inputs.ts'
+import { createSchemaChanges, isPermanent } from './schema-changes.ts'
+import { SchemaFollower } from './schema-follower.ts'
 import { checkingReads, equalTo } from './strict-conditions.ts'
 import { trace, traced } from './tracing.ts'
 import { guardOptions } from './unknown-options.ts'
@@ -30,7 +32,11 @@ export function declaredFields(collection: string | object): Declaration {
 
 export function createCollections(thread: HandleTransport): Collections {
   const get = (name: string, options?: { readonly schema?: unknown }): Collection => {
-    const fields = declarationOf(options, thread.policy)
+    const declared = declarationOf(options, thread.policy)
+    const fields =
+      declared === UNTYPED
+        ? declared
+        : { follower: new SchemaFollower(thread, name, declared.fields), ...declared }
     const handle = traced('collection', createCollection(thread, name, fields), name)
     schemas.set(handle, fields)
     return handle
@@ -39,7 +45,11 @@ export function createCollections(thread: HandleTransport): Collections {
     name: string,
     options: CollectionOptions & { readonly schema?: unknown },
   ): Promise<Collection> => {
-    await thread.call('create', name, options)
+    const given =
+      options?.defaults === undefined
+        ? options
+        : { ...options, defaults: toPlainData(options.defaults, 'defaults') }
+    for (const warning of (await thread.call('create', name, given)) ?? []) thread.policy.warnOnce(warning)
     return get(name, options)
   }
   // One handle serves every overload: the row types exist only for the compiler.
@@ -47,6 +57,7 @@ export function createCollections(thread: HandleTransport): Collections {
     get: get as Collections['get'],
     ...traced<Omit<Collections, 'get'>>('collections', {
       create: create as Collections['create'],
+      ...createSchemaChanges(thread),
       list: async (options) => abortable(thread, options).call('list'),
       drop: (name) => thread.call('drop', name),
       rename: (from, to, options) => thread.call('rename', from, to, options),
@@ -72,12 +83,12 @@ export function createCollection(
   const { policy } = transport
   const thread = checkingReads(transport)
   const decode = createRowDecoder(name, declaration)
-  const { rows, hits } = resultReaders(decode)
+  const { rows, hits } = resultReaders(decode, declaration)
   const query: Collection['query'] = async (options) =>
     rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options)
   return guardOptions<Collection>(policy, 'collection', {
     name,
-    ...createWrites(rowChanges(name, declaration, policy, copy), send, decode),
+    ...createWrites(rowChanges(name, declaration, policy, copy), send, rows),
     get: async (ids, options = {}) =>
       rows(
         abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK),
@@ -99,7 +110,9 @@ export function createCollection(
         abortable(thread, options).call('scan', name, sent(options), cursor, MAY_PACK)
       do {
         const page = await trace('collection.scan', name, readPage)
-        for (const row of unpackRows(page.rows)) {
+        const found = unpackRows(page.rows)
+        await declaration.follower?.follow(found, options.fields)
+        for (const row of found) {
           signal?.throwIfAborted()
           yield decode?.(row, options.fields) ?? row
         }
@@ -155,7 +168,8 @@ function createIndexes(
       if (typeof unique !== 'boolean') throw invalidArgument('unique must be a boolean')
       return thread.call(unique ? 'createUnique' : 'createIndex', name, field)
     },
-    async dropIndex(field) {
+    async dropIndex(field: string | readonly string[], options?: unknown) {
+      if (isPermanent(options)) await thread.call('retireIndex', name, field)
       const reordered = await thread.call('dropIndex', name, field)
       if (reordered !== undefined)
         thread.policy.warnOnce(
@@ -166,18 +180,28 @@ function createIndexes(
   }
 }
 
-function resultReaders(decode: RowDecoder | null): {
+function resultReaders(
+  decode: RowDecoder | null,
+  { follower }: Declaration,
+): {
   readonly rows: (read: Promise<ResultRows>, options: QueryOptions) => Promise<Row[]>
   readonly hits: (read: Promise<FlatHits>, options: QueryOptions) => Promise<Hit[]>
 } {
   return {
     async rows(read, options) {
       const found = unpackRows(await read)
+      const following = follower?.follow(found, options.fields)
+      if (following) await following
       if (decode !== null) for (const row of found) decode(row, options.fields)
       return found
     },
     async hits(read, options) {
       const found = toHits(await read)
+      const following = follower?.follow(
+        found.map(({ row }) => row),
+        options.fields,
+      )
+      if (following) await following
       if (decode !== null) for (const { row } of found) decode(row, options.fields)
       return found
     },
@@ -188,13 +212,13 @@ function resultReaders(decode: RowDecoder | null): {
 function createWrites(
   changes: RowChanges,
   send: Writer['send'],
-  decode: RowDecoder | null,
+  decodeRows: ReturnType<typeof resultReaders>['rows'],
 ): Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'> {
   const write = async (change: RowChange): Promise<never> => {
     const [result, returning] = [await send(change), partsOf(change).options.returning]
     try {
       if (returning !== undefined)
-        for (const row of result as Row[]) decode?.(row, returning === true ? undefined : returning)
+        await decodeRows(Promise.resolve(result as Row[]), returning === true ? {} : { fields: returning })
     } catch (error) {
       if (!(error instanceof HoldfastError)) throw error
       const { code, message, hint } = error

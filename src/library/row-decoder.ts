@@ -16,7 +16,7 @@ export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => 
  */
 export function createRowDecoder(
   collection: string,
-  { fields, strictFields }: Declaration,
+  { fields, strictFields, follower }: Declaration,
 ): RowDecoder | null {
   if (fields.length === 0 && strictFields === null) return null
   return (row, selected) => {
@@ -26,7 +26,12 @@ export function createRowDecoder(
       const { name } = field
       if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
       const stored = Object.hasOwn(row, name) ? row[name] : null
-      const value = stored === null ? (field.isOptional ? null : undefined) : field.decode(stored)
+      const value =
+        stored === null
+          ? field.isOptional || (row[name] === null && follower?.acceptsNull(name))
+            ? null
+            : undefined
+          : field.decode(stored)
       if (value === undefined) throw mismatch(collection, field, `row ${String(row['id'])}`, stored)
       row[name] = value
     }

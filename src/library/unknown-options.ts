@@ -83,7 +83,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     update: [2, { limit: true, returning: true }],
     delete: [1, { limit: true, returning: true }],
     createIndex: [1, { unique: true }],
-    dropIndex: [1, NONE],
+    dropIndex: [1, { permanent: true }],
     listIndexes: [0, READ],
     load: [0, NONE],
     release: [0, NONE],

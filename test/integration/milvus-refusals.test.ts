@@ -185,7 +185,7 @@ test('unknown names and names that are already taken are refused', async () => {
     ],
     'same name': [
       INVALID,
-      /exists.*drop it first/,
+      /exists.*choose another name/,
       () => client.createCollection({ collection_name, fields: FIELDS, shards_num: 2 }),
     ],
     alias: ['1601 UnexpectedError', /choose/, () => client.createAlias({ collection_name, alias: 'rows' })],

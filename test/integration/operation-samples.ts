@@ -55,6 +55,7 @@ export function sampleCalls(
     listIndexes: [collection],
     explain: [collection, { filter: 'id > 0' }],
     dropIndex: [collection, 'note'],
+    ...alterSamples(collection),
     backup: [{ full: false }],
     'snapshots.create': [collection, 's', { description: 'd' }],
     'snapshots.list': [collection],
@@ -120,4 +121,16 @@ function stagedSamples(collection: string): Statements {
     [['Update', collection, [1], [], { changes: {}, increments: [['views', 1]] }], 'staged'],
     [['Query', collection, 'get', [[1]]], { digest: '', guard: [1, 1, [{ fields: [100], hashes: [1] }]] }],
   ]
+}
+
+function alterSamples(collection: string) {
+  return {
+    retireIndex: [collection, 'note'],
+    addField: [collection, 'added', 'string?', { default: 'a' }],
+    renameField: [collection, 'added', 'renamed'],
+    alterField: [collection, 'renamed', { optional: true }],
+    dropField: [collection, 'renamed'],
+    setExpiry: [collection, null],
+    fieldHistory: [collection],
+  } satisfies { readonly [Name in keyof Operations]?: Parameters<Operations[Name]> }
 }

@@ -4,60 +4,59 @@
  * Failure model: creation is a series of idempotent steps, so calling it again completes one that a crash interrupted.
  */
 
+import { isRemoved } from '../../collections/catalog/change-fields.ts'
 import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
 import { GRAPH_PARAMETERS, graphParameter } from '../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
-import { MMAP_PROPERTY, metricOf } from '../../collections/catalog/index-types.ts'
+import { metricOf } from '../../collections/catalog/index-types.ts'
 import {
   DataType,
-  dynamicFieldOf,
   type Field,
   fieldNamed,
   isVector,
   primaryKeyOf,
   type Schema,
 } from '../../collections/schema.ts'
-import { typeName } from '../../collections/type-names.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import { databaseOf, describedCollection, nameOf } from '../../server/collections/service/call.ts'
-import {
-  addField,
-  defineCollection,
-  visibleCollections,
-} from '../../server/collections/service/define-collections.ts'
+import { defineCollection, visibleCollections } from '../../server/collections/service/define-collections.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { defineIndex } from '../../server/collections/service/define-indexes.ts'
-import type { SchemaField } from '../field-types.ts'
-import { HoldfastError } from '../holdfast-error.ts'
 import {
   type CreateOptions,
-  columnField,
   type Definition,
   parseDefinition,
+  propertiesOf,
   schemaOf,
-  withStringLimit,
 } from './collection-schema.ts'
 import { addOptionalVector, applySettings } from './collection-settings.ts'
+import { mismatchError, reconcileFields } from './reconcile-fields.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
   findIndex,
   hasIndex,
   indexedPaths,
+  namesDroppedField,
   parseIndex,
+  retireIndex,
+  tombstoneOf,
 } from './scalar-indexes.ts'
 import type { ServiceClient } from './service-client.ts'
 import { createUnique, hasUnique, parseUnique } from './unique-constraints.ts'
 
 export type CollectionOperations = {
-  create(name: string, options: CreateOptions): Promise<void>
+  /** Resolves with warnings. A node before release 0.7 returns none. */
+  create(name: string, options: CreateOptions): Promise<string[] | undefined>
   list(): Promise<string[]>
   load(name: string): Promise<void>
   release(name: string): Promise<void>
   drop(name: string): Promise<void>
   createIndex(name: string, field: string | readonly string[]): Promise<void>
   createUnique(name: string, field: string | readonly string[]): Promise<void>
+  /** Keeps `create` from restoring the index once it is dropped. */
+  retireIndex(name: string, field: string | readonly string[]): Promise<void>
   listIndexes(name: string): Promise<string[]>
   dropIndex(name: string, field: string | readonly string[]): Promise<string | undefined>
 }
@@ -80,12 +79,12 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       const found = await addOptionalVector(caller, name, existing, definition)
       requireVector(name, found, definition)
       if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
-      if (definition.columns !== null) await ensureColumns(caller, name, found.schema, definition.columns)
-      if (definition.indexes.length > 0) await ensureIndexes(caller, name, definition.indexes)
+      const warnings = await reconcileFields(caller, name, found, definition)
+      warnings.push(...(await ensureIndexes(caller, name, definition.indexes, false)))
       await applySettings(caller, name, found, definition)
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
-      if (definition.unique.length > 0) await ensureUnique(caller, name, definition.unique)
+      return [...warnings, ...(await ensureIndexes(caller, name, definition.unique, true))]
     },
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>
@@ -97,6 +96,8 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       }),
     createIndex: (name, field) => createIndex(caller, name, field),
     createUnique: (name, field) => addConstraint(caller, name, field),
+    retireIndex: (name, field) =>
+      caller.run('DropIndex', name, (call, target) => retireIndex(call, target, field)),
     listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
     dropIndex: (name, field) =>
       caller.run('DropIndex', name, (call, target) => dropScalarIndex(call, target, field)),
@@ -114,15 +115,11 @@ async function ensureCollection(
     async (call, target) =>
       collectionNamed(await call.catalog.read(), databaseOf(call, target), name) !== null,
   )
-  const { onDisk, hashTag, indexes } = definition
-  const properties = {
-    ...(onDisk === true && { [MMAP_PROPERTY]: 'true' }),
-    ...(hashTag !== undefined && { [HASH_TAG_PROPERTY]: hashTag }),
-  }
+  const properties = propertiesOf(definition)
   const schema = (clusterVersion: number): Schema => {
     const wanted = schemaOf(name, definition, clusterVersion)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
-    for (const index of indexes) parseIndex(wanted, index)
+    for (const index of definition.indexes) parseIndex(wanted, index)
     for (const fields of definition.unique) parseUnique(wanted, fields)
     return wanted
   }
@@ -166,49 +163,6 @@ function requireVector(
     requireSame(name, 'optionalVector', String(vector?.isNullable ?? false), String(optionalVector))
 }
 
-/**
- * Adds missing optional columns. Extra columns in the collection are allowed, so that the previous release of an application
- * still starts.
- */
-async function ensureColumns(
-  caller: ServiceClient,
-  name: string,
-  schema: Schema,
-  columns: readonly SchemaField[],
-): Promise<void> {
-  // Add no columns if the collection has a dynamic field: a new column would hide the dynamic values that rows hold under the
-  // same name.
-  const canAdd = dynamicFieldOf(schema) === null
-  const missing = columns.filter(
-    (column) => canAdd && column.isOptional && fieldNamed(schema, column.name) === null,
-  )
-  for (const column of columns)
-    if (!missing.includes(column)) requireColumn(name, fieldNamed(schema, column.name), column)
-  for (const column of missing) {
-    try {
-      await caller.run('AddCollectionField', name, (call, target) =>
-        addField(call, target, withStringLimit(columnField(column), call.clusterVersion())),
-      )
-    } catch (error) {
-      // A concurrent call may have added it first.
-      const added = fieldNamed((await caller.describe(name)).schema, column.name)
-      if (added === null) throw error
-      requireColumn(name, added, column)
-    }
-  }
-}
-
-function requireColumn(name: string, found: Field | null, wanted: SchemaField): void {
-  const describe = ({ type, elementType }: Field | SchemaField, isNullable: boolean): string =>
-    `${isNullable ? 'optional ' : ''}${typeName(elementType ?? type)}${elementType === null ? '' : '[]'}`
-  requireSame(
-    name,
-    `the field '${wanted.name}'`,
-    found === null ? undefined : describe(found, found.isNullable),
-    describe(wanted, wanted.isOptional),
-  )
-}
-
 async function ensureVectorIndex(
   caller: ServiceClient,
   name: string,
@@ -236,25 +190,35 @@ async function ensureVectorIndex(
     )
 }
 
-/** Only a missing index requires the privilege to create one. Other indexes of the collection are kept. */
+/** Resolves with a warning for each index that a migration has removed. Only a missing index requires the privilege to create one. */
 async function ensureIndexes(
   caller: ServiceClient,
   name: string,
-  fields: Definition['indexes'],
-): Promise<void> {
+  wanted: Definition['indexes'],
+  isUnique: boolean,
+): Promise<string[]> {
+  if (wanted.length === 0) return []
   const collection = await caller.describe(name)
-  const missing = fields.filter((field) => !hasIndex(collection, field))
-  for (const field of missing) await createIndex(caller, name, field)
+  const missing = wanted.filter(
+    (fields) =>
+      !namesDroppedField(collection, fields) && !(isUnique ? hasUnique : hasIndex)(collection, fields),
+  )
+  const removed = missing.filter((fields) => isRemoved(collection, tombstoneOf(collection, fields, isUnique)))
+  for (const fields of missing)
+    if (!removed.includes(fields)) await (isUnique ? addConstraint : createIndex)(caller, name, fields)
+  const [kind, option, flag] = isUnique
+    ? ['unique constraint', 'unique', ', { unique: true }']
+    : ['index', 'indexes', '']
+  return removed
+    .map((fields) => JSON.stringify(fields))
+    .map(
+      (text) =>
+        `the ${kind} ${text} of collection '${name}' was dropped; remove it from ${option}, or call createIndex(${text}${flag})`,
+    )
 }
 
 function createIndex(caller: ServiceClient, name: string, field: unknown): Promise<void> {
   return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
-}
-
-async function ensureUnique(caller: ServiceClient, name: string, lists: Definition['unique']): Promise<void> {
-  const collection = await caller.describe(name)
-  for (const fields of lists.filter((one) => !hasUnique(collection, one)))
-    await addConstraint(caller, name, fields)
 }
 
 /** It also needs `Query`, because its error names a duplicate value. */
@@ -273,9 +237,8 @@ function requireSame(
   wanted: string | number | undefined,
 ): void {
   if (found === wanted) return
-  throw new HoldfastError({
-    code: 'collectionExists',
-    message: `collection '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted ?? 'unset'}`,
-    hint: 'Use collections.get() to open it as it is, or drop it first.',
-  })
+  throw mismatchError(
+    `collection '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted ?? 'unset'}`,
+    `Change it with collections.rebuild('${name}', options), or open it as it is with collections.get().`,
+  )
 }

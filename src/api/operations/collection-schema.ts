@@ -1,8 +1,11 @@
 /** Validates the options of `create()`, and derives the collection's fields from them. */
 
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Properties } from '../../collections/catalog/collections.ts'
 import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../collections/catalog/graph-parameters.ts'
-import { isHashTag } from '../../collections/catalog/hash-tag.ts'
+import { HASH_TAG_PROPERTY, isHashTag } from '../../collections/catalog/hash-tag.ts'
+import { MMAP_PROPERTY } from '../../collections/catalog/index-types.ts'
+import { EXPIRY_FIELD_PROPERTY } from '../../collections/catalog/row-life.ts'
 import {
   checkFieldName,
   checkFields,
@@ -18,10 +21,13 @@ import {
   type Schema,
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
+  withDefault,
 } from '../../collections/schema.ts'
-import { CREATE_OPTIONS, checkOptions, invalidArgument } from '../arguments.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
+import { CREATE_OPTIONS, checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
 import type { CollectionOptions } from '../value-types.ts'
+import { encodeDefault, hasShortStrings } from './row-encoding.ts'
 
 const METRICS = ['COSINE', 'IP', 'L2']
 const ID_TYPES = ['integer', 'string', 'auto']
@@ -65,7 +71,32 @@ export function parseDefinition(options: CreateOptions): Definition {
     throw invalidArgument(
       `the options id, dimension and analyzer declare the field '${taken.name}'; omit it from schema`,
     )
+  checkFieldOptions(definition)
   return definition
+}
+
+function checkFieldOptions({ columns, defaults = {}, expiryField }: Definition): void {
+  if (!isPlainObject(defaults))
+    throw invalidArgument('defaults must map fields to values, for example { banned: false }')
+  for (const name of Object.keys(defaults)) {
+    const column = columns?.find((one) => one.name === name)
+    if (column === undefined) throw invalidArgument(`defaults has '${name}', which is not a field of schema`)
+    columnField(column, defaults)
+  }
+  if (
+    expiryField !== undefined &&
+    columns?.find(({ name }) => name === expiryField)?.type !== DataType.timestamptz
+  )
+    throw invalidArgument(`expiryField must name a date field of schema, not ${showValue(expiryField)}`)
+}
+
+/** The properties of a new collection. */
+export function propertiesOf({ onDisk, hashTag, expiryField }: Definition): Properties {
+  return {
+    ...(onDisk === true && { [MMAP_PROPERTY]: 'true' }),
+    ...(hashTag !== undefined && { [HASH_TAG_PROPERTY]: hashTag }),
+    ...(expiryField !== undefined && { [EXPIRY_FIELD_PROPERTY]: expiryField }),
+  }
 }
 
 function checkVectorIndex({ vectorIndex, dimension }: CreateOptions): void {
@@ -89,7 +120,10 @@ export function schemaOf(name: string, definition: Definition, clusterVersion: n
       `hashTag must be text without braces, such as 'app' for the keys {app}…, not '${hashTag}'`,
     )
   if (analyzerParams !== undefined) requireAnalyzer(analyzerParams, 'analyzer')
-  const fields = [...builtInFields(definition), ...(columns ?? []).map(columnField)]
+  const fields = [
+    ...builtInFields(definition),
+    ...(columns ?? []).map((column) => columnField(column, definition.defaults)),
+  ]
   checkFields(name, fields)
   if (columns === null) fields.push(makeDynamicField(0))
   return {
@@ -98,11 +132,6 @@ export function schemaOf(name: string, definition: Definition, clusterVersion: n
       id: FIRST_FIELD_ID + at,
     })),
   }
-}
-
-/** A string field that `longStrings` applies to. */
-export function hasShortStrings({ type, isPrimaryKey, maxLength }: Field): boolean {
-  return type === DataType.varChar && !isPrimaryKey && maxLength < VALUE_BYTES_MAX
 }
 
 /** Gives a new string field the highest limit that all nodes support. */
@@ -125,9 +154,14 @@ function builtInFields({ id, dimension, optionalVector = false, analyzerParams }
   ]
 }
 
-export function columnField({ name, type, elementType, isOptional }: SchemaField): Field {
+export function columnField(
+  { name, type, elementType, isOptional }: SchemaField,
+  defaults: Definition['defaults'] = {},
+): Field {
   checkFieldName(name)
-  return { ...makeField(name, type, elementType), isNullable: isOptional }
+  const field = { ...makeField(name, type, elementType), isNullable: isOptional }
+  const value = encodeDefault(field, Object.hasOwn(defaults, name) ? defaults[name] : null)
+  return value === null ? field : { ...field, ...withDefault(value) }
 }
 
 /** A field without an ID. `withStringLimit` raises the limit of a string. */

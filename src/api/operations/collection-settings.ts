@@ -1,4 +1,5 @@
 /** The options of `create()` that change an existing collection. Each needs its privilege only if it changes something. */
+
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { MMAP_PROPERTY } from '../../collections/catalog/index-types.ts'
@@ -6,7 +7,8 @@ import { isEnabled } from '../../collections/request/property-values.ts'
 import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import { nameOf, requireVersion } from '../../server/collections/service/call.ts'
 import { addField } from '../../server/collections/service/define-collections.ts'
-import { type Definition, hasShortStrings, schemaOf } from './collection-schema.ts'
+import { type Definition, schemaOf } from './collection-schema.ts'
+import { hasShortStrings } from './row-encoding.ts'
 import type { ServiceClient } from './service-client.ts'
 
 /** Resolves with the collection as it is afterwards. A new field would hide a dynamic value of the same name. */

@@ -3,26 +3,35 @@
  * import`, which also accept lossless coercions, such as "7" for an integer. In application code those indicate bugs, so
  * this module rejects them.
  */
+
 import { Buffer } from 'node:buffer'
+import { isDeepStrictEqual } from 'node:util'
 import { isDate, isTypedArray, isUint8Array } from 'node:util/types'
+import type { Column, Rows } from '../../collections/column.ts'
+import { DEFAULT_BYTES_MAX, fillNulls } from '../../collections/missing-values.ts'
 import {
   DataType,
   dynamicFieldOf,
   type Field,
+  fieldNamed,
+  isDropped,
   isVector,
+  namesOf,
+  type ScalarValue,
   type Schema,
+  VALUE_BYTES_MAX,
   vectorBytes,
 } from '../../collections/schema.ts'
 import { typeName } from '../../collections/type-names.ts'
 import { BadValue, showValue } from '../../collections/values/bad-value.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
+import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import { rowsFromValues } from '../../collections/values/value-columns.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
 import type { RowSource } from '../../server/collections/service/write-rows.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'
-import { hasShortStrings } from './collection-schema.ts'
 
 /**
  * Omits the columns that have no value, unless a partial write sets them to null. `required` names the fields that the caller's
@@ -35,14 +44,15 @@ export function rowSource(rows: readonly Row[], required: readonly string[] = []
     for (const name of new Set(required))
       if (mayBeEmpty(schema, name)) requireValues(rows, name, rules.isPartial === true)
     const extras = extraFields(schema, rows)
-    const isAbsent = (value: unknown): boolean => value === undefined || (value === null && !rules.isPartial)
+    const omissions = new Map<Field, (row: number) => boolean>()
     const given = new Map<number, (Scalar | null)[]>()
     for (const field of schema.fields) {
-      const values: unknown[] = field.isDynamic
-        ? extras
-        : rows.map((row) => (Object.hasOwn(row, field.name) ? row[field.name] : undefined))
+      const values: unknown[] = field.isDynamic ? extras : rows.map((row) => valueIn(row, field))
+      const keepsNulls = field.backfill !== undefined
+      const isAbsent = (value: unknown): boolean =>
+        value === undefined || (value === null && !rules.isPartial && !keepsNulls)
       if (values.every(isAbsent)) {
-        if (!rules.isPartial && !required.includes(field.name)) refuseUndeclared(field)
+        if (!rules.isPartial && !isListed(field, required)) refuseUndeclared(field)
         continue
       }
       if (field.isPrimaryKey) refuseIllFormedIds(values)
@@ -52,9 +62,38 @@ export function rowSource(rows: readonly Row[], required: readonly string[] = []
         value === undefined || value === null ? null : encode(field, value, `${what} of row ${row}`),
       )
       given.set(field.id, encoded)
+      // A handle that declares the field as required could not read a null.
+      if (keepsNulls)
+        omissions.set(field, isListed(field, required) ? () => true : (row) => values[row] === undefined)
     }
-    return rowsFromValues(schema, given, rows.length, rules)
+    return withDefaults(rowsFromValues(schema, given, rows.length, rules), omissions)
   }
+}
+
+function withDefaults(rows: Rows, omissions: ReadonlyMap<Field, (row: number) => boolean>): Rows {
+  if (omissions.size === 0) return rows
+  const columns = new Map(rows.columns)
+  for (const [field, isOmitted] of omissions)
+    columns.set(field.id, fillNulls(field, columns.get(field.id) as Column, field.defaultValue, isOmitted))
+  return { count: rows.count, columns }
+}
+
+function isListed(field: Field, names: readonly string[]): boolean {
+  return namesOf(field).some((name) => names.includes(name))
+}
+
+/** The row's value under the name of the field, or under a former name. */
+function valueIn(row: Row, field: Field): unknown {
+  if (field.formerNames === undefined) return Object.hasOwn(row, field.name) ? row[field.name] : undefined
+  const [first, ...others] = namesOf(field).filter(
+    (name) => Object.hasOwn(row, name) && row[name] !== undefined,
+  )
+  if (first === undefined) return undefined
+  const other = others.find((name) => !isDeepStrictEqual(row[name], row[first]))
+  if (other === undefined) return row[first]
+  throw invalidArgument(
+    `'${other}' and '${first}' name the same field since it was renamed, but a row gives them different values`,
+  )
 }
 
 /** `create()` accepts a schema that omits a required column, because such a handle can still read, update and delete. */
@@ -75,8 +114,14 @@ function refuseUndeclared({
 
 /** Whether the collection itself would store a row without a value in this field. */
 function mayBeEmpty(schema: Schema, name: string): boolean {
-  const field = schema.fields.find((each) => each.name === name)
-  return field === undefined || (field.isNullable && field.defaultValue === null)
+  const field = fieldNamed(schema, name)
+  if (field === null) return !isDropped(schema, name)
+  // A schema without a revision and with `original` serves only for request tags, and has its defaults removed.
+  return (
+    field.isNullable &&
+    field.defaultValue === null &&
+    (schema.revision !== undefined || field.original === undefined)
+  )
 }
 
 function requireValues(rows: readonly Row[], name: string, isPartial: boolean): void {
@@ -92,13 +137,18 @@ function requireValues(rows: readonly Row[], name: string, isPartial: boolean): 
 
 /** The values of each row that belong in the dynamic field. */
 function extraFields(schema: Schema, rows: readonly Row[]): Row[] {
-  const declared = new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).map(({ name }) => name))
+  const declared = new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).flatMap(namesOf))
   const isStrict = dynamicFieldOf(schema) === null
   return rows.map((row) => {
     const names = Object.keys(row).filter((name) => !declared.has(name) && row[name] !== undefined)
     if (names.length === 0) return {}
-    if (isStrict) throw invalidArgument(`the collection has no field '${names[0]}'`)
-    return Object.fromEntries(names.map((name) => [name, row[name]]))
+    if (!isStrict) return Object.fromEntries(names.map((name) => [name, row[name]]))
+    // A handle that still declares a dropped field reads it as null, and may write that back.
+    const unknown = names.find((name) => row[name] !== null || !isDropped(schema, name))
+    if (unknown === undefined) return {}
+    throw invalidArgument(
+      `the collection has no field '${unknown}'${isDropped(schema, unknown) ? ': it was dropped' : ''}`,
+    )
   })
 }
 
@@ -198,4 +248,26 @@ export function refuseIllFormedIds(ids: readonly unknown[]): void {
     throw invalidArgument(
       `the ID ${showValue(id)} has an unpaired surrogate, which UTF-8 cannot encode; toWellFormed() replaces it`,
     )
+}
+
+/** A string field that `longStrings` applies to. */
+export function hasShortStrings({ type, isPrimaryKey, maxLength }: Field): boolean {
+  return type === DataType.varChar && !isPrimaryKey && maxLength < VALUE_BYTES_MAX
+}
+
+/** Validates a default, and converts it to the form of `Field.defaultValue`. */
+export function encodeDefault(field: Field, value: unknown): ScalarValue | null {
+  if (value === undefined || value === null) return null
+  const { name, type } = field
+  const what = `the default of '${name}'`
+  if (type === DataType.bytes || isVector(type))
+    throw invalidArgument(`field '${name}' cannot have a default`)
+  const scalar = encodeScalar(field, value, what)
+  if (typeof scalar === 'bigint') return scalar
+  // Adding 0 normalises -0, which the catalog's JSON would not keep.
+  if (typeof scalar === 'number') return type === DataType.bool ? scalar === 1 : scalar + 0
+  const text = scalar instanceof Uint8Array ? Buffer.from(scalar).toString() : toJsonText(value, what)
+  if (Buffer.byteLength(text) > DEFAULT_BYTES_MAX)
+    throw invalidArgument(`${what} exceeds ${DEFAULT_BYTES_MAX} bytes`)
+  return type === DataType.timestamptz ? parseTimestamp(text) : text
 }

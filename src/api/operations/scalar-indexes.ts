@@ -4,7 +4,12 @@
  */
 
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { type Collection, fieldWithId, type Index } from '../../collections/catalog/collections.ts'
+import {
+  type Collection,
+  fieldWithId,
+  type Index,
+  type RemovedIndex,
+} from '../../collections/catalog/collections.ts'
 import {
   type CompoundIndex,
   checkColumns,
@@ -14,9 +19,17 @@ import {
 import { constraintsOf, uniqueOn } from '../../collections/catalog/constraints.ts'
 import { isSamePath, pathWithin } from '../../collections/catalog/json-index-path.ts'
 import { resolveFieldPath } from '../../collections/request/order-by.ts'
-import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../../collections/schema.ts'
+import {
+  DataType,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  isComparable,
+  type Schema,
+} from '../../collections/schema.ts'
 import { typeName } from '../../collections/type-names.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
+import { alterSchema } from '../../server/collections/service/alter-fields.ts'
 import {
   type Call,
   describedCollection,
@@ -54,6 +67,7 @@ export async function dropScalarIndex(
   fields: unknown,
 ): Promise<string | undefined> {
   const collection = await describedCollection(call, target)
+  if (namesDroppedField(collection, fields)) return undefined
   const [wanted, name] = [parseIndex(collection.schema, fields), nameOf(call, target)]
   const unique = uniqueOn(
     collection,
@@ -85,6 +99,34 @@ function reorderedIndex(collection: Collection, { columns }: CompoundIndex): str
   return names.includes(wanted)
     ? undefined
     : names.find((name) => name.startsWith('(') && sorted(name) === sorted(wanted))
+}
+
+/** Writes a tombstone for the index and for the unique constraint on these fields, if they exist. */
+export async function retireIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+  const collection = await describedCollection(call, target)
+  if (namesDroppedField(collection, fields)) return
+  const ids = fieldsOfIndex(parseIndex(collection.schema, fields)).map(({ id }) => id)
+  for (const isUnique of [true, false])
+    if (isUnique ? uniqueOn(collection, ids) !== undefined : hasIndex(collection, fields))
+      await alterSchema(call, collection, {
+        kind: 'removeIndex',
+        index: tombstoneOf(collection, fields, isUnique),
+      })
+}
+
+export function tombstoneOf({ schema }: Collection, fields: unknown, isUnique: boolean): RemovedIndex {
+  const index = parseIndex(schema, fields)
+  const columns =
+    'field' in index ? [{ ...index, path: pathWithin(index.field.name, index.parameters) }] : index.columns
+  return { isUnique, columns: columns.map(({ field, path }) => [field.name, ...path]) }
+}
+
+export function namesDroppedField({ schema }: Collection, fields: unknown): boolean {
+  const { dropped } = schema
+  if (dropped === undefined || dynamicFieldOf(schema) !== null) return false
+  return fieldsOfIndex(parseIndex({ fields: [...schema.fields, ...dropped] }, fields)).some((field) =>
+    dropped.includes(field),
+  )
 }
 
 export function fieldsOfIndex(index: NewIndex | CompoundIndex): readonly Field[] {

@@ -3,6 +3,7 @@
  * are plain data, and arguments may come from any client, so each operation validates its own.
  */
 
+import { type AlterOperations, alterOperations } from './alter-operations.ts'
 import { type AtomicOperations, atomicOperations } from './atomic-operations.ts'
 import { type BackupOperations, backupOperations } from './backup-operations.ts'
 import { type BrowseOperations, browseOperations } from './browse-operations.ts'
@@ -21,6 +22,7 @@ export type Operations = KeyOperations &
   AtomicOperations &
   CollectionOperations &
   NameOperations &
+  AlterOperations &
   Pick<OperationContext, 'health'> &
   RowOperations &
   WriteOperations &
@@ -66,6 +68,11 @@ const collections = (retry: Retry, ...methods: string[]): Declaration<Collection
   retry,
   privilege: { methods },
   bind: (context: OperationContext) => collectionOperations(context.collections),
+})
+const alters = (retry: Retry, ...methods: string[]): Declaration<AlterOperations> => ({
+  retry,
+  privilege: { methods },
+  bind: (context: OperationContext) => alterOperations(context.collections),
 })
 const names = (retry: Retry, method: string): Declaration<NameOperations> => ({
   retry,
@@ -144,6 +151,14 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   createUnique: collections('idempotent', 'CreateIndex', 'Query'),
   listIndexes: collections('read', 'DescribeIndex'),
   dropIndex: collections('idempotent', 'DropIndex'),
+  retireIndex: collections('idempotent', 'DropIndex'),
+
+  addField: alters('idempotent', 'AddCollectionField'),
+  dropField: alters('idempotent', 'AlterCollectionField', 'Delete'),
+  renameField: alters('idempotent', 'AlterCollectionField'),
+  alterField: alters('idempotent', 'AlterCollectionField'),
+  setExpiry: alters('idempotent', 'AlterCollection', 'Delete'),
+  fieldHistory: alters('read', 'DescribeCollection'),
 
   rename: names('once', 'RenameCollection'),
   setAlias: names('once', 'AlterAlias'),

@@ -3,13 +3,7 @@
  * identified by their client-visible names.
  */
 import type { Field } from '../schema.ts'
-import {
-  type Collection,
-  type Collections,
-  type ConstraintChange,
-  type Properties,
-  type SchemaChange,
-} from './collections.ts'
+import type { Collection, Collections, ConstraintChange, Properties, SchemaChange } from './collections.ts'
 
 type OfCollection = { readonly database: string; readonly collection: string }
 

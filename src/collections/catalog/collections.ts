@@ -1,5 +1,5 @@
 /** The collection catalog: the control group's state for vector databases and collections. Rows are stored in shards. */
-import { type Field, type ScalarValue, type Schema } from '../schema.ts'
+import type { Field, ScalarValue, Schema } from '../schema.ts'
 
 export type Properties = Readonly<Record<string, string>>
 

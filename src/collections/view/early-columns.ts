@@ -1,10 +1,10 @@
 /** The columns of a segment that its schema cannot interpret yet, because rows can arrive before the schema change. */
 
-import { type Column, type NumberValues, type Rows } from '../column.ts'
+import type { Column, NumberValues, Rows } from '../column.ts'
 import { appendMissing, backfilled } from '../missing-values.ts'
 import { REVISION_FIELD, SECONDS_FIELD } from '../record-batch.ts'
-import { type Field, type Schema } from '../schema.ts'
-import { SegmentColumn } from './segment-column.ts'
+import type { Field, Schema } from '../schema.ts'
+import type { SegmentColumn } from './segment-column.ts'
 
 /** `first` is the number of the column's first row in the segment. */
 type EarlyColumn = { readonly first: number; readonly column: Column }

@@ -79,6 +79,8 @@ function describeDrop(command: ControlCommand): readonly string[] {
   const { change } = command
   if (change.kind === 'dropDatabase') return [`drop database ${change.database}`]
   if (change.kind === 'dropCollection') return [`drop collection ${change.database}.${change.collection}`]
+  if (change.kind === 'changeSchema' && change.change.kind === 'drop')
+    return [`drop a field of ${change.database}.${change.collection}`]
   if (change.kind !== 'dropPartition') return []
   return [`drop partition ${change.partition} of ${change.database}.${change.collection}`]
 }

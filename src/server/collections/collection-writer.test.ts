@@ -211,6 +211,7 @@ function write(writer: CollectionWriter, target: Collection, planner: Planner, s
     reader,
     catalog: { known, read: async () => known },
     metadata: () => undefined,
+    clusterVersion: () => 1,
   } as unknown as Call
   return writeOnce(call, { db_name: target.database, collection_name: target.name }, planner)
 }

@@ -194,7 +194,7 @@ export class ShardReader {
     return this.#askView(feed, shard, request, signal)
   }
 
-  /** Returns null if the view found a corrupt spill file. The view is then reloaded. */
+  /** Returns null if the view's schema is behind the gateway's, or if the view found a corrupt spill file and is being reloaded. */
   async #askView(
     feed: ShardFeed,
     shard: ByteString,

@@ -45,6 +45,15 @@ type Attempt = {
   /** The free space at which the compaction's output did not fit; null if the engine was compacted. */
   readonly lackedAtBytes: number | null
   readonly episode: number
+  /** The number of calls to `requestPurge`. */
+  readonly purgeCount: number | undefined
+}
+
+const purges = new WeakMap<AnyGroup, number>()
+
+/** Requests a compaction of the replica's engine, because its files hold overwritten values that must not stay on disk. */
+export function requestPurge(group: AnyGroup): void {
+  purges.set(group, (purges.get(group) ?? 0) + 1)
 }
 
 export class SpaceReclaimer {
@@ -126,7 +135,8 @@ export class SpaceReclaimer {
     if (overwrittenBytes >= Math.max(availableBytes, plan.resumeMarginBytes) / 2) return true
     if (budget.shortage === null) {
       const bytesMin = Math.max(usage.dataBytes * GARBAGE_SHARE, plan.segmentBytes / 2)
-      return garbageBytes >= bytesMin && clock.monotonicMs() >= this.#pausedUntilMs
+      const isWanted = garbageBytes >= bytesMin || purges.get(group) !== last?.purgeCount
+      return isWanted && clock.monotonicMs() >= this.#pausedUntilMs
     }
     // Deletes from before a restart are not counted, so always compact once after the disk becomes full.
     const candidateBytes = last?.episode === this.#episode ? garbageBytes : usage.dataBytes
@@ -138,6 +148,7 @@ export class SpaceReclaimer {
     const startMs = clock.monotonicMs()
     const deletedBytes = deletedBytesOf(group, usage)
     const { replacedBytes, writtenBytes } = group.store
+    const purgeCount = purges.get(group)
     const freeBytes = space.freeBytes + usage.temporaryBytes
     this.#compacting = {
       group,
@@ -154,6 +165,7 @@ export class SpaceReclaimer {
         dataBytes: usage.dataBytes,
         lackedAtBytes,
         episode: this.#episode,
+        purgeCount,
       })
       const tookMs = Math.round(clock.monotonicMs() - startMs)
       this.#pausedUntilMs = clock.monotonicMs() + PAUSE_FACTOR * tookMs

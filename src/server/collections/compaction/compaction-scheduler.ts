@@ -147,6 +147,8 @@ export class CompactionScheduler {
     else feed.pace.onCaughtUp()
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
+      // The request may follow the drop of a field that the local catalog still has.
+      if (merges.wanted > merges.swept) await this.#sources.catalog.read()
       loose.take()
       const live = { records: status.rowCount, bytes: status.liveBytes }
       if (await feed.pace.during(live, () => new ShardCompaction(this.#world, feed, true).run(0)))

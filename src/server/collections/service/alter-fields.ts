@@ -12,12 +12,13 @@ import {
   fieldWithId,
   type SchemaChange,
 } from '../../../collections/catalog/collections.ts'
+import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { acceptsNull, type Field } from '../../../collections/schema.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { randomHex } from '../../../env/random.ts'
-import { type Call } from './call.ts'
+import type { Call } from './call.ts'
 import { fenceWriters } from './define-constraints.ts'
 import { shardNumbers } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
@@ -53,12 +54,15 @@ export async function alterSchema(
   return collectionWithId(catalog, id) ?? collection
 }
 
-/** A loaded shard notices dropped values itself. The request also reaches a released one. */
+/** Requests a compaction of every shard, loaded or not. An empty batch precedes it, so that no earlier compaction satisfies it. */
 export async function requestErasure({ router }: Call, collection: Collection): Promise<void> {
+  const empty = encodeRecordBatch({ kind: 'several', batches: [] })
   await Promise.all(
-    shardNumbers(collection).map((number) =>
-      router.ask(shardId({ collection: collection.id, number }), [ShardStep.want], true),
-    ),
+    shardNumbers(collection).map(async (number) => {
+      const shard = shardId({ collection: collection.id, number })
+      await router.ask(shard, [ShardStep.write, '0', empty], true)
+      await router.ask(shard, [ShardStep.want], true)
+    }),
   )
 }
 

@@ -19,11 +19,11 @@ import {
   Rejection,
   shardNumbers,
 } from './mutation.ts'
+import { planMutation } from './plan-mutation.ts'
 import { holdsInDraft, holdsInStore, isGuard, type ReadGuard } from './read-guards.ts'
+import { refusalError } from './read-rows.ts'
 import { isReadableByKey, type KeyRead, ShardDraft } from './shard-draft.ts'
 import type { Key } from './staged-rows.ts'
-import { planMutation } from './plan-mutation.ts'
-import { refusalError } from './read-rows.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */

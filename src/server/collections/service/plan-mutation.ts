@@ -1,12 +1,12 @@
 /** Plans a write so that it survives a schema change between its attempts (docs/internals/design/schema-changes.md). */
 
-import { type Collection } from '../../../collections/catalog/collections.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, fieldNamed, namesOf } from '../../../collections/schema.ts'
-import { type Call } from './call.ts'
+import type { Call } from './call.ts'
 import { type Mutation, type Planner, Rejection } from './mutation.ts'
 import { type RequestContent, requestIdOf } from './request-tags.ts'
-import { ShardDraft } from './shard-draft.ts'
+import type { ShardDraft } from './shard-draft.ts'
 
 /** The mutation encodes its rows again for a draft with a newer schema. */
 export function planMutation(call: Call, collection: Collection, planner: Planner): Mutation {

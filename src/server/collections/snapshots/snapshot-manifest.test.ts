@@ -80,5 +80,11 @@ test('a manifest has the lowest format that holds its definition', async () => {
     assert(
       encodeSnapshotManifest(snapshotManifest({ ...COLLECTION, ...change }), null).includes('"format":3'),
     )
-  await assert.rejects(read({ ...manifest, format: 4 }), { name: 'newerFormat' })
+  const altered = snapshotManifest({
+    ...COLLECTION,
+    schema: { ...COLLECTION.schema, revision: 1, dropped: [field] },
+  })
+  assert(encodeSnapshotManifest(altered, null).includes('"format":4'))
+  assert.deepEqual(await read(altered), altered)
+  await assert.rejects(read({ ...manifest, format: 5 }), { name: 'newerFormat' })
 })

@@ -1,0 +1,57 @@
+/** The calls that change a collection's fields in place. Part of the public API: see docs/guide/schema-changes.md. */
+
+import type { FieldType } from './schema-types.ts'
+
+/** Reads and writes continue during each of these calls, and repeating one has no further effect. */
+export interface SchemaChanges {
+  /**
+   * Adds a field, which must be optional or have a default. Unlike `create()`, it can reuse the name of a dropped field.
+   *
+   * @example
+   * await db.collections.addField('notes', 'pinned', 'boolean', { default: false })
+   * @throws `collectionNotFound`; `parameterInvalid` if the field exists with another type.
+   */
+  addField(
+    name: string,
+    field: string,
+    type: FieldType,
+    options?: { readonly default?: unknown },
+  ): Promise<void>
+  /**
+   * Removes a field, and the indexes and unique constraints that include it. Its values are erased in the background.
+   *
+   * @example
+   * await db.collections.dropField('notes', 'tags')
+   * @throws `collectionNotFound`; `parameterInvalid` for a key, a vector or a full-text field.
+   */
+  dropField(name: string, field: string): Promise<void>
+  /**
+   * Renames a field. Handles that declare the old name keep working.
+   *
+   * @example
+   * await db.collections.renameField('notes', 'views', 'viewCount')
+   * @throws The errors of `dropField`; `parameterInvalid` if `to` is, or was, the name of another field.
+   */
+  renameField(name: string, from: string, to: string): Promise<void>
+  /**
+   * Sets a field's default, or removes it with null, and then makes the field optional or required. Existing rows without a value
+   * read the field's first default.
+   *
+   * @example
+   * await db.collections.alterField('notes', 'tags', { default: [], optional: false })
+   * @throws The errors of `dropField`; `parameterInvalid` if the field is to be required and a row has no value.
+   */
+  alterField(
+    name: string,
+    field: string,
+    changes: { readonly optional?: boolean; readonly default?: unknown },
+  ): Promise<void>
+  /**
+   * Makes each row expire at the time in a date field. Null turns expiry off.
+   *
+   * @example
+   * await db.collections.setExpiry('sessions', 'expiresAt')
+   * @throws `collectionNotFound`; `parameterInvalid` unless the field holds dates.
+   */
+  setExpiry(name: string, field: string | null): Promise<void>
+}

@@ -1,0 +1,211 @@
+/**
+ * Changes the fields of a collection for the library. A migration step may run twice, so a call on a field that a later call of the
+ * step has renamed or dropped succeeds too.
+ */
+
+import { type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY } from '../../collections/catalog/row-life.ts'
+import { nearNames } from '../../collections/filter/filter-error.ts'
+import { checkFieldName } from '../../collections/request/schema-rules.ts'
+import {
+  DataType,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  isDropped,
+  namesOf,
+} from '../../collections/schema.ts'
+import { isOptional } from '../../collections/values/spread-column.ts'
+import {
+  alterSchema,
+  requestErasure,
+  requireField,
+  requireSchemaChanges,
+} from '../../server/collections/service/alter-fields.ts'
+import { authorized } from '../../server/collections/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+} from '../../server/collections/service/call.ts'
+import { addField, checkSchemaProperties } from '../../server/collections/service/define-collections.ts'
+import type { SchemaChanges } from '../alter-types.ts'
+import { checkOptions, invalidArgument } from '../arguments.ts'
+import { declaredType, parseSchema, type SchemaField } from '../field-types.ts'
+import { columnField, withStringLimit } from './collection-schema.ts'
+import { encodeDefault } from './row-encoding.ts'
+import type { ServiceClient } from './service-client.ts'
+
+/** What a handle with an earlier schema needs to read rows: all names of each renamed field, and those of the fields made optional. */
+export type FieldHistory = {
+  readonly renamed: readonly (readonly string[])[]
+  readonly relaxed: readonly string[]
+}
+
+export type AlterOperations = Omit<SchemaChanges, 'dropField'> & {
+  /** Resolves with false if the collection never had the field. */
+  dropField(name: string, field: string): Promise<boolean>
+  fieldHistory(name: string): Promise<FieldHistory>
+}
+
+export function alterOperations(caller: ServiceClient): AlterOperations {
+  return {
+    addField(name, field, type, options = {}) {
+      checkOptions('addField()', options, ['default'])
+      const [column] = parseSchema({ [checked(field)]: type })
+      return addColumn(caller, name, columnField(column as SchemaField, { [field]: options.default }))
+    },
+    dropField: (name, field) =>
+      caller.run(
+        'AlterCollectionField',
+        name,
+        authorized(
+          'Delete',
+          altering((call, found) => dropField(call, found, checked(field))),
+        ),
+      ),
+    renameField: (name, from, to) =>
+      caller.run(
+        'AlterCollectionField',
+        name,
+        altering((call, found) => renameField(call, found, checked(from), checked(to))),
+      ),
+    alterField(name, field, changes) {
+      checkOptions('alterField()', changes, ['optional', 'default'])
+      if (changes.optional !== undefined && typeof changes.optional !== 'boolean')
+        throw invalidArgument('optional must be a boolean')
+      return caller.run(
+        'AlterCollectionField',
+        name,
+        altering((call, found) => alterField(call, found, checked(field), changes)),
+      )
+    },
+    setExpiry: (name, field) =>
+      caller.run(
+        'AlterCollection',
+        name,
+        authorized('Delete', (call, target) =>
+          setExpiry(call, target, field === null ? null : checked(field)),
+        ),
+      ),
+    async fieldHistory(name) {
+      const { fields } = (await caller.describe(name)).schema
+      return {
+        renamed: fields.map(namesOf).filter(({ length }) => length > 1),
+        relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
+      }
+    },
+  }
+}
+
+function checked(field: unknown): string {
+  if (typeof field !== 'string') throw invalidArgument('a field name must be a string')
+  return field
+}
+
+function altering<Result>(action: Action<Collection, Result>): Action<OfCollection, Result> {
+  return async (call, target) => {
+    requireSchemaChanges(call, 'a schema change')
+    return action(call, await describedCollection(call, target))
+  }
+}
+
+/** Null if the field was dropped. */
+function resolve({ name: collection, schema }: Collection, name: string): Field | null {
+  const field = fieldNamed(schema, name)
+  if (field !== null || isDropped(schema, name)) return field
+  const near = nearNames(
+    name,
+    schema.fields.map((one) => one.name),
+  )
+  throw invalidArgument(`collection '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
+}
+
+/** Has no effect if the collection has the field with the same type. */
+export function addColumn(caller: ServiceClient, name: string, field: Field): Promise<void> {
+  return caller.run('AddCollectionField', name, async (call, target) => {
+    const refusal = (reason: string): Error =>
+      invalidArgument(`cannot add field '${field.name}' to '${name}': ${reason}`)
+    const { schema } = await describedCollection(call, target)
+    const found = fieldNamed(schema, field.name)
+    if (found !== null && hasSameType(found, field)) return
+    if (found !== null)
+      throw refusal(`it exists as '${declaredType(found)}'; collections.rebuild() changes a type`)
+    if (dynamicFieldOf(schema) !== null)
+      throw refusal('the collection has no schema; collections.rebuild() gives it one')
+    if (!isOptional(field))
+      throw refusal('existing rows have no value, so it must be optional or have a default')
+    await addField(call, target, withStringLimit(field, call.clusterVersion()))
+  })
+}
+
+export function hasSameType(left: Field, right: Field): boolean {
+  return left.type === right.type && left.elementType === right.elementType
+}
+
+async function dropField(call: Call, collection: Collection, name: string): Promise<boolean> {
+  const { schema } = collection
+  const field = fieldNamed(schema, name)
+  if (field === null && !isDropped(schema, name)) {
+    if (dynamicFieldOf(schema) === null) return false
+    throw invalidArgument(
+      `collection '${collection.name}' has no schema; remove '${name}' with collections.rebuild()`,
+    )
+  }
+  if (field !== null && field.name !== name)
+    throw invalidArgument(
+      `'${name}' is a former name of field '${field.name}', whose values dropField() would erase`,
+    )
+  if (field !== null) await alterSchema(call, collection, { kind: 'drop', field: field.id })
+  await requestErasure(call, collection)
+  return true
+}
+
+async function renameField(call: Call, collection: Collection, from: string, to: string): Promise<void> {
+  checkFieldName(to)
+  const [source, target] = [fieldNamed(collection.schema, from), fieldNamed(collection.schema, to)]
+  if (target !== null && (source === null || (source === target && source.name !== from))) return
+  const field = resolve(collection, from)
+  if (field !== null) await alterSchema(call, collection, { kind: 'rename', field: field.id, to })
+}
+
+async function alterField(
+  call: Call,
+  found: Collection,
+  name: string,
+  changes: Parameters<SchemaChanges['alterField']>[2],
+): Promise<void> {
+  const field = resolve(found, name)
+  if (field === null) return
+  const collection =
+    changes.default === undefined
+      ? found
+      : await alterSchema(call, found, {
+          kind: 'default',
+          field: field.id,
+          value: encodeDefault(field, changes.default),
+        })
+  if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
+  if (changes.optional === false)
+    await requireField(call, collection, fieldWithId(collection, field.id) ?? field)
+}
+
+/** An empty property records that expiry was turned off, so that `create()` does not restore it. */
+async function setExpiry(call: Call, target: OfCollection, name: string | null): Promise<void> {
+  const collection = await describedCollection(call, target)
+  const field = name === null ? null : resolve(collection, name)
+  if (name !== null && field === null) return
+  if (field !== null && field.type !== DataType.timestamptz)
+    throw invalidArgument(`rows expire by a date field, but '${name}' is '${declaredType(field)}'`)
+  const set = { [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
+  checkSchemaProperties(call, collection.schema, set)
+  await call.catalog.change({
+    kind: 'alterCollection',
+    ...nameOf(call, target),
+    set,
+    remove: [],
+    description: null,
+  })
+}

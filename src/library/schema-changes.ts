@@ -1,0 +1,38 @@
+/** The application's calls that change a collection's fields in place. */
+
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { SchemaChanges } from '../api/alter-types.ts'
+import { invalidArgument, isPlainObject } from '../api/arguments.ts'
+import type { HandleTransport } from './handle-policy.ts'
+import { toPlainData } from './row-inputs.ts'
+
+const migrating = new AsyncLocalStorage<true>()
+
+/** Inside `step`, `dropIndex` is permanent by default. */
+export function duringMigration<Result>(step: () => Result): Result {
+  return migrating.run(true, step)
+}
+
+/** `options` are those of `dropIndex`. */
+export function isPermanent(options: unknown): boolean {
+  const permanent = (isPlainObject(options) ? options['permanent'] : null) ?? migrating.getStore() ?? false
+  if (typeof permanent !== 'boolean') throw invalidArgument('permanent must be a boolean')
+  return permanent
+}
+
+export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
+  return {
+    addField: async (name, field, type, options = {}) =>
+      transport.call('addField', name, field, type, toPlainData(options, 'a default')),
+    async dropField(name, field) {
+      if (!(await transport.call('dropField', name, field)))
+        transport.policy.warnOnce(
+          `dropField() dropped nothing: collection '${name}' never had a field '${field}'`,
+        )
+    },
+    renameField: (name, from, to) => transport.call('renameField', name, from, to),
+    alterField: async (name, field, changes) =>
+      transport.call('alterField', name, field, toPlainData(changes, 'a default')),
+    setExpiry: (name, field) => transport.call('setExpiry', name, field),
+  }
+}
