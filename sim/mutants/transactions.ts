@@ -3,6 +3,7 @@ import { edit, type Mutant } from './mutant.ts'
 
 const SERVICE = 'src/server/collections/service'
 const DRAFT = `${SERVICE}/shard-draft.ts`
+const READ_SET = `${SERVICE}/read-set.ts`
 const GUARDS = 'src/collections/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
@@ -39,16 +40,16 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-equality-unwatched',
     'a filter with an equality conflicts with a new row that has the value',
-    DRAFT,
-    'else for (const rows of required) this.watch(rows, [...rows.columns.keys()])',
+    READ_SET,
+    'this.add({ fields, hashes: hashesOf(rows, fields) }, target)',
     '',
   ),
   bug(
     'transactions-range-unwatched',
     'a filter without an equality conflicts with every write',
-    DRAFT,
-    "if (required === null) this.#watches = 'all'",
-    'if (required === null) return',
+    READ_SET,
+    'if (required === null) this.#unbounded.add(target)',
+    '',
   ),
   bug(
     'transactions-read-shard-unchecked',

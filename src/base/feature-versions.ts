@@ -107,4 +107,6 @@ export const FEATURE_VERSIONS = {
   snapshotUpdates: 7,
   /** Changes to the fields of a collection, the library's defaults, and merges that erase dropped fields. */
   schemaChanges: 7,
+  /** The write guards `claim` and `narrowed`. */
+  claims: 7,
 } as const

@@ -267,7 +267,8 @@ test('a delete by filter notices a row that starts to match, and finishes even i
     }
     beforeNextWrite(t, slowly)
     // The first plan precedes the conflict loop, which times the next two.
-    assert.deepEqual([await rows.delete(positive), attempts], [1, 4])
+    // A negation conflicts with every write.
+    assert.deepEqual([await rows.delete({ where: { n: { ne: 0 } } }), attempts], [1, 4])
   }))
 
 test('a loop of calls in a transaction reads only the earlier writes that each call matches', ({ mock }) =>

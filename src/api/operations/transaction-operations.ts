@@ -12,7 +12,7 @@ import type { Rows } from '../../collections/column.ts'
 import { DataType, primaryKeyOf } from '../../collections/schema.ts'
 import type { Watches } from '../../collections/shard/watches.ts'
 import { internalCommand } from '../../redis/data-request.ts'
-import { leaseFor } from '../../server/collections/conflict-loop.ts'
+import { claimFor } from '../../server/collections/conflict-loop.ts'
 import type {
   CommitRequest,
   CommitResult,
@@ -114,7 +114,10 @@ export function transactionOperations(context: OperationContext): TransactionOpe
       checkStatements(statements)
       checkOptions('a transaction', transaction, ['isAborted', 'priority'])
       const { priority } = transaction
-      if (priority !== undefined && !(isCount(priority?.owner) && isCount(priority.attemptMs)))
+      if (
+        priority !== undefined &&
+        !(isCount(priority?.owner) && isCount(priority.attemptMs) && isCount(priority.ticket ?? 0))
+      )
         throw invalidArgument('the priority of a transaction has an owner and a duration')
       const keys = parseKeyChanges(context, checks, commands)
       if ('kind' in keys) return keys
@@ -193,7 +196,7 @@ async function withKeyReservations(
   commit: () => Promise<CommitResult>,
 ): Promise<CommitResult> {
   const priority = transaction?.priority
-  await keyReservations.wait(commands, priority?.owner)
+  await keyReservations.wait(commands, priority?.owner, priority?.ticket)
   if (priority === undefined) return commit()
   let reserved: typeof checks = []
   try {
@@ -203,7 +206,7 @@ async function withKeyReservations(
       reserved = checks.filter(({ key }) => keys.refusalOf(internalCommand(['set', key, ''])) === null)
     return result
   } finally {
-    await keyReservations.reserve(priority.owner, reserved, leaseFor(priority.attemptMs))
+    await keyReservations.reserve(priority.owner, reserved, claimFor(priority.attemptMs), priority.ticket)
   }
 }
 

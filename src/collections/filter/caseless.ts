@@ -29,7 +29,7 @@ export function compileCaseless(text: Source, wanted: readonly string[], mode: s
   const patterns = new Map<string | null, RegExp>()
   for (const [key, texts] of Map.groupBy(wanted, (one) => (isKeyed ? keyOf(one) : null)))
     patterns.set(key, new RegExp(`${start}(?:${[...new Set(texts)].map(escaped).join('|')})${end}`, 'iu'))
-  return { kind: 'caseless', text, patterns, prefixes: start === '' ? null : wanted }
+  return { kind: 'caseless', text, patterns, prefixes: start === '' ? null : wanted, isWhole: mode === 'eq' }
 }
 
 export function testCaseless(texts: TextBlock, patterns: Caseless['patterns']): Truths {
@@ -58,14 +58,18 @@ export function indexableSuperset({ text, prefixes }: Caseless): Condition {
 
 /** All spellings of the longest prefix of `text` that has at most `max`. */
 function spellingsOf(text: string, max: number): string[] {
-  casedCharacters ??= listCasedCharacters()
   let spellings = ['']
   for (const character of text) {
-    const cases = casedCharacters.match(new RegExp(escaped(character), 'giu')) ?? [character]
+    const cases = casesOf(character)
     if (spellings.length * cases.length > max) break
     spellings = spellings.flatMap((start) => cases.map((one) => start + one))
   }
   return spellings
+}
+
+export function casesOf(character: string): readonly string[] {
+  casedCharacters ??= listCasedCharacters()
+  return casedCharacters.match(new RegExp(escaped(character), 'giu')) ?? [character]
 }
 
 function listCasedCharacters(): string {

@@ -53,6 +53,8 @@ export type Condition =
       /** By the key of the strings that each can match. The key null stands for all strings. */
       readonly patterns: ReadonlyMap<string | null, RegExp>
       readonly prefixes: readonly string[] | null
+      /** A match also ends with its prefix. */
+      readonly isWhole: boolean
     }
   /** Compares a JSON number without rounding. Only `==` can have several values, of which any matches. */
   | {

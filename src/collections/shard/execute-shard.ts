@@ -4,11 +4,13 @@
  *
  * Pure. A command on a dropped shard returns an empty reply.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
 import { type HybridTime, nextHybridTime } from '../hybrid-time.ts'
+import { CLAIMS_KEY } from './claims.ts'
 import { GIVEN_KEYS_KEY } from './given-keys.ts'
 import { CONSTRAINTS_KEY, guardedWrite, isAccepted } from './guarded-write.ts'
 import { RESERVATION_KEY } from './key-reservation.ts'
@@ -185,17 +187,20 @@ function drop(
   const batches = records.range(batchKey(0), batchKey(head.next), limit, batchBytesMax)
   const receipts = listReceipts(records, limit * RECEIPTS_PER_BATCH)
   const reservation = records.get(RESERVATION_KEY)
+  const claims = records.get(CLAIMS_KEY)
   const revision = records.get(CONSTRAINTS_KEY)
   const given = records.get(GIVEN_KEYS_KEY)
   if (
     batches === undefined ||
     receipts === undefined ||
     reservation === undefined ||
+    claims === undefined ||
     revision === undefined ||
     given === undefined
   )
     return undefined
   if (given !== null) records.write(GIVEN_KEYS_KEY, null, given)
+  if (claims !== null) records.write(CLAIMS_KEY, null, claims)
   if (revision !== null) records.write(CONSTRAINTS_KEY, null, revision)
   for (const { key, value } of [...batches, ...receipts]) records.write(key, null, value)
   if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)

@@ -11,6 +11,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { HybridTime } from '../hybrid-time.ts'
+import { CLAIMS_KEY, type Claim, claimedMs, updateClaims } from './claims.ts'
 import { coverRanges, findOverlap, GIVEN_KEYS_KEY, type KeyRange, parseRanges } from './given-keys.ts'
 import {
   coversAnyKey,
@@ -21,6 +22,7 @@ import {
   parseReservation,
   RESERVATION_KEY,
 } from './key-reservation.ts'
+import { affectsReads, type Reads } from './predicates.ts'
 import { lookUpReceipt, lookUpReceipts, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { matchesAny, type Watches } from './watches.ts'
@@ -41,6 +43,8 @@ export type WriteGuards = {
   readonly reserve?: { readonly owner: number; readonly leaseMs: number }
   /** Set once the gateway has waited long enough: the write proceeds even if another writer has reserved its keys. */
   readonly ignoresReservation?: boolean
+  /** With `ignoresReservation`, the write still waits for a claim whose lease is longer than this. Earlier releases ignore it. */
+  readonly waitedMs?: number
   /** The reply states whether the write bypassed a reservation. Requires `FEATURE_VERSIONS.reservationReport`. */
   readonly reportsReservation?: boolean
   /** `result` is stored with the receipt, and returned to retries. */
@@ -67,6 +71,12 @@ export type WriteGuards = {
   readonly givenKeys?: readonly KeyRange[]
   /** The write is outdated if these overlap the `givenKeys` of earlier writes. */
   readonly generatedKeys?: readonly KeyRange[]
+
+  // The following guards require `FEATURE_VERSIONS.claims`.
+  /** A match of `watches` is a conflict only if the batches also affect these reads. */
+  readonly narrowed?: Reads
+  /** An accepted write takes this claim, or releases it if it has no reads. */
+  readonly claim?: Claim
 }
 
 /** `outdated`: the write was planned with an older schema or older constraints, or before a client chose its keys. */
@@ -106,19 +116,14 @@ export function guardedWrite(
   assert(guardsJson !== undefined, 'a guarded write has guards')
   const guards = JSON.parse(guardsJson) as WriteGuards
   const stored = records.get(RESERVATION_KEY)
+  const claims = records.get(CLAIMS_KEY)
   const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
   const enforced = records.get(CONSTRAINTS_KEY)
   const { givenKeys, generatedKeys, requests = [] } = guards
   const receipts = lookUpReceipts(records, requests)
   const given = (givenKeys ?? generatedKeys) === undefined ? null : records.get(GIVEN_KEYS_KEY)
-  if (
-    stored === undefined ||
-    receipt === undefined ||
-    enforced === undefined ||
-    given === undefined ||
-    receipts === undefined
-  )
-    return undefined
+  if (stored === undefined || claims === undefined || enforced === undefined) return undefined
+  if (receipt === undefined || receipts === undefined || given === undefined) return undefined
   if (receipt?.isFenced === true) return Reply.fenced
   if (receipts.some(({ result, isFenced }) => result !== null || isFenced)) return Reply.conflict
   const reservation = stored === null ? null : parseReservation(stored)
@@ -132,13 +137,17 @@ export function guardedWrite(
   const ranges = parseRanges(given)
   if (isAppending && generatedKeys?.some((range) => findOverlap(ranges, range))) return Reply.outdated
   const isHolding = earlier === null && reserve !== undefined && holds !== undefined
-  const isReserved = (isAppending || isHolding) && foreign !== null && mustWait(foreign, guards, batches)
+  const claimMs = isAppending ? claimedMs(records, claims, guards.claim, batches) : 0
+  if (claimMs > (guards.waitedMs ?? claimMs)) return Reply.reserved
+  const isReserved =
+    claimMs > 0 || ((isAppending || isHolding) && foreign !== null && mustWait(foreign, guards, batches))
   if (isReserved && guards.ignoresReservation !== true) return Reply.reserved
   if (isAppending || (earlier === null && watches !== undefined)) {
     const hasConflict = detectConflict(records, head, guards, batches, isOwn)
     if (hasConflict === undefined) return undefined
     if (hasConflict) return Reply.conflict
   }
+  if (earlier === null) updateClaims(records, claims, guards.claim)
   if (isHolding) takeReservation(records, reserve, hashFilter(holds))
   else if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
   if (isAppending && givenKeys !== undefined) {
@@ -174,7 +183,7 @@ function mustWait(reservation: KeyReservation, guards: WriteGuards, batches: rea
 function detectConflict(
   records: ShardRecords,
   { next }: ShardHead,
-  { keyField, unchangedSince = next, reserve, watches = [] }: WriteGuards,
+  { keyField, unchangedSince = next, reserve, watches = [], narrowed = 'all' }: WriteGuards,
   batches: readonly ByteString[],
   holdsReservation: boolean,
 ): boolean | undefined {
@@ -185,7 +194,7 @@ function detectConflict(
   // write.
   const keys = changed === 'any' ? changed : keysOfBatches(batches, keyField)
   const sharesKey = changed === 'any' || shareAnyKey(keysIn(changed, keyField), keys)
-  if (!sharesKey && !matchesAny(watches, changed)) return false
+  if (!sharesKey && !(matchesAny(watches, changed) && affectsReads(narrowed, changed))) return false
   // The write's own keys do not suffice if only a watch matched, or if it conflicts although it holds them.
   if (reserve !== undefined)
     takeReservation(records, reserve, keyFilter(holdsReservation || !sharesKey ? 'any' : keys))

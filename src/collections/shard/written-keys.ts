@@ -56,7 +56,11 @@ export function rowsWrittenBetween(
 
 /** The keys of encoded batches that are not stored yet. */
 export function keysOfBatches(batches: readonly ByteString[], keyField: number): WrittenKeys {
-  return keysIn(flatten(batches.map((batch) => rowsOf(NO_TIME + batch))), keyField)
+  return keysIn(rowsOfBatches(batches), keyField)
+}
+
+export function rowsOfBatches(batches: readonly ByteString[]): WrittenRows {
+  return flatten(batches.map((batch) => rowsOf(NO_TIME + batch)))
 }
 
 export function keysIn(written: WrittenRows, keyField: number): WrittenKeys {

@@ -20,6 +20,8 @@ const LEASE_FACTOR = 4
 const LEASE_MS_MIN = 250
 /** The maximum lease on a reservation, and also the longest that a write waits for the reservations of other writes. */
 const LEASE_MS_MAX = 5_000
+/** The claim of a transaction that needs longer may last this long, which is within the default deadline of clients. */
+const CLAIM_MS_MAX = 10_000
 const PAUSE_MS_MIN = 2
 const PAUSE_MS_MAX = 100
 /**
@@ -37,13 +39,20 @@ export type Footprint = {
   readonly rows: readonly string[]
   readonly bytes: number
 }
-export type RetryGuards = Pick<WriteGuards, 'reserve' | 'ignoresReservation'>
+export type RetryGuards = Pick<WriteGuards, 'reserve' | 'ignoresReservation' | 'waitedMs'>
 export type Attempted<Result> =
   | { readonly result: Result }
   | { readonly refusal: Refusal; readonly shard: ByteString }
 
 export function leaseFor(attemptMs: number): number {
   return Math.min(LEASE_MS_MAX, LEASE_MS_MIN + Math.ceil(LEASE_FACTOR * attemptMs))
+}
+
+/** The lease for the next run of a callback. 0 if no lease would last long enough, so that writers do not wait in vain. */
+export function claimFor(attemptMs: number): number {
+  return attemptMs >= CLAIM_MS_MAX
+    ? 0
+    : Math.min(CLAIM_MS_MAX, Math.max(leaseFor(attemptMs), Math.ceil(1.5 * attemptMs)))
 }
 
 export class ConflictLoop {
@@ -104,7 +113,10 @@ export class ConflictLoop {
         const outcome = await attempt(
           {
             ...(reserve !== undefined && { reserve }),
-            ...(nowMs - startedMs >= LEASE_MS_MAX && { ignoresReservation: true }),
+            ...(nowMs - startedMs >= LEASE_MS_MAX && {
+              ignoresReservation: true,
+              waitedMs: Math.floor(nowMs - startedMs),
+            }),
           },
           slowConflicts >= OPTIMISTIC_ATTEMPTS,
         )

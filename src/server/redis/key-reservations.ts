@@ -13,13 +13,13 @@ import type { ParsedCommand } from '../../redis/data-request.ts'
 import type { PopGate } from './blocking/pop-gate.ts'
 import { asList, asNumber, asText, type GatewayPeers } from './gateway-peers.ts'
 
-/** Renewals do not extend a reservation beyond this, so it is also the longest that a write waits. */
+/** Renewals do not extend a reservation beyond this or its first lease, which bounds the wait of a write. */
 const RESERVATION_MS_MAX = 5_000
 
 type Gate = Pick<PopGate, 'add' | 'isIdle'>
 type Command = Pick<ParsedCommand, 'info' | 'args' | 'database'>
 type Reservation = {
-  /** The wall time of the first request. All gateways order the owners by it, so that two never wait for each other. */
+  /** The wall time at which the transaction began. Gateways and shards order the owners by it, so that two never wait for each other. */
   readonly ticket: number
   readonly untilMs: number
   readonly ended: PromiseWithResolvers<void>
@@ -42,21 +42,21 @@ export class KeyReservations {
   }
 
   /** Replaces the owner's keys on all reachable gateways. */
-  async reserve(owner: number, keys: readonly WatchedKey[], leaseMs: number): Promise<void> {
+  async reserve(owner: number, keys: readonly WatchedKey[], leaseMs: number, given?: number): Promise<void> {
     if (keys.length === 0 && !this.#owners.has(owner)) return
     const names = keys.map(({ key, database }) => nameOf(key, database))
-    const ticket = this.#owners.get(owner)?.ticket ?? Math.floor(this.#clock.wallMs())
+    const ticket = given ?? this.#owners.get(owner)?.ticket ?? Math.floor(this.#clock.wallMs())
     this.#set(owner, ticket, leaseMs, names)
     await this.#peers.callOthers('reserve', [owner, ticket, leaseMs, names])
   }
 
-  /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` has one. Null if there are none. */
-  wait(commands: readonly Command[], owner = -1): Promise<unknown> | null {
+  /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` has a ticket. Null if there are none. */
+  wait(commands: readonly Command[], owner = -1, given?: number): Promise<unknown> | null {
     if (this.#owners.size === 0) return null
     const written = commands
       .filter(mayWrite)
       .flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
-    const own = this.#owners.get(owner)?.ticket ?? Number.POSITIVE_INFINITY
+    const own = given ?? this.#owners.get(owner)?.ticket ?? Number.POSITIVE_INFINITY
     const ends = [...this.#owners].flatMap(([other, { ticket, names, ended }]) =>
       (ticket - own || other - owner) < 0 && written.some((name) => names.has(name)) ? ended.promise : [],
     )
@@ -93,7 +93,8 @@ export class KeyReservations {
   #set(owner: number, ticket: number, leaseMs: number, names: readonly ByteString[]): void {
     if (names.length === 0) return this.#end(owner)
     const [nowMs, earlier] = [this.#clock.monotonicMs(), this.#owners.get(owner)]
-    const { untilMs = nowMs + RESERVATION_MS_MAX, ended = Promise.withResolvers<void>() } = earlier ?? {}
+    const { untilMs = nowMs + Math.max(RESERVATION_MS_MAX, leaseMs), ended = Promise.withResolvers<void>() } =
+      earlier ?? {}
     earlier?.timer.cancel()
     const timer = this.#clock.setTimer(Math.max(0, Math.min(leaseMs, untilMs - nowMs)), () =>
       this.#end(owner),

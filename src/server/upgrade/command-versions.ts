@@ -25,6 +25,7 @@ type Table<Command extends { readonly kind: string }> = {
 }
 type StepName = (typeof ShardStep)[keyof typeof ShardStep]
 
+const CLAIM_GUARDS = /"(?:claim|narrowed)":/
 const TRANSACTION_GUARDS = /"(?:watches|holds|note|constraintRevision|requests|givenKeys|generatedKeys)":/
 
 /** The length of a merge that names no dropped field. */
@@ -39,7 +40,10 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   givenKeys: FEATURE_VERSIONS.transactions,
   merges: 1,
   drop: 1,
-  guardedWrite: ([, , guards = '']) => (TRANSACTION_GUARDS.test(guards) ? FEATURE_VERSIONS.transactions : 2),
+  guardedWrite: ([, , guards = '']) => {
+    if (CLAIM_GUARDS.test(guards)) return FEATURE_VERSIONS.claims
+    return TRANSACTION_GUARDS.test(guards) ? FEATURE_VERSIONS.transactions : 2
+  },
   fence: FEATURE_VERSIONS.nameChanges,
   pin: 2,
   unpin: 2,

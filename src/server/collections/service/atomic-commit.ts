@@ -23,7 +23,7 @@ import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
-import { type Attempted, type Footprint, leaseFor, type RetryGuards } from '../conflict-loop.ts'
+import { type Attempted, claimFor, type Footprint, leaseFor, type RetryGuards } from '../conflict-loop.ts'
 import { bytesOfCommand } from '../shard-router.ts'
 import { guardedStep } from '../shard-writer.ts'
 import type { ShardWrite } from '../write-batcher.ts'
@@ -39,8 +39,8 @@ import type { ShardDraft } from './shard-draft.ts'
 export type TransactionOptions = {
   /** Only the reads are validated, because the callback has thrown. */
   readonly isAborted?: boolean
-  /** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. */
-  readonly priority?: { readonly owner: number; readonly attemptMs: number }
+  /** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. Clients before release 0.7 send no `ticket`. */
+  readonly priority?: { readonly owner: number; readonly attemptMs: number; readonly ticket?: number }
 }
 
 export type CommitRequest = Omit<Commit, 'shards' | 'omits' | 'kept'> & {
@@ -226,6 +226,14 @@ class Committer {
     if (write === null) return null
     const { shard, batches, guards } = write
     const priority = this.#request.transaction?.priority
+    if (priority?.ticket !== undefined && this.#call.clusterVersion() >= FEATURE_VERSIONS.claims) {
+      const { owner, ticket, attemptMs } = priority
+      const reads = omits === 'keys' &&
+        mayDelayWrites(draft) && { reads: draft.reads.claimed(guards.keyField) }
+      const claim = { owner, ticket, leaseMs: claimFor(attemptMs), ...reads }
+      const checked = omits === 'keys' ? { keyField: guards.keyField } : guards
+      return { shard, batches: omits === undefined ? batches : [], guards: { ...checked, ...shared, claim } }
+    }
     const own = priority && { reserve: { owner: priority.owner, leaseMs: leaseFor(priority.attemptMs) } }
     if (omits !== 'keys')
       return { shard, batches: omits ? [] : batches, guards: Object.assign(guards, shared, own) }
@@ -239,7 +247,7 @@ class Committer {
 
   /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
   async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions) return true
+    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions || this.#writes.length === 0) return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
       guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
     )
@@ -289,6 +297,8 @@ class Committer {
         hint: 'Try again.',
       })
     if (kind === 'reserved') markContended(call, writes)
+    // A commit that waits for a claim must not keep its shards reserved meanwhile.
+    if (kind === 'reserved' && call.clusterVersion() >= FEATURE_VERSIONS.claims) this.#writes = []
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }

@@ -6,23 +6,22 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import { compileFilter } from '../../../collections/filter/parse-filter.ts'
-import type { Condition, Filter } from '../../../collections/filter/plan.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
-import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf, type Watch, type Watches } from '../../../collections/shard/watches.ts'
-import { listedKeys } from '../../../collections/view/access-paths.ts'
 import { NO_ROW } from '../../../collections/view/key-index.ts'
 import { batchesOfChange, type RowChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
@@ -31,6 +30,7 @@ import type { ShardWrite } from '../write-batcher.ts'
 import type { Call } from './call.ts'
 import { holdWrite } from './leased-writes.ts'
 import { refusalError, setSchemaRevision } from './read-rows.ts'
+import { ReadSet, requiredValues } from './read-set.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
@@ -39,8 +39,6 @@ export type KeyRead = { readonly keys: readonly Key[]; readonly fields: readonly
 
 /** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
 const COUNTED_KEYS_MAX = 1_024
-/** So does a draft that has read more values than this. */
-const WATCHED_HASHES_MAX = 65_536
 const STAGED_TEMPLATE = 'holdfast_staged_keys'
 
 export class ShardDraft {
@@ -49,6 +47,7 @@ export class ShardDraft {
   readonly number: number
   readonly shard: ByteString
   readonly staged: StagedRows
+  readonly reads: ReadSet = new ReadSet()
   /** The fields to which a staged change may give a new value. */
   readonly assigned: Set<number> = new Set()
   /** The guards of the same names. */
@@ -62,7 +61,6 @@ export class ShardDraft {
   #prefetched: { readonly rows: Rows; readonly positions: ReadonlyMap<Key, number> } | null = null
   #stagedBytes = 0
   #start: Promise<Start> | null = null
-  #watches: Map<string, Set<number>> | 'all' = new Map()
 
   /** Unless it `isSerializable`, the draft guards only the rows that it writes and what `watch` names. */
   constructor(call: Call, collection: Collection, number: number, isSerializable: boolean) {
@@ -97,22 +95,12 @@ export class ShardDraft {
 
   /** The write conflicts with any later row that has the same values in `fields` as one of `rows`. */
   watch(rows: Rows, fields: readonly number[] = [this.#keyField]): void {
-    if (this.#watches === 'all' || rows.count === 0) return
-    const hashes = this.#watches.get(fields.join()) ?? new Set()
-    this.#watches.set(fields.join(), hashes)
-    for (const hash of hashesOf(rows, fields)) hashes.add(hash)
-    if (hashes.size > WATCHED_HASHES_MAX) this.#watches = 'all'
+    if (rows.count > 0) this.reads.add({ fields, hashes: hashesOf(rows, fields) })
   }
 
   /** Adds the watches of a read that the draft does not execute. `begin` must have resolved. */
   inherit(watches: readonly Watch[]): void {
-    for (const { fields, hashes } of watches) {
-      if (this.#watches === 'all') return
-      const own = this.#watches.get(fields.join()) ?? new Set()
-      this.#watches.set(fields.join(), own)
-      for (const hash of hashes) own.add(hash)
-      if (own.size > WATCHED_HASHES_MAX) this.#watches = 'all'
-    }
+    for (const watch of watches) this.reads.add(watch)
   }
 
   /** Reads in one request the rows that later statements will read by key. It watches nothing. */
@@ -170,7 +158,7 @@ export class ShardDraft {
   async count(choice: RowChoice): Promise<number> {
     const { rest, own } = this.#split(choice)
     if (rest === null) return own.length
-    if (this.#isSerializable && this.#watches !== 'all') {
+    if (this.#isSerializable && !this.reads.isAll) {
       // Only its key reveals that a row has stopped matching.
       const listed = await this.#readUnstaged(
         { kind: 'query', choice, fields: [], limit: COUNTED_KEYS_MAX },
@@ -178,7 +166,7 @@ export class ShardDraft {
       )
       this.watch(listed)
       if (listed.count < COUNTED_KEYS_MAX) return listed.count + own.length
-      this.#watches = 'all'
+      this.reads.isIncomplete = true
     }
     const reply = await this.#ask({ kind: 'count', choice: this.#without(choice, this.staged.keys()) })
     assert(reply.kind === 'count')
@@ -194,11 +182,7 @@ export class ShardDraft {
   }
 
   get watches(): Watches {
-    if (this.#watches === 'all') return 'all'
-    return [...this.#watches].map(([fields, hashes]) => ({
-      fields: fields.split(',').map(Number),
-      hashes: [...hashes],
-    }))
+    return this.reads.watches
   }
 
   /** Ignores the staged changes, and watches nothing. */
@@ -226,6 +210,8 @@ export class ShardDraft {
     const guards: { -readonly [Name in keyof WriteGuards]: WriteGuards[Name] } = { keyField: this.#keyField }
     if (start !== null) guards.unchangedSince = start.sequence
     if (watches.length > 0) guards.watches = watches
+    const { narrowed } = this.reads
+    if (narrowed !== null && this.call.clusterVersion() >= FEATURE_VERSIONS.claims) guards.narrowed = narrowed
     if (revision > 0) guards.constraintRevision = revision
     if (givenKeys.length > 0) guards.givenKeys = coverRanges(givenKeys)
     if (generatedKeys.length > 0) guards.generatedKeys = generatedKeys
@@ -239,11 +225,11 @@ export class ShardDraft {
     if (this.staged.isEmpty && !this.#isSerializable) return { rest: choice, own: [] }
     const { schema } = this.collection
     const { expression, values } = choice
-    const compile = (): Filter => parsed(() => compileFilter(expression, schema, values))
     const named = parsed(() => keysNamedBy(expression, schema, values))
     const namedRows = named && rowsOfKeys(schema, named)
-    const required = namedRows ? [namedRows] : requiredValues(compile().condition, schema)
-    if (this.#isSerializable) this.#watchMatches(required)
+    const filter = namedRows ? null : parsed(() => compileFilter(expression, schema, values))
+    const required = filter ? requiredValues(filter.condition, schema) : [namedRows as Rows]
+    if (this.#isSerializable) this.reads.addFilter(required, filter?.condition ?? null, schema)
     if (this.staged.isEmpty) return { rest: choice, own: [] }
     const keys = this.staged.keys(
       namedRows ? keysOf(schema, namedRows) : required?.flatMap((rows) => this.staged.keysLike(rows)),
@@ -251,7 +237,7 @@ export class ShardDraft {
     if (keys.length === 0) return { rest: choice, own: [] }
     return {
       rest: keys.length === named?.length ? null : this.#without(choice, keys),
-      own: this.staged.matching(keys, named === null ? compile() : null),
+      own: this.staged.matching(keys, filter),
     }
   }
 
@@ -264,11 +250,6 @@ export class ShardDraft {
       expression: expression === '' ? unstaged : `(${expression}) and ${unstaged}`,
       values: new Map([...values, [STAGED_TEMPLATE, keys]]),
     }
-  }
-
-  #watchMatches(required: readonly Rows[] | null): void {
-    if (required === null) this.#watches = 'all'
-    else for (const rows of required) this.watch(rows, [...rows.columns.keys()])
   }
 
   #merge(stored: Rows | null, own: readonly Key[], request: RowsRequest): Rows {
@@ -340,26 +321,4 @@ export function parsed<Result>(parse: () => Result): Result {
     if (!(error instanceof FilterError)) throw error
     throw new RequestError('parameterInvalid', `cannot parse expression: ${error.message}`)
   }
-}
-
-/** Every match of the condition equals one of these rows in the columns that it has. Null if no equality limits the matches. */
-function requiredValues(condition: Condition, schema: Schema): readonly Rows[] | null {
-  if (condition.kind === 'always') return condition.isTrue ? null : []
-  if (condition.kind === 'or' || condition.kind === 'and') {
-    const parts = condition.operands.map((operand) => requiredValues(operand, schema))
-    const limited = parts.filter((part) => part !== null)
-    if (condition.kind === 'or') return limited.length === parts.length ? limited.flat() : null
-    const single = limited.flatMap(([rows, ...others]) =>
-      rows?.count === 1 && others.length === 0 ? [...rows.columns] : [],
-    )
-    return single.length > 0 ? [{ count: 1, columns: new Map(single) }] : (limited[0] ?? null)
-  }
-  const source = 'source' in condition ? condition.source : null
-  if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
-  const field = schema.fields.find(({ id }) => id === source.field)
-  // A batch that omits a column has its default value, which replicas do not know.
-  if (field?.defaultValue !== null || (field.type !== DataType.int64 && field.type !== DataType.varChar))
-    return null
-  const values = listedKeys(condition)
-  return values && [{ count: values.length, columns: new Map([[field.id, values]]) }]
 }
