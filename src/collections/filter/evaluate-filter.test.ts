@@ -2,6 +2,7 @@
  * Filter evaluation. Random expressions over random rows must match a reference interpreter that works row by
  * row on JavaScript values and shares no code with the implementation.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
@@ -9,8 +10,10 @@ import fc from 'fast-check'
 import type { Column, Rows } from '../column.ts'
 import { makeNumbers } from '../column.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
+import { affectsReads, type Predicate } from '../shard/predicates.ts'
 import { evaluateFilter, fieldsOf } from './evaluate-filter.ts'
 import { compileFilter, type FilterTemplates } from './parse-filter.ts'
+import { toPredicate } from './to-predicate.ts'
 
 type Value = null | boolean | bigint | number | string | readonly Value[]
 type Row = Readonly<Record<string, Value>>
@@ -91,10 +94,18 @@ function makeRows(rows: readonly Row[]): Rows {
 }
 
 function passing(text: string, rows: readonly Row[], templates?: FilterTemplates): number[] {
-  const bitmap = evaluateFilter(compileFilter(text, schema, templates), makeRows(rows))
+  const filter = compileFilter(text, schema, templates)
+  const bitmap = evaluateFilter(filter, makeRows(rows))
   assert.equal(bitmap.length, Math.ceil(rows.length / 8))
   const passes = Array.from({ length: bitmap.length * 8 }, (_, row) => (bitmap[row >> 3]! >> (row & 7)) & 1)
   assert(!passes.slice(rows.length).includes(1), 'bits beyond the last row are clear')
+  const predicate = JSON.parse(JSON.stringify(toPredicate(filter.condition, schema))) as Predicate | null
+  if (predicate !== null)
+    for (const row of rows.filter((_, at) => passes[at] === 1).slice(0, 50))
+      assert(
+        affectsReads({ watches: [], predicates: [predicate] }, [makeRows([row])]),
+        `no conflict: ${text}`,
+      )
   return passes.flatMap((bit, row) => (bit === 1 ? [row] : []))
 }
 

@@ -18,7 +18,8 @@ const COMPARED_MAX = 2_048
 const CHANGES_MAX = 128
 
 export function guardOf([draft]: readonly ShardDraft[], catalogVersion: number): ReadGuard | undefined {
-  if (draft === undefined) return undefined
+  // A guard has no predicates, so its watches would conflict with unrelated rows.
+  if (draft === undefined || draft.reads.narrowed !== null) return undefined
   const { collection, sequence, watches } = draft
   // Rows expire without a write.
   const mayExpire = lifeSecondsOf(collection.properties) !== null || expiryFieldOf(collection) !== null
