@@ -23,6 +23,7 @@ for (const page of [
   'indexes.md',
   'atomic.md',
   'transactions.md',
+  'reports.md',
   'queues.md',
   'schema-changes.md',
 ])
