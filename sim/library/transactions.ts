@@ -1,6 +1,7 @@
 /**
  * Random transactions and atomic commits on a few rows of two collections, and on two keys (checkers/transaction-oracle.ts).
- * They start in bursts from several applications, so that they conflict at any pace.
+ * They start in bursts from several applications, so that they conflict at any pace. Some callbacks hang or omit an `await`, and
+ * read-only transactions run beside them.
  */
 
 import assert from 'node:assert/strict'
@@ -34,6 +35,7 @@ const APPLICATIONS = 4
 const BURST = 6
 const PAUSE_MS_MAX = 200
 const ROLLBACK = new Error('the callback threw on purpose')
+const STUCK = new Error('the callback hangs on purpose')
 
 export class Transactions implements LibraryWorkload {
   readonly #applications: readonly Application[]
@@ -59,9 +61,10 @@ export class Transactions implements LibraryWorkload {
       const draw = random.chance(0.5)
         ? this.#drawSkew(random)
         : () => Array.from({ length: random.pick([1, 1, 2, 2, 3, 4]) }, () => this.#draw(random))
-      return Promise.all(
-        Array.from({ length: BURST }, () => this.#run(random.pick(this.#applications), draw())),
-      )
+      const run = () => this.#run(random.pick(this.#applications), draw())
+      const report = () => this.#report(random.pick(this.#applications))
+      const runs = Array.from({ length: BURST }, run)
+      return Promise.all([...runs, report(), Promise.race(runs).then(report)])
     }
     this.#done = created.then(() => first.repeat(PAUSE_MS_MAX, burst))
   }
@@ -82,6 +85,7 @@ export class Transactions implements LibraryWorkload {
       // A transaction with an unknown outcome may have committed between the reads.
       if ((await reader.readList(ORDER)).length > order.length) continue
       checkTransactions(this.#history, order, stored)
+      for (const application of this.#applications) await checkNotBlocked(application)
       await Promise.all(this.#applications.map((application) => application.close()))
       return order.length
     }
@@ -101,20 +105,29 @@ export class Transactions implements LibraryWorkload {
     const isReadOnly = statements.every(isRead) && random.chance(0.5)
     const [throws, thinkMs] = [random.chance(0.08), random.pick([0, 0, 0, 20])]
     let results: unknown[] | null = null
-    const callback = async (tx: Handle): Promise<void> => {
+    const stuckAttempt = random.chance(0.1) ? random.pick([2, 2, 4]) : 0
+    const isAwaited = throws || random.chance(0.8)
+    const stuck = Promise.withResolvers<never>()
+    const work = async (tx: Handle): Promise<void> => {
       const seen: unknown[] = []
       for (const statement of statements) seen.push(await execute(tx, statement))
       if (thinkMs > 0) await sleep(clock, random.next() * thinkMs)
       if (!isReadOnly) tx.command('rpush', ORDER, number)
       results = seen
+    }
+    const callback = async (tx: Handle): Promise<void> => {
+      if (!isAwaited) return void Promise.allSettled([work(tx)])
+      await work(tx)
+      if (tx.attempt === stuckAttempt) await new Promise(() => stuck.reject(STUCK))
       if (throws) throw ROLLBACK
     }
     const ended = isAtomic
       ? commit(db, first, number)
-      : db.transaction(callback, { deadlineMs: random.pick([1_000, 20_000]) })
+      : Promise.race([db.transaction(callback, { deadlineMs: random.pick([1_000, 20_000]) }), stuck.promise])
     const outcome = await ended.then(
       () => (isReadOnly ? 'observed' : 'committed'),
-      (error: unknown) => (error === ROLLBACK ? 'observed' : rejectionOf(error)),
+      (error: unknown) =>
+        error === ROLLBACK ? 'observed' : error === STUCK ? 'refused' : rejectionOf(error),
     )
     this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
   }
@@ -134,6 +147,27 @@ export class Transactions implements LibraryWorkload {
       ]
     }
     return Promise.all(Array.from({ length: BURST }, () => this.#run(application, draw())))
+  }
+
+  async #report({ db: connecting, random, clock }: Application): Promise<void> {
+    const db = await connecting
+    const [number, startedAt] = [this.#started++, ++this.#time]
+    const all = { team: { gte: 0 } }
+    const statements = random.shuffle<Statement>([
+      { kind: 'query', table: 0, where: all },
+      { kind: 'query', table: 0, where: { id: random.below(5) } },
+      { kind: random.pick(['query', 'count'] as const), table: 1, where: all },
+    ])
+    const results: unknown[] = []
+    const read = async (tx: Handle): Promise<'observed'> => {
+      for (const statement of statements) {
+        results.push(await execute(tx, statement))
+        await sleep(clock, random.next() * 20)
+      }
+      return 'observed'
+    }
+    const outcome = await db.transaction(read, { readOnly: true }).catch(rejectionOf)
+    this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
   }
 
   /** The transactions of such a burst make the same kind of read and then replace a row, so a single guard must order them. */
@@ -184,6 +218,15 @@ export class Transactions implements LibraryWorkload {
       ? { kind, table, where, changes: random.pick([{}, { team: random.below(3) }, { email }]) }
       : { kind, table, where }
   }
+}
+
+/** Rewrites every row, which the application's stuck callbacks must not prevent. */
+async function checkNotBlocked(application: Application): Promise<void> {
+  const db = await application.db
+  const rows = Array.from({ length: 5 }, (_, id) => ({ id, serial: -1 - id, team: 0 }))
+  await application.retry(() =>
+    db.transaction((tx) => Promise.all(TABLES.map((name) => tx.collection(name).upsert(rows)))),
+  )
 }
 
 export function rejectionOf(error: unknown): 'uniqueViolation' | 'refused' | 'unknown' {

@@ -1,0 +1,170 @@
+/** The limits and failures of read-only transactions (docs/guide/reports.md). */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
+import { Group } from '../../../src/replica/group.ts'
+import { StateStore } from '../../../src/replica/state/state-store.ts'
+import { ViewPins } from '../../../src/server/collections/view/view-pins.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
+const COUNTERS = { schema: { n: 'integer' } } as const
+const expired = (message: RegExp) => ({ code: 'transactionExpired', message })
+
+/** Counts `name` in a snapshot that a read of `first` took before `interfere`. */
+function countAfter(
+  db: Database,
+  name: string,
+  interfere: (tx: ReadOnlyTransaction) => unknown,
+): Promise<number> {
+  return db.transaction(
+    async (tx) => {
+      await tx.collection('first').count()
+      await interfere(tx)
+      return tx.collection(name).count()
+    },
+    { readOnly: true },
+  )
+}
+
+test('a snapshot loses only a collection that is replaced, altered or reloaded', () =>
+  runConnected({ seed: 'changes', nodes: 1, node }, async ({ connect, wait }) => {
+    const db = await connect()
+    const { collections } = db
+    await collections.create('first', COUNTERS)
+    const second = await collections.create('second', COUNTERS)
+    await collections.setAlias('alias', 'first')
+    await assert.rejects(
+      countAfter(db, 'alias', () => collections.setAlias('alias', 'second')),
+      expired(/replaced/),
+    )
+    await assert.rejects(
+      countAfter(db, 'third', () => collections.create('third', COUNTERS)),
+      expired(/created/),
+    )
+    const widen = () => collections.create('second', { schema: { n: 'integer', note: 'string?' } })
+    await assert.rejects(countAfter(db, 'second', widen), expired(/altered/))
+    const reload = () =>
+      second
+        .release()
+        .then(() => second.load())
+        .then(() => wait(500))
+    await assert.rejects(countAfter(db, 'second', reload), expired(/loaded/))
+    assert.equal(await countAfter(db, 'first', reload), 0)
+    assert.equal(await countAfter(db, 'second', () => second.createIndex('n')), 0)
+  }))
+
+test('reads renew a snapshot, which ends with its callback or after a minute without one', ({ mock }) =>
+  runConnected({ seed: 'idle', nodes: 1, node }, async ({ connect, wait }) => {
+    const db = await connect()
+    await db.collections.create('first', COUNTERS)
+    const unpin = mock.method(ViewPins.prototype, 'unpin')
+    const renewed = countAfter(db, 'first', (tx) =>
+      wait(31_000)
+        .then(() => tx.collection('first').count())
+        .then(() => wait(31_000)),
+    )
+    await assert.rejects(
+      countAfter(db, 'first', () => wait(61_000)),
+      expired(/read nothing for 60 s/),
+    )
+    assert.deepEqual([await renewed, unpin.mock.callCount()], [0, 2])
+  }))
+
+test('rows do not expire within a snapshot', () =>
+  runConnected({ seed: 'expiry', nodes: 1, node }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    const rows = await db.collections.create('first', COUNTERS)
+    const properties = [{ key: 'collection.ttl.seconds', value: '2' }]
+    await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
+      db_name: '',
+      collection_name: 'first',
+      properties,
+      delete_keys: [],
+    })
+    await rows.insert([{ id: 1, n: 1 }])
+    assert.deepEqual([await countAfter(db, 'first', () => wait(5_000)), await rows.count()], [1, 0])
+  }))
+
+test('a snapshot begins only after a read index, and between two commands', ({ mock }) =>
+  runConnected({ seed: 'begin', nodes: 1, node }, async ({ connect, wait }) => {
+    const db = await connect()
+    await db.collections.create('first', COUNTERS)
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the group
+    const { query } = Group.prototype
+    const state = { hasQuorum: false, isPartlyWritten: false }
+    mock.getter(StateStore.prototype, 'isPartlyWritten', () => state.isPartlyWritten)
+    const queries = mock.method(
+      Group.prototype,
+      'query',
+      function (this: unknown, ...[command, responder]: Parameters<typeof query>) {
+        if ((command as { kind: string }).kind !== 'shard') return query.call(this, command, responder)
+        if (!state.hasQuorum) return
+        state.isPartlyWritten = true
+        void wait(1).then(() => (state.isPartlyWritten = false))
+        responder.reply('head')
+      },
+    )
+    const pin = mock.method(ViewPins.prototype, 'pin')
+    const counted = countAfter(db, 'first', () => {})
+    await wait(500)
+    state.hasQuorum = true
+    await wait(1_000)
+    assert.equal(pin.mock.callCount(), 0)
+    queries.mock.restore()
+    assert.equal(await counted, 0)
+  }))
+
+test('a snapshot waits for loading collections, and does not outlive its node', () =>
+  runConnected({ seed: 'restart', nodes: 1, node }, async ({ cluster, connect }) => {
+    const db = await connect()
+    for (const name of ['first', 'second'])
+      await (await db.collections.create(name, COUNTERS)).insert([{ id: 1, n: 1 }])
+    const restart = (): void => {
+      cluster.nodes[0]?.crash('reset', true)
+      cluster.nodes[0]?.start()
+    }
+    restart()
+    assert.equal(await countAfter(db, 'second', () => {}), 1)
+    await assert.rejects(countAfter(db, 'second', restart), expired(/node is unavailable/))
+  }))
+
+test('a snapshot frees its replaced rows when memory is short', () =>
+  runConnected({ seed: 'memory', nodes: 1, node }, async ({ cluster, connect }) => {
+    const db = await connect()
+    const rows = await db.collections.create('first', { schema: { body: 'string' } })
+    const write = () => rows.upsert(Array.from({ length: 2_000 }, (_, id) => ({ id, body: 'x'.repeat(700) })))
+    const { views } = cluster.nodes[0] ?? assert.fail()
+    const held = async (isShort: boolean) =>
+      (await views.measureMemory({ isShort, budgetBytes: 0, callBytes: 0 })).heldBytes
+    await write()
+    assert.equal(await countAfter(db, 'first', () => held(true)), 2_000)
+    const replace = () =>
+      write().then(async () => assert((await held(false)) > (await held(true)) + 1_400_000))
+    await assert.rejects(countAfter(db, 'first', replace), expired(/needed the memory/))
+  }))
+
+test('a snapshot covers one group, and any node serves its reads', () =>
+  runConnected({ seed: 'groups', nodes: 3, node: { ...node, dataGroups: 2 } }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.collections.create('first', { ...COUNTERS, hashTag: 'a' })
+    await db.collections.create('second', { ...COUNTERS, hashTag: 'b' })
+    const readEverywhere = async (tx: ReadOnlyTransaction) => {
+      await rows.insert([{ id: 1, n: 1 }])
+      for (let host = 0; host < 3; host++) assert.deepEqual(await tx.collection(rows).get([1]), [])
+    }
+    await assert.rejects(countAfter(db, 'second', readEverywhere), { code: 'crossGroup' })
+  }))
+
+test('cluster version 6 refuses a read-only transaction', () =>
+  runConnected(
+    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 6 } },
+    async ({ connect }) => {
+      const db = await connect()
+      await db.collections.create('first', COUNTERS)
+      await assert.rejects(
+        countAfter(db, 'first', () => {}),
+        /requires cluster version 7/,
+      )
+    },
+  ))
