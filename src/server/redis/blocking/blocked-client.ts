@@ -11,6 +11,7 @@ import { WRONG_TYPE } from '../../../kv/errors.ts'
 import { isError, type Reply, type StatusReply } from '../../../kv/reply.ts'
 import { type BlockedCommand, type BlockingRequest, isEmptyReply } from '../../../redis/blocking-request.ts'
 import { internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
+import { probeData } from './probe-data.ts'
 
 export type BlockedClientHost = {
   readonly execute: (command: ParsedCommand) => Promise<Reply>
@@ -78,9 +79,11 @@ export class BlockedClient implements BlockedCommand {
     let reply = (await this.#resolveLastIds()) ?? (await this.#host.execute(this.#command))
     while (isEmptyReply(reply)) {
       this.#hasWaited = true
-      const readiness = this.#watchers.length > 0 || (await this.#untilReady())
+      const readiness = this.#watchers.length > 0 || this.#signal === 'wake' || (await this.#untilReady())
       if (this.#end !== null) return { reply: this.#end.reply, isServed: false }
       if (readiness !== true) return { reply: readiness, isServed: false }
+      // The attempt covers only the wakeups that precede it.
+      this.#signal = null
       const watchers = this.#watchers.length
       reply = await this.#host.execute(this.#command)
       // Keep waiting if the key has another type, unless the command reads from a queue or a consumer group.
@@ -94,9 +97,9 @@ export class BlockedClient implements BlockedCommand {
 
   /** Resolves with true when an attempt is worthwhile, or with an error. An interrupt ends it at once. */
   async #untilReady(): Promise<Reply | true> {
-    while (this.#end === null) {
+    for (let isRenewal = false; this.#end === null; isRenewal = true) {
       this.#signal = null
-      const check = this.#host.enqueue().then(() => this.#check())
+      const check = this.#host.enqueue().then(() => this.#check(isRenewal))
       const readiness = await this.#race(check, () => this.#signal === 'wake')
       if (readiness !== null) return readiness
       await this.#race(null, () => this.#signal !== null)
@@ -117,11 +120,14 @@ export class BlockedClient implements BlockedCommand {
   }
 
   /** True if the keys may have data, null if not, or an error. */
-  async #check(): Promise<Reply | true> {
+  async #check(isRenewal: boolean): Promise<Reply | true> {
     if (this.#end !== null || this.#signal === 'wake') return null
     const { type } = this.#request
     // An empty queue exists, so its type says nothing. The command itself only reads.
     if (type === 'queue') return !isEmptyReply(await this.#host.execute(this.#command)) || null
+    // A lost wakeup may have been for XGROUP DESTROY or SETID, which leave the last ID unchanged.
+    if (isRenewal && this.#request.consumerGroup !== null)
+      return !isEmptyReply(await probeData(this.#request, this.#command, this.#host.execute)) || null
     const states = await (type === 'stream' ? this.#lastIds() : this.#types())
     const failure = states.find(isError)
     if (failure !== undefined) return failure
