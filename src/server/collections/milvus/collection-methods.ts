@@ -46,7 +46,7 @@ import {
 } from './collection-settings.ts'
 import { loadedShare } from './load-methods.ts'
 import { change, type Method, OK, schemaTimestamp } from './method.ts'
-import { withUniqueProperty } from './unique-index.ts'
+import { refuseUniqueChange, withUniqueProperty } from './unique-index.ts'
 
 export const createCollection: Method<
   OfCollection & {
@@ -59,8 +59,10 @@ export const createCollection: Method<
 > = async (call, request) => {
   const { schema: message } = request
   if (message === null) throw new RequestError('parameterMissing', 'a collection needs a schema')
+  const given = decodeProperties(call, [...message.properties, ...request.properties])
+  refuseUniqueChange({}, given)
   await defineCollection(call, request, {
-    properties: decodeProperties(call, [...message.properties, ...request.properties]),
+    properties: given,
     schema: (properties) =>
       decodeSchema({
         ...message,

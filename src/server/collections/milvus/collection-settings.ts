@@ -23,19 +23,23 @@ import {
 } from '../service/call.ts'
 import { checkSchemaProperties, fieldAddition } from '../service/define-collections.ts'
 import { change, type Method } from './method.ts'
+import { refuseUniqueChange, withUniqueProperty } from './unique-index.ts'
 
 export type Altered = { readonly properties: readonly KeyValue[]; readonly delete_keys: readonly string[] }
 
 export const DYNAMIC_FIELD_PROPERTY = 'dynamicfield.enabled'
 
 export const alterCollection: Method<OfCollection & Altered> = async (call, request) => {
-  const { schema, properties } = await describedCollection(call, request)
+  const collection = await describedCollection(call, request)
+  const { schema, properties } = collection
   const {
     'collection.description': description = null,
     consistency_level: level,
     ...set
   } = decodeProperties(call, request.properties)
   checkSchemaProperties(call, schema, set)
+  const described = withUniqueProperty(collection)
+  refuseUniqueChange(described, withProperties(described, set, request.delete_keys))
   if (
     withProperties(properties, set, request.delete_keys)[HASH_TAG_PROPERTY] !== properties[HASH_TAG_PROPERTY]
   )

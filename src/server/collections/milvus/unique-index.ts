@@ -21,6 +21,15 @@ export function withUniqueProperty(collection: Collection): Properties {
   return lists.length === 0 ? properties : { ...properties, [UNIQUE_PROPERTY]: lists.join(';') }
 }
 
+/** `described` are the properties that DescribeCollection reports. A client may send them back unchanged. */
+export function refuseUniqueChange(described: Properties, wanted: Properties): void {
+  if ((wanted[UNIQUE_PROPERTY] ?? '') !== (described[UNIQUE_PROPERTY] ?? ''))
+    throw new RequestError(
+      'parameterInvalid',
+      `the property ${UNIQUE_PROPERTY} is read-only; change unique constraints with the library's createIndex() and dropIndex()`,
+    )
+}
+
 /** It needs `Query` too, because a violation reveals a value. */
 export function createUniqueIndex(names: string): Action<OfCollection, void> {
   const refuse = (reason: string): never => {
