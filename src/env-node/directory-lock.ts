@@ -10,7 +10,7 @@
  */
 import assert from 'node:assert/strict'
 import { closeSync, openSync } from 'node:fs'
-import { open, readdir, readFile, writeFile } from 'node:fs/promises'
+import { open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
@@ -170,6 +170,12 @@ async function writeHolder(directory: string, { processId, isEmbedded }: LockHol
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
   }
+}
+
+/** For a process that outlives its lock. Call before the release. The file is only a hint, so a disk error does not fail the stop. */
+export async function clearHolder(fence: DirectoryFence): Promise<void> {
+  if ((await fence.check()) === null)
+    await Promise.allSettled([truncate(join(fence.directory, LOCK_HOLDER_FILE))])
 }
 
 async function readHolder(directory: string): Promise<LockHolder | null> {

@@ -30,6 +30,7 @@ import {
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
 import { ReadSlots } from './read-slots.ts'
+import { logFromThread, type ThreadLogEntry } from './thread-logger.ts'
 
 /** The limit on reads in flight to the worker. Further reads wait, and the limits on connections and calls bound their number. */
 const QUESTIONS_MAX = 4_096
@@ -268,7 +269,8 @@ export class ThreadViews implements CollectionViews {
       workerData: this.#data,
       resourceLimits: WORKER_LIMITS,
     })
-    worker.on('message', (answers: readonly FromCollectionsThread[]) => {
+    worker.on('message', (answers: readonly FromCollectionsThread[] | ThreadLogEntry) => {
+      if ('level' in answers) return logFromThread(this.#logger, answers)
       // Ignore replies during shutdown. The pending requests fail with a temporary error when the worker exits.
       if (this.#isClosing) return
       for (const answer of answers) {

@@ -23,7 +23,6 @@ import type { Task } from '../collections/task.ts'
 import { setLanguageLoaders } from '../collections/text/language-libraries.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
-import { createNodeLogger } from '../env-node/node-logger.ts'
 import { createSpillFile, DescriptorCache } from '../env-node/spill-file.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
@@ -42,6 +41,7 @@ import { LANGUAGE_PACKAGES } from './language-packages.ts'
 import { ReadSlots } from './read-slots.ts'
 import { ScanThreads } from './scan-threads.ts'
 import { TaskScheduler } from './task-scheduler.ts'
+import { createThreadLogger } from './thread-logger.ts'
 import { ViewMemoryGuard } from './view-memory-guard.ts'
 
 /** The interval between checks for indexes to build. */
@@ -85,7 +85,7 @@ verifyFiles(fencedFiles)
 // Remove the unfinished index builds and the spill files of the previous thread or process.
 for (const name of readdirSync(directory))
   if (name.endsWith('.tmp') || isSpillFile(name)) rmSync(join(directory, name), { force: true })
-const logger = createNodeLogger({ level: 'warning', isPretty: false })
+const logger = createThreadLogger((entry) => parentPort?.postMessage(entry))
 const guard = new ViewMemoryGuard(nodeMemory, logger)
 const builder = createIndexBuilder(
   () => Number(Atomics.load(diskAvailable, 0)),

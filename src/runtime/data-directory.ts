@@ -4,8 +4,9 @@
  * The directory entry is made durable before any content. Otherwise a power loss could remove the directory,
  * and the node would bootstrap a second cluster.
  */
-import { rm } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Logger } from '../env/logger.ts'
 import { type DataDirectoryLock, lockDataDirectory } from '../env-node/directory-lock.ts'
 import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 import { removeEndpoints } from './endpoints-file.ts'
@@ -30,4 +31,18 @@ export async function acquireDataDirectory(
     throw error
   }
   return { directory, lock }
+}
+
+/**
+ * An embedded database usually lies inside a project. Tailwind scans and watches every file that git does not ignore, and Turbopack
+ * then fails on a socket.
+ */
+export async function hideFromGit(directory: string, logger: Logger): Promise<void> {
+  try {
+    await writeFile(join(directory, '.gitignore'), '*\n', { flag: 'wx' })
+  } catch (error) {
+    // A node must start on a full disk.
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST')
+      logger.warning('.gitignore could not be written to the data directory', { error })
+  }
 }

@@ -12,6 +12,7 @@ import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import { waitForFileCalls } from '../env-node/busy-files.ts'
 import type { DirectoryFence } from '../env-node/directory-fence.ts'
+import { clearHolder } from '../env-node/directory-lock.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
@@ -189,6 +190,7 @@ async function lockDirectory(
   // The polls of the fence and the owner record can outlast the lock, and an embedded node's thread exits next.
   if (isEmbedded) defer(waitForFileCalls)
   defer(() => lock.release())
+  if (isEmbedded) defer(() => clearHolder(lock.fence))
   let timer: NodeJS.Timeout | null = setTimeout(
     () => void lock.fence.check().then(() => timer?.refresh()),
     FENCE_POLL_MS,

@@ -24,6 +24,7 @@ import { onGarbageCollected } from '../../env-node/collect-garbage.ts'
 import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
+import { hideFromGit } from '../../runtime/data-directory.ts'
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
 import { AttachedProcesses } from '../../runtime/sharing/attached-processes.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
@@ -85,6 +86,7 @@ const lifecycle = {
     const { redis, milvus, http } = runtime.endpoints
     const endpoints = { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }
     const owner = { nodeId: node.nodeId, pid: process.pid, version: HOLDFAST_VERSION }
+    if (options.isTemporary !== true) await hideFromGit(options.dataDir, logger)
     if (attached) await runtime.share({ ...owner, endpoints, options: comparable(options) }, attached)
     return endpoints
   },

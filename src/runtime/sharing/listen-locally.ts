@@ -5,7 +5,7 @@
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
 import assert from 'node:assert/strict'
-import { rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -57,7 +57,6 @@ export async function listenLocally(
   const addressOf = (name: SocketName): Address => socketAddress(staging, name)
   const onAcceptFault = (error: Error): void =>
     logger.warning('a connection could not be accepted', { error })
-  await hideFromBuildTools(short.path)
   await rm(staging, RECURSIVELY)
   await createSocketDirectory(staging)
 
@@ -80,14 +79,4 @@ export async function listenLocally(
     if ((await fence.check()) === null) await rm(published, RECURSIVELY)
   })
   await attached.admit(() => node.status().upgrade ?? assert.fail('the node reports no version'), logger)
-}
-
-/** Tailwind scans and watches every file of a project that git does not ignore, and Turbopack then fails on a socket. */
-async function hideFromBuildTools(directory: string): Promise<void> {
-  try {
-    await writeFile(join(directory, '.gitignore'), '*\n', { flag: 'wx' })
-  } catch (error) {
-    // A node must start on a full disk.
-    if (!['EEXIST', 'ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-  }
 }
