@@ -23,7 +23,9 @@ const { values: flags } = parseArgs({
 })
 
 // The only line that differs between one process and a cluster.
-const db = await (flags.url === undefined ? open({ dataDir: flags['data-dir'] }) : connect(flags.url))
+const db = await (flags.url === undefined
+  ? open({ dataDir: flags['data-dir'], strict: true })
+  : connect(flags.url, { strict: true }))
 const base = await KnowledgeBase.create(db, models)
 base.startWorker()
 
