@@ -1,5 +1,6 @@
 /** Serializes an application's value as JSON, and rejects values that JSON cannot represent. */
 import { isTypedArray } from 'node:util/types'
+import { stringifyJson } from '../collections/values/deep-json.ts'
 import { toExactItem } from '../collections/values/exact-json.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 
@@ -7,7 +8,7 @@ import { invalidArgument, isPlainObject } from './arguments.ts'
 export function toJsonText(value: unknown, what: string): string {
   try {
     if (value === undefined) throw new TypeError('found undefined')
-    return JSON.stringify(value, replace)
+    return stringifyJson(value, replace)
   } catch (error) {
     throw invalidArgument(`${what} must be representable as JSON: ${(error as Error).message}`)
   }

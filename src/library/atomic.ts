@@ -13,6 +13,8 @@ import type { Check } from '../api/operations/atomic-operations.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
+import { needsCodec } from '../api/wire/clone-limits.ts'
+import { decodeValue, encodeValue } from '../api/wire/value-codec.ts'
 import type { InsertOptions, LimitOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { declaredFields } from './collections.ts'
@@ -205,7 +207,7 @@ export function copyOf(value: unknown): unknown {
   // Much faster than a structured clone of a vector.
   if (Array.isArray(value) && value.every((item) => typeof item === 'number')) return value.slice()
   try {
-    return structuredClone(value)
+    return needsCodec(value) ? decodeValue(encodeValue(value)) : structuredClone(value)
   } catch (error) {
     throw invalidArgument(`a commit can contain only plain data: ${(error as Error).message}`)
   }

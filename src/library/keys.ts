@@ -117,7 +117,7 @@ export function checkWrittenKey(policy: HandlePolicy, key: Argument): Argument {
 
 export function parseValue(text: string | null): unknown {
   try {
-    return text === null ? null : parseExactJson(text)
+    return text === null ? null : parseExactJson(text, { isAnyDepth: true })
   } catch (cause) {
     const hint = 'Read it with get(), or replace it with setJson().'
     throw new HoldfastError(

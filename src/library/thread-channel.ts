@@ -1,18 +1,20 @@
 /**
  * Ordered messages between two threads. A small message of plain data is encoded into a ring buffer in shared memory, and the
  * port only wakes the receiver, once for all that it has not read. Structured cloning and an event for each message took a fifth
- * of the CPU time of small reads. Any other message, or one that finds the ring full, is cloned through the port.
+ * of the CPU time of small reads. Any other message, or one that finds the ring full, is cloned through the port: as its
+ * encoded bytes, if cloning would refuse what the ring accepts.
  *
  *   port     the sender's ring buffer; then null to wake the receiver, or a cloned message, which follows its `id` if it has one
  *   ring     i32 × 3: write offset, read offset, wake-up flag; frames
  *   frame    i32: the number of messages that were cloned before it; a value (api/wire/value-codec.ts)
  *
  * Failure model: a frame is published only when it is complete, so a sender that dies leaves no partial message.
- * A cloned message that is nested too deeply for the receiver's stack is lost, and its `id` is reported.
+ * A cloned message that the receiver cannot deserialize is lost, and its `id` is reported.
  */
 import { Buffer } from 'node:buffer'
-import { isSharedArrayBuffer } from 'node:util/types'
-import { Decoder, Encoder } from '../api/wire/value-codec.ts'
+import { isSharedArrayBuffer, isUint8Array } from 'node:util/types'
+import { needsCodec } from '../api/wire/clone-limits.ts'
+import { Decoder, decodeValue, Encoder, encodeValue } from '../api/wire/value-codec.ts'
 
 const [WRITTEN, READ, IS_WAKING] = [0, 1, 2]
 const STATE_BYTES = 16
@@ -55,7 +57,7 @@ export class MessageSender<Message extends object> {
     if (!this.#append(message)) {
       beforeClone?.()
       if ('id' in message) this.#port.postMessage(Number(message.id))
-      this.#port.postMessage(message)
+      this.#port.postMessage(needsCodec(message) ? encodeValue(message) : message)
       this.#clonedCount = (this.#clonedCount + 1) | 0
     } else if (Atomics.exchange(this.#state, IS_WAKING, 1) === 0) this.#port.postMessage(null)
   }
@@ -107,7 +109,7 @@ class MessageReceiver<Message extends object> {
         this.#state = new Int32Array(message, 0, 3)
         this.#bytes = Buffer.from(message, STATE_BYTES)
         this.#decoder = new Decoder(this.#bytes)
-      } else this.#receiveCloned(() => this.#deliver(message as Message))
+      } else this.#receiveCloned(() => this.#deliver(fromPort(message) as Message))
     })
     port.on('messageerror', (error) =>
       this.#receiveCloned(() => {
@@ -158,4 +160,10 @@ class MessageReceiver<Message extends object> {
     Atomics.store(this.#state, IS_WAKING, 0)
     this.drain()
   }
+}
+
+function fromPort(message: unknown): unknown {
+  return isUint8Array(message)
+    ? decodeValue(Buffer.from(message.buffer, message.byteOffset, message.length))
+    : message
 }

@@ -1,6 +1,7 @@
 /** Formats rows and the elements of keys as text that is safe to show in a terminal or a page. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { showBytes, showLines, showText, UNSAFE } from '../../base/show-bytes.ts'
+import { stringifyJson } from '../../collections/values/deep-json.ts'
 import { toExactItem } from '../../collections/values/exact-json.ts'
 import type { KeyType } from './list-keys.ts'
 import { pairsOf } from './read-value.ts'
@@ -15,7 +16,7 @@ export function showCell(value: unknown): string {
 export function showJson(value: unknown): string {
   const replace = (_key: string, item: unknown): unknown =>
     typeof item === 'number' && !Number.isFinite(item) ? String(item) : toExactItem(item)
-  return JSON.stringify(value, replace).replace(
+  return stringifyJson(value, replace).replace(
     UNSAFE,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   )

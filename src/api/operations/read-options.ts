@@ -20,6 +20,7 @@ import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'
 import type { Filter, Id, QueryOptions } from '../value-types.ts'
 import type { Matching } from '../where-types.ts'
+import { needsCodec } from '../wire/clone-limits.ts'
 import { refuseMistakes } from './filter-mistakes.ts'
 import { lowerWhere } from './lower-where.ts'
 import { isInt64, refuseIllFormedIds, withoutDate } from './row-encoding.ts'
@@ -65,6 +66,8 @@ function filterValue(given: unknown, what: string): FilterValue {
   if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
   return Array.from(value, (item: unknown, at) => {
     if (typeof item === 'string') return item
+    // Filters are serialized and compiled recursively.
+    if (needsCodec(item)) throw invalidArgument(`item ${at} of ${what} is nested too deeply`)
     return typeof item === 'bigint' || isInt64(item)
       ? narrow(BigInt(item))
       : (JSON.parse(toJsonText(item, `item ${at} of ${what}`)) as FilterValue)

@@ -29,13 +29,21 @@ import {
   type NativeCommand,
   type Outcome,
 } from './protocol.ts'
-import { decodeValue, withEncoding } from './value-codec.ts'
+import { decodeValue, encodeValue, withEncoding } from './value-codec.ts'
 
 /**
  * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
  * hundred megabytes of heap.
  */
 const DECODING_BUDGET = 8_000_000
+
+/** What a client before release 0.7 reports for a result that it cannot decode. Later clients decode the bytes that follow it. */
+const NEEDS_NEWER_CLIENT = {
+  code: 'outcomeUnknown',
+  message:
+    'the call was executed, but its result is nested too deeply or has too long an integer for this client',
+  hint: 'Do not repeat a write. Upgrade the library.',
+}
 
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
   return ({ principal, origin, keys, wallMs }) => {
@@ -78,7 +86,11 @@ function decodeArguments(chunks: readonly ByteString[]): readonly unknown[] {
 }
 
 function encodeOutcome(outcome: Outcome): ByteString {
-  return withEncoding(outcome, (bytes, length) => bytes.latin1Slice(0, length))
+  return withEncoding(outcome, (bytes, length, isExtended) =>
+    isExtended
+      ? encodeValue(['rejected', NEEDS_NEWER_CLIENT, bytes.subarray(0, length)]).latin1Slice()
+      : bytes.latin1Slice(0, length),
+  )
 }
 
 function verdictOf(error: unknown): FailureVerdict {

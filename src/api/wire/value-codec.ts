@@ -3,12 +3,14 @@
  * messages between threads.
  *
  * Failure model: both directions throw `parameterInvalid` and nothing else. The decoder reads untrusted bytes: it checks
- * each length against the input before it allocates, bounds the depth and the number of values, and sets no prototype.
+ * each length against the input before it allocates, bounds the recursion and the number of values, and sets no prototype.
  */
 
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
 import { pooledArray } from '../../collections/pooled-array.ts'
+import { DIGITS_MAX } from '../../collections/values/exact-json.ts'
+import { setMember } from '../../collections/values/stored-values.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 
 const Tag = {
@@ -45,14 +47,11 @@ const TYPED_ARRAYS = [
 ] as const
 const TYPED_ARRAY_NUMBERS = new Map<string, number>(TYPED_ARRAYS.map(({ name }, number) => [name, number]))
 
-export const DEPTH_MAX = 512
-/**
- * The maximum length of a bigint's text. It is enough for any finite double, and is limited because parsing takes more than
- * linear time.
- */
-const BIGINT_CHARS_MAX = 400
+/** Deeper values are encoded and decoded without recursion. Releases before 0.7 refuse them, and longer bigints. */
+export const SHALLOW_DEPTH = 512
+const SHORT_BIGINT_CHARS = 400
 /** The cost of a value against the decoder's budget, roughly proportional to its memory. Any other value costs 1. */
-const [CONTAINER_COST, TYPED_ARRAY_COST] = [4, 8]
+const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
 /** Shorter arrays of numbers are encoded item by item. */
 const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
@@ -76,12 +75,16 @@ export function encodeValue(value: unknown): Buffer {
 let spareEncoder: Encoder | null = null
 
 /** Returns the result of `use`, which must not keep the buffer. Reusing it saves two allocations for most values. */
-export function withEncoding<Result>(value: unknown, use: (bytes: Buffer, length: number) => Result): Result {
+export function withEncoding<Result>(
+  value: unknown,
+  use: (bytes: Buffer, length: number, isExtended: boolean) => Result,
+): Result {
   const encoder = spareEncoder ?? new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   spareEncoder = null
   encoder.at = 0
+  encoder.isExtended = false
   encoder.value(value, 0)
-  const result = use(encoder.bytes, encoder.at)
+  const result = use(encoder.bytes, encoder.at, encoder.isExtended)
   if (encoder.bytes.length <= SPARE_BYTES_MAX) spareEncoder = encoder
   return result
 }
@@ -97,6 +100,8 @@ export function decodeValue(bytes: Buffer, budget = Number.POSITIVE_INFINITY): u
 export class Encoder {
   bytes: Buffer
   at = 0
+  /** A value has exceeded the limits of releases before 0.7. */
+  isExtended = false
   #view: DataView
   #end: number
   #mayGrow = true
@@ -127,12 +132,30 @@ export class Encoder {
     else if (typeof value === 'boolean') this.#tag(value ? Tag.true : Tag.false, 0)
     else if (value === undefined || value === null) this.#tag(value === null ? Tag.null : Tag.undefined, 0)
     else if (typeof value === 'bigint') this.#bigint(value)
-    else if (depth >= DEPTH_MAX) throw notPlain(`they are circular, or nested more than ${DEPTH_MAX} deep`)
+    else if (depth >= SHALLOW_DEPTH) this.#deep(value)
     else if (Array.isArray(value)) this.#array(value, depth + 1)
     else if (ArrayBuffer.isView(value) && isTypedArray(value)) this.#typedArray(value)
     else if (isPlainObject(value)) this.#object(value, depth + 1)
     else if (isDate(value)) this.#float64(Tag.date, value.getTime())
     else throw notPlain(`${Object.prototype.toString.call(value)} cannot be sent`)
+  }
+
+  #deep(root: unknown): void {
+    this.isExtended = true
+    const ancestors = new Set<unknown>()
+    const frames = [{ container: null as unknown, items: [root].values() }]
+    for (let frame = frames.at(-1); frame !== undefined; frame = frames.at(-1)) {
+      const { done, value } = frame.items.next()
+      if (done === true) ancestors.delete(frames.pop()?.container)
+      else if (ancestors.has(value)) throw notPlain('they are circular')
+      else if (Array.isArray(value) || isPlainObject(value)) {
+        const isList = Array.isArray(value)
+        const items: unknown[] = isList ? value : namesAndValues(value)
+        this.#header(isList ? Tag.array : Tag.object, isList ? items.length : items.length / 2, 0)
+        ancestors.add(value)
+        frames.push({ container: value, items: items.values() })
+      } else this.value(value, 0)
+    }
   }
 
   /** Writes a type tag, and reserves space for `moreBytes` after it. */
@@ -168,7 +191,7 @@ export class Encoder {
 
   #bigint(value: bigint): void {
     const digits = String(value)
-    if (digits.length > BIGINT_CHARS_MAX) throw notPlain(`a bigint has at most ${BIGINT_CHARS_MAX} digits`)
+    if (digits.length > SHORT_BIGINT_CHARS) this.isExtended = true
     this.#header(Tag.bigint, digits.length, digits.length)
     this.at += this.bytes.write(digits, this.at, 'latin1')
   }
@@ -226,6 +249,15 @@ export class Encoder {
     Buffer.from(array.buffer, array.byteOffset, array.byteLength).copy(this.bytes, this.at)
     this.at += array.byteLength
   }
+}
+
+/** Refuses getters, which could generate levels without end. */
+function namesAndValues(object: object): unknown[] {
+  return Object.keys(object).flatMap((name) => {
+    const property = Object.getOwnPropertyDescriptor(object, name)
+    if (property?.get !== undefined) throw notPlain(`a getter is nested more than ${SHALLOW_DEPTH} deep`)
+    return [name, property?.value as unknown]
+  })
 }
 
 /** The smallest float width, in bytes, that represents every item exactly; 0 if any item is not a number. */
@@ -286,9 +318,9 @@ export class Decoder {
         this.#spend(CONTAINER_COST - 1)
         return new Date(this.#view.getFloat64(this.#take(8), true))
       case Tag.array:
-        return this.#array(this.#enter(depth))
+        return depth < SHALLOW_DEPTH ? this.#array(this.#enter(depth)) : this.#deep(tag)
       case Tag.object:
-        return this.#object(this.#enter(depth))
+        return depth < SHALLOW_DEPTH ? this.#object(this.#enter(depth)) : this.#deep(tag)
       case Tag.float32List:
       case Tag.float64List:
         return this.#list(tag === Tag.float32List ? 4 : 8)
@@ -317,7 +349,6 @@ export class Decoder {
   }
 
   #enter(depth: number): number {
-    if (depth >= DEPTH_MAX) throw malformed(`it is nested more than ${DEPTH_MAX} deep`)
     this.#spend(CONTAINER_COST - 1)
     return depth + 1
   }
@@ -342,7 +373,9 @@ export class Decoder {
 
   #bigint(): bigint {
     const digits = this.#bytes.latin1Slice(this.#take(this.#count()), this.at)
-    if (digits.length > BIGINT_CHARS_MAX || !/^-?\d+$/.test(digits)) throw malformed('a bigint is invalid')
+    // Parsing takes more than linear time.
+    if (digits.length > SHORT_BIGINT_CHARS) this.#spend(digits.length * Math.ceil(digits.length / DIGITS_MAX))
+    if (!/^-?\d+$/.test(digits)) throw malformed('a bigint is invalid')
     return BigInt(digits)
   }
 
@@ -354,15 +387,34 @@ export class Decoder {
 
   #object(depth: number): object {
     const object: Record<string, unknown> = {}
-    for (let left = this.#count(); left > 0; left--) {
-      const name = this.value(depth)
-      if (typeof name !== 'string') throw malformed('a property name is not a string')
-      const value = this.value(depth)
-      if (name !== '__proto__') object[name] = value
-      else
-        Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true })
-    }
+    for (let left = this.#count(); left > 0; left--) setMember(object, this.#name(), this.value(depth))
     return object
+  }
+
+  #name(): string {
+    const tag = this.#bytes[this.at]
+    if (tag !== Tag.latin1 && tag !== Tag.utf16) throw malformed('a property name is not a string')
+    return this.value(0) as string
+  }
+
+  #deep(rootTag: number): unknown {
+    const frames: { readonly container: unknown[] | Record<string, unknown>; left: number }[] = []
+    const begin = (tag: number | undefined): object => {
+      this.#spend(DEEP_CONTAINER_COST)
+      const container = tag === Tag.array ? [] : {}
+      frames.push({ container, left: this.#count() })
+      return container
+    }
+    const next = (): unknown => {
+      const tag = this.#bytes[this.at]
+      return tag === Tag.array || tag === Tag.object ? begin(this.#bytes[this.#take(1)]) : this.value(0)
+    }
+    const root = begin(rootTag)
+    for (let frame = frames.at(-1); frame !== undefined; frame = frames.at(-1))
+      if (frame.left-- === 0) frames.pop()
+      else if (Array.isArray(frame.container)) frame.container.push(next())
+      else setMember(frame.container, this.#name(), next())
+    return root
   }
 
   #list(width: 4 | 8): number[] {

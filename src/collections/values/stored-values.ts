@@ -4,6 +4,7 @@ import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { pickMembers } from '../json-object.ts'
 import { DataType, type Field } from '../schema.ts'
+import { parseWithIntegers } from './deep-json.ts'
 import { narrow } from './exact-json.ts'
 import { formatTimestamp } from './timestamps.ts'
 
@@ -42,7 +43,7 @@ export function objectsFromRows({ count, columns }: Rows, { fields, dynamicKeys,
 }
 
 /** An assignment to `__proto__` would set the prototype. */
-function setMember(row: Row, name: string, value: unknown): void {
+export function setMember(row: Row, name: string, value: unknown): void {
   if (name !== '__proto__') row[name] = value
   else Object.defineProperty(row, name, { value, enumerable: true, writable: true, configurable: true })
 }
@@ -107,9 +108,7 @@ function vectorReader(type: DataType, values: Uint8Array, width: number): (row: 
 export function parseStoredJson(text: string): unknown {
   if (text === '') return null
   if (!/(?<![\d.])\d{16}/.test(text)) return JSON.parse(text)
-  return JSON.parse(text, (_key: string, value: unknown, { source = '' }: { source?: string } = {}) =>
-    /^-?\d{16,}$/.test(source) ? narrow(BigInt(source)) : value,
-  )
+  return parseWithIntegers(text, (digits) => narrow(BigInt(digits)))
 }
 
 function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {

@@ -77,7 +77,7 @@ export function jobInfoOf([
 /** A Redis client can add data that is not JSON. It reads as a string, so that it stops neither a scan nor a worker. */
 export function parseData(text: string): unknown {
   try {
-    return parseExactJson(text)
+    return parseExactJson(text, { isAnyDepth: true })
   } catch {
     return text
   }

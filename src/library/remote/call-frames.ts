@@ -1,4 +1,6 @@
 /** Builds HOLDFAST.CALL requests and interprets their replies (docs/internals/formats/library-calls.md). */
+import { Buffer } from 'node:buffer'
+import { isUint8Array } from 'node:util/types'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
@@ -45,7 +47,9 @@ export function decodeOutcome(reply: RespReply): Outcome {
   const encoded: unknown = Array.isArray(reply) ? reply[1] : undefined
   const outcome = typeof encoded === 'string' ? decodeValue(bytesToBuffer(encoded)) : null
   if (!Array.isArray(outcome)) throw new Error('the reply to HOLDFAST.CALL is malformed')
-  return outcome as unknown as Outcome
+  // The node wraps an outcome that earlier clients cannot decode.
+  const [, , wrapped] = outcome as unknown[]
+  return (isUint8Array(wrapped) ? decodeValue(Buffer.from(wrapped.buffer)) : outcome) as Outcome
 }
 
 const FAILOVER_HINTS: Readonly<Record<string, string>> = {
