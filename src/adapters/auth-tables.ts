@@ -104,7 +104,17 @@ export function toWhere({ options }: AuthTable, clauses: readonly CleanedWhere[]
   return { and: AND.map(toCondition), ...(OR && { or: OR.map(toCondition) }) }
 }
 
-function toCondition({ field, operator = 'eq', value, mode }: CleanedWhere): Where {
+function toCondition(clause: CleanedWhere): Where {
+  const { field, operator = 'eq', value, mode } = clause
+  // A strict handle refuses null as an operand.
+  if (operator === 'eq' && value === null) return { [field]: null }
+  if (operator === 'in' && Array.isArray(value) && (value as unknown[]).includes(null))
+    return {
+      or: [
+        { [field]: null },
+        toCondition({ ...clause, value: value.filter((item) => item !== null) as string[] }),
+      ],
+    }
   // With serial IDs, Better Auth converts a malformed ID to NaN, which equals no value.
   if (Number.isNaN(value)) return { [field]: { [operator === 'ne' ? 'notIn' : 'in']: [] } }
   const items = [value].flat().filter((item) => !Number.isNaN(item))

@@ -1,4 +1,4 @@
-/** An empty database for one test file, embedded or in a server process. */
+/** An empty database for one test file, embedded with strict handles, or in a server process with default ones. */
 import { afterAll, inject } from 'vitest'
 import { connect, open } from '../../../src/index.ts'
 import {
@@ -15,7 +15,7 @@ export async function startDatabase() {
     for (const cleanup of cleanups.toReversed()) await cleanup()
   })
   const dataDir = await temporaryDirectory(context)
-  let openHandle = () => open({ dataDir })
+  let openHandle = () => open({ dataDir, strict: true })
   if (inject('transport') === 'connect') {
     await startNodeProcess(context, dataDir)
     const { host, port } = (await readEndpointsJson(dataDir)).redis
