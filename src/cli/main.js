@@ -38,7 +38,7 @@ exitOn(findNodeProblem())
 // Both settings are read only at process start, so the process re-executes itself, keeping its pid and standard streams.
 const isNode = process.platform === 'linux' && process.argv[2] === 'start' && process.send === undefined
 // Do not re-execute under the profiler: its timer survives execve, and its signal would kill the new process.
-const isProfiled = process.execArgv.includes('--cpu-prof')
+const isProfiled = process.execArgv.includes('--cpu-prof') || /--cpu-prof/.test(process.env.NODE_OPTIONS)
 if (isNode && !isProfiled && process.env.MALLOC_ARENA_MAX === undefined) {
   const command = [process.execPath, YOUNG_SPACE, ...process.execArgv, ...process.argv.slice(1)]
   try {
