@@ -117,8 +117,11 @@ function decodeLists(source: ValueSource, rows: readonly ScalarFieldMessage[]): 
 }
 
 function joinParts(key: string, parts: readonly (Packed['data'] | ByteTexts['data'] | undefined)[]): unknown {
-  if (key === 'string_data') return parts.flatMap((part) => (part ?? []) as ByteTexts['data'])
-  return Buffer.concat(parts.filter((part): part is Uint8Array => part instanceof Uint8Array))
+  if (key !== 'string_data')
+    return Buffer.concat(parts.filter((part): part is Uint8Array => part instanceof Uint8Array))
+  const texts: Uint8Array[] = []
+  for (const part of parts) for (const text of (part ?? []) as ByteTexts['data']) texts.push(text)
+  return texts
 }
 
 function countItems(type: DataType, data: Packed['data'] | ByteTexts['data']): number {

@@ -5,9 +5,11 @@ export type JoinedBytes = { readonly offsets: Int32Array; readonly values: Uint8
 
 export function joinBytes(rows: readonly Uint8Array[]): JoinedBytes {
   const offsets = new Int32Array(rows.length + 1)
-  for (const [index, { length }] of rows.entries()) offsets[index + 1] = (offsets[index] as number) + length
+  for (let index = 0; index < rows.length; index++)
+    offsets[index + 1] = (offsets[index] as number) + (rows[index] as Uint8Array).length
   const values = Buffer.allocUnsafeSlow(offsets[rows.length] as number)
-  for (const [index, row] of rows.entries()) values.set(row, offsets[index] as number)
+  for (let index = 0; index < rows.length; index++)
+    values.set(rows[index] as Uint8Array, offsets[index] as number)
   return { offsets, values }
 }
 

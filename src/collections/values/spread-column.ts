@@ -99,6 +99,8 @@ function placeValues(field: Field, column: Column, places: Int32Array): Column {
     case 'texts': {
       const filler = Buffer.from(field.isDynamic ? '{}' : String(defaultValue ?? ''))
       const { offsets, values } = column
+      if (filler.length === 0 && column.length !== places.length)
+        return { ...column, offsets: placeOffsets(offsets, places) }
       const rows = Array.from(places, (place) =>
         place < 0 ? filler : values.subarray(offsets[place], offsets[place + 1]),
       )

@@ -1,11 +1,13 @@
 /** Collects rows of JavaScript values into the columns of a write request, for the REST API and `holdfast import`. */
 import { Buffer } from 'node:buffer'
+import { kindOf } from '../../collections/column.ts'
 import { DataType, type Field, isVector } from '../../collections/schema.ts'
 import { BadValue } from '../../collections/values/bad-value.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
 import { columnOf } from '../../collections/values/value-columns.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
-import type { CollectionSchemaMessage, FieldDataMessage } from '../messages.ts'
+import { SCALAR_KEYS, type ScalarType } from '../data-types.ts'
+import type { CollectionSchemaMessage, FieldDataMessage, ScalarFieldMessage } from '../messages.ts'
 import { encodeColumn } from '../rows-encoder.ts'
 import { decodeSchema } from '../schema-codec.ts'
 
@@ -42,7 +44,7 @@ export class ColumnBuilder {
   /** Adds a row with one value per field. If a value is invalid, throws a `BadValue` that names the field, and adds nothing. */
   add(values: readonly unknown[]): void {
     const row = this.#fields.map((field, at) => convert(field, values[at]))
-    this.#bytes += sizeOf(row)
+    this.#bytes += sizeOfValues(row)
     this.#rows.push(row)
   }
 
@@ -72,11 +74,11 @@ function convert(field: Field, value: unknown): Scalar | null {
   }
 }
 
-function sizeOf(values: readonly (Scalar | null)[]): number {
+export function sizeOfValues(values: readonly (Scalar | null)[]): number {
   let bytes = 0
   for (const value of values) {
     if (typeof value !== 'object' || value === null) bytes += NUMBER_BYTES
-    else bytes += value instanceof Uint8Array ? value.length : sizeOf(value)
+    else bytes += value instanceof Uint8Array ? value.length : sizeOfValues(value)
   }
   return bytes
 }
@@ -92,5 +94,17 @@ export function columnMessage(field: Field, all: readonly (Scalar | null)[]): Fi
   // Timestamps and base64 stay text, which the node converts.
   const isText = type === DataType.timestamptz || type === DataType.bytes
   const sent = { ...field, type: isText ? DataType.varChar : type, id: 0, isNullable: false }
+  const scalars = textScalars(sent, values)
+  if (scalars !== null)
+    return { type, field_name: field.name, field_id: 0, is_dynamic: isDynamic, valid_data, scalars }
   return { ...encodeColumn(sent, columnOf(sent, values)), type, valid_data }
+}
+
+/** A message lists its texts one by one, so joining them into a column first would only copy them. Null for other types. */
+function textScalars({ type, elementType }: Field, values: readonly Scalar[]): ScalarFieldMessage | null {
+  if (kindOf(type) === 'texts' && !isVector(type))
+    return { [SCALAR_KEYS[type as ScalarType]]: { data: values } }
+  if (elementType !== DataType.varChar) return null
+  const data = values.map((items) => ({ string_data: { data: items as Uint8Array[] } }))
+  return { array_data: { data, element_type: elementType } }
 }

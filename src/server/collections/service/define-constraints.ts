@@ -12,9 +12,12 @@ import {
   collectionWithId,
 } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
+import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
+import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { hashesOf } from '../../../collections/shard/watches.ts'
 import { sleep } from '../../../env/clock.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
@@ -27,6 +30,8 @@ import { everyRow, requireDistinct, rowsWithValues } from './unique-rows.ts'
 /** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
 const FENCE_DELAY_MS = 500
 const PAGE_ROWS = 1_024
+/** A bitmap of 4 MiB. Among a million distinct values, about 1.5% find their bit set. */
+const SEEN_BITS = 2 ** 25
 const PROGRESS_ROWS = 1_024 * PAGE_ROWS
 
 export function requireTransactions({ clusterVersion }: Call, feature: string): void {
@@ -57,15 +62,35 @@ export async function addUnique(call: Call, found: Collection, fields: readonly 
     )
 }
 
-/** Looks each page's values up in the index, so the memory does not grow with the collection. */
+/** Sets the bit of each row's hash, and returns the rows whose bit was set already. The later of two equal rows is always among them. */
+function possibleDuplicates(page: Rows, fields: readonly number[], seen: Uint8Array): Rows {
+  const hashes = hashesOf(page, fields)
+  const columns = fields.map((id) => page.columns.get(id) as Column)
+  const repeated = consecutiveRows(0, page.count)
+    .filter((row) => columns.every(({ validity }) => hasValue(validity, row)))
+    .filter((_, at) => {
+      const bit = (hashes[at] as number) % SEEN_BITS
+      const before = seen[bit >>> 3] as number
+      seen[bit >>> 3] = before | (1 << (bit & 7))
+      return seen[bit >>> 3] === before
+    })
+  return gatherRows(page, repeated)
+}
+
+/** Looks the possible duplicates of each page up in the index, so the memory does not grow with the collection. */
 async function validate(call: Call, collection: Collection, fields: readonly number[]): Promise<null> {
   const { schema, name } = collection
   let choice = everyRow(collection, '', new Map())
+  let seen: Uint8Array | undefined
   for (let rows = PAGE_ROWS; ; rows += PAGE_ROWS) {
     const draft = new ShardDraft(call, collection, 0, false)
     const page = await draft.readStored({ kind: 'query', choice, fields, limit: PAGE_ROWS })
-    requireDistinct(collection, page, fields)
-    for await (const equal of rowsWithValues(draft, page, fields)) requireDistinct(collection, equal, fields)
+    if (page.count === 0) return null
+    seen ??= new Uint8Array(SEEN_BITS / 8)
+    const suspects = possibleDuplicates(page, fields, seen)
+    requireDistinct(collection, suspects, fields)
+    for await (const equal of rowsWithValues(draft, suspects, fields))
+      requireDistinct(collection, equal, fields)
     if (page.count < PAGE_ROWS) return null
     if (rows % PROGRESS_ROWS === 0)
       call.logger.info('validating a unique constraint', { collection: name, rows })
