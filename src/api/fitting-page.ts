@@ -1,5 +1,6 @@
 /** Reads pages of rows whose sizes are not known in advance. */
 import { isResultSizeError } from '../collections/view/result-size.ts'
+import { HoldfastError } from './holdfast-error.ts'
 
 /** Calls `read` with `limit`, and again with smaller limits while the result is too large. */
 export async function readFittingPage<Page>(
@@ -9,7 +10,9 @@ export async function readFittingPage<Page>(
   try {
     return await read(limit)
   } catch (error) {
-    if (!isResultSizeError(error) || limit <= 1) throw error
+    const isTooLarge =
+      isResultSizeError(error) || (error instanceof HoldfastError && error.code === 'memoryExhausted')
+    if (!isTooLarge || limit <= 1) throw error
     return readFittingPage(Math.ceil(limit / 4), read)
   }
 }

@@ -13,14 +13,14 @@ const NODE_TONES: Readonly<Record<string, Tone>> = {
   'needs-operator': 'critical',
 }
 
-export function nodesCard({ nodes, groups, servedBy }: DashboardState): ComponentChildren {
+export function nodesCard({ nodes, groups, servedBy, isEmbedded }: DashboardState): ComponentChildren {
   const leads = ({ id }: NodeView): number => groups.filter(({ leader }) => leader === id).length
   const hosts = ({ id }: NodeView): number =>
     groups.filter(({ replicas }) => replicas.some(({ node }) => node === id)).length
   const zoneColumn: Column<NodeView> = { title: 'Zone', cell: ({ zone }) => zone ?? MISSING }
   return card(
     'Nodes',
-    `round trips from ${servedBy}`,
+    isEmbedded ? '' : `round trips from ${servedBy}`,
     table({
       label: 'Nodes',
       rows: nodes,

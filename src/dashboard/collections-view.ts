@@ -94,13 +94,18 @@ function schemaCard(name: string, { reply, failure }: Loaded<DataReplies['schema
         'details',
         null,
         h('summary', null, `Schema: ${counted(reply.fields.length, 'field')}`),
+        Object.entries({ Unique: reply.unique, Indexes: reply.indexes }).map(
+          ([label, names = []]) =>
+            names.length > 0 &&
+            h('p', { class: 'facts' }, h('span', null, `${label}: `, h('code', null, names.join(', ')))),
+        ),
         table({
           label: 'Schema',
           rows: reply.fields,
           empty: '',
           columns: [
             { title: 'Field', cell: (field) => named(field.name, field.description) },
-            { title: 'Type', cell: ({ type }) => h('code', null, type) },
+            { title: 'Type', cell: ({ type, declaredType }) => h('code', { title: type }, declaredType) },
             { title: 'Index', cell: ({ index }) => `${index?.type ?? ''} ${index?.metric ?? ''}` },
             { title: 'Attributes', cell: ({ attributes }) => attributes.join(', ') },
           ],

@@ -85,17 +85,31 @@ export function schedulesCard({ queues }: DashboardState): ComponentChildren {
   )
 }
 
-export function collectionsCard({ collections }: DashboardState): ComponentChildren {
+export function collectionsCard({ collections, isEmbedded }: DashboardState): ComponentChildren {
+  const title = isEmbedded ? 'Tables' : 'Collections'
   return card(
-    'Collections',
+    title,
     '',
     table({
-      label: 'Collections',
+      label: title,
       rows: collections.items,
       total: collections.total,
-      empty: 'No collections. Create one with a Milvus client.',
+      empty: `No ${title.toLowerCase()}. Create one with db.collections.create().`,
       columns: [
-        { title: 'Name', cell: ({ name, description }) => named(name, description) },
+        {
+          title: 'Name',
+          cell: ({ name, description, database }) => [
+            h(
+              'a',
+              {
+                class: 'name',
+                href: `../data/${linkTo({ view: 'collections', database, collection: name })}`,
+              },
+              name,
+            ),
+            detailLine(description),
+          ],
+        },
         { title: 'Database', cell: ({ database }) => database },
         {
           title: 'State',

@@ -28,6 +28,8 @@ export type RowsView = {
 export type FieldView = {
   readonly name: string
   readonly type: string
+  readonly declaredType?: string
+  readonly isSortable?: boolean
   readonly attributes: readonly string[]
   readonly description: string
   readonly index: { readonly type: string; readonly metric: string | null } | null
@@ -51,7 +53,12 @@ export type DataReplies = {
   }
   readonly databases: readonly string[]
   readonly collections: readonly string[]
-  readonly schema: { readonly description: string; readonly fields: readonly FieldView[] }
+  readonly schema: {
+    readonly description: string
+    readonly fields: readonly FieldView[]
+    readonly unique?: readonly string[]
+    readonly indexes?: readonly string[]
+  }
   readonly count: number
   /** A query, or a search if the request has `text` or `like`. */
   readonly rows: RowsView

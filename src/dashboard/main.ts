@@ -19,6 +19,7 @@ import { useTheme } from './use-theme.ts'
 import { logo, themeButton } from './widgets.ts'
 
 const SECTIONS = ['Health', 'Nodes', 'Groups', 'Balancing', 'Queues', 'Collections', 'Snapshots', 'Backups']
+const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Snapshots', 'Backups']
 
 function App(): ComponentChildren {
   const [isPaused, setPaused] = useState(false)
@@ -36,7 +37,9 @@ function App(): ComponentChildren {
       h(
         'nav',
         { 'aria-label': 'Sections' },
-        SECTIONS.map((name) => h('a', { href: `#${name.toLowerCase()}` }, name)),
+        (state?.isEmbedded === true ? EMBEDDED_SECTIONS : SECTIONS).map((name) =>
+          h('a', { href: `#${name.toLowerCase()}` }, name),
+        ),
         h('a', { class: 'other-page', href: '../data/' }, 'Browse data'),
       ),
       h('span', { class: 'muted' }, state !== null && origin(state)),
@@ -51,17 +54,19 @@ function App(): ComponentChildren {
           { class: failure === null ? undefined : 'stale' },
           summary(state),
           alertList(state),
-          plots(history, theme),
-          nodesCard(state),
-          groupsCard(state),
-          h('div', { class: 'pairs' }, balancingCard(state), movesCard(state)),
-          queuesCard(state),
-          schedulesCard(state),
-          collectionsCard(state),
+          cards(state, plots(history, theme, state.isEmbedded)),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
           backupsCard(state),
         ),
   ]
+}
+
+/** An application's developer looks for its data first, and an operator for the state of the cluster. */
+function cards(state: DashboardState, traffic: ComponentChildren): ComponentChildren {
+  const queues = [queuesCard(state), schedulesCard(state)]
+  if (state.isEmbedded) return [collectionsCard(state), queues, traffic, nodesCard(state)]
+  const placement = h('div', { class: 'pairs' }, balancingCard(state), movesCard(state))
+  return [traffic, nodesCard(state), groupsCard(state), placement, queues, collectionsCard(state)]
 }
 
 function origin({ clusterId, clusterVersion, servedBy, timeMs }: DashboardState): string {

@@ -16,8 +16,8 @@ const HEALTH: Readonly<Record<DashboardState['health'], readonly [Tone, string, 
 const WORKLOADS: readonly (readonly [Workload, string])[] = [
   ['keyReads', 'Key reads'],
   ['keyWrites', 'Key writes'],
-  ['vectorReads', 'Vector reads'],
-  ['vectorWrites', 'Vector writes'],
+  ['vectorReads', 'Row reads'],
+  ['vectorWrites', 'Row writes'],
 ]
 
 const PLOTS: readonly PlotSpec[] = [
@@ -51,20 +51,29 @@ export function summary(state: DashboardState): ComponentChildren {
   const { nodes, groups, collections, alerts } = state
   const [tone, title, explanation] = HEALTH[state.health]
   const keys = groups.filter(({ slots }) => slots.length > 0).map((group) => group.keys)
-  const figures = [
+  const cluster = [
     ['Nodes up', `${nodes.filter((node) => node.state !== 'unreachable').length} / ${nodes.length}`],
     ['Groups with a leader', `${groups.filter(({ leader }) => leader !== null).length} / ${groups.length}`],
+  ]
+  const figures = [
+    ...(state.isEmbedded ? [] : cluster),
     [
       'Keys',
       formatCount(keys.includes(null) ? null : keys.reduce((sum: number, count) => sum + Number(count), 0)),
     ],
-    ['Collections', formatCount(collections.total)],
+    [state.isEmbedded ? 'Tables' : 'Collections', formatCount(collections.total)],
+    ...(state.isEmbedded ? [['Queues', formatCount(state.queues.length)]] : []),
     ['Alerts', formatCount(alerts.length)],
   ]
   return h(
     'section',
     { class: 'card summary', id: 'health', tabIndex: -1, 'aria-label': 'Health' },
-    h('div', { class: `verdict ${tone}`, role: 'status' }, h('h2', null, title), h('p', null, explanation)),
+    h(
+      'div',
+      { class: `verdict ${tone}`, role: 'status' },
+      h('h2', null, title),
+      h('p', null, state.isEmbedded ? 'The database runs inside an application.' : explanation),
+    ),
     h(
       'dl',
       null,
@@ -102,10 +111,12 @@ function finding({ severity, about, what, action }: Problem, detail: string): Co
   )
 }
 
-export function plots(history: readonly Point[], theme: Theme): ComponentChildren {
+export function plots(history: readonly Point[], theme: Theme, isEmbedded: boolean): ComponentChildren {
   return h(
     'div',
     { class: 'plots' },
-    PLOTS.map((spec) => h(Plot, { spec, history, theme })),
+    PLOTS.filter(({ title }) => !isEmbedded || title !== 'Lag').map((spec) =>
+      h(Plot, { spec, history, theme }),
+    ),
   )
 }

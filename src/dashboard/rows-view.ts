@@ -1,4 +1,4 @@
-/** The rows of a collection: paged in key order, or ranked by a text search or by similarity to one row. */
+/** The rows of a collection: paged in the order of a column, or ranked by a text search or by similarity to one row. */
 import { type ComponentChildren, h } from 'preact'
 import { useState } from 'preact/hooks'
 import type { FieldView, RowSummary, RowsView as Rows } from './data-types.ts'
@@ -13,9 +13,9 @@ type Props = { readonly route: Route; readonly fields: readonly FieldView[] }
 const DISTANCES = ['L2', 'HAMMING', 'JACCARD']
 
 export function RowsView({ route, fields }: Props): ComponentChildren {
-  const { database, collection, filter, text, like, field, id } = route
+  const { database, collection, filter, text, like, field, id, sort, order } = route
   const [version, setVersion] = useState(0)
-  const pages = usePages('rows', { database, collection, filter, text, like, field }, version)
+  const pages = usePages('rows', { database, collection, filter, text, like, field, sort, order }, version)
   const count = useData('count', { database, collection, filter }, version)
   const searchFields = pages.reply?.searchFields ?? []
   const isSearch = text !== undefined || like !== undefined
@@ -108,11 +108,22 @@ function columnsOf(reply: Rows, route: Route, fields: readonly FieldView[]): Col
     h('strong', { title: row.score }, Number(row.score).toFixed(4))
   const open = ({ id, cells }: RowSummary): ComponentChildren =>
     h('a', { class: 'stored', href: linkTo({ ...route, id }), 'aria-current': id === route.id }, cells[0])
+  const sortBy = (name: string): Column<RowSummary>['sort'] => {
+    if (reply.field !== null || !fields.some((field) => field.name === name && field.isSortable))
+      return undefined
+    const order =
+      name !== (route.sort ?? key) ? undefined : route.order === 'desc' ? 'descending' : 'ascending'
+    return {
+      order,
+      href: linkTo({ ...route, sort: name, order: order === 'ascending' ? 'desc' : undefined }),
+    }
+  }
   return [
-    { title: key, cell: open },
+    { title: key, cell: open, sort: sortBy(key) },
     ...(reply.field === null ? [] : [{ title, cell: score }]),
     ...others.map((name, at) => ({
       title: name,
+      sort: sortBy(name),
       cell: ({ cells, excerpt }: RowSummary) =>
         excerpt?.column === name && excerpt.parts.length > 0
           ? highlighted(excerpt.parts)

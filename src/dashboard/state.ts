@@ -6,6 +6,8 @@
 export type DashboardState = {
   readonly timeMs: number
   readonly servedBy: string
+  /** The node runs inside an application, and can have no peers. */
+  readonly isEmbedded: boolean
   readonly clusterId: string | null
   readonly clusterVersion: number | null
   /** `unavailable`: some group has no known leader. */

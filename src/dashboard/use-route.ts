@@ -14,6 +14,8 @@ export type Route = {
     | 'text'
     | 'like'
     | 'field'
+    | 'sort'
+    | 'order'
     | 'id']?: string | undefined
 }
 

@@ -8,6 +8,10 @@ export type Column<Row> = {
   readonly title: string
   readonly cell: (row: Row) => ComponentChildren
   readonly isNumeric?: true
+  /** Makes the heading a link that sorts the table. `order` is present on the sorted column. */
+  readonly sort?:
+    | { readonly href: string; readonly order: 'ascending' | 'descending' | undefined }
+    | undefined
 }
 
 export type TableOptions<Row> = {
@@ -51,7 +55,12 @@ export function table<Row>({
 }: TableOptions<Row>): ComponentChildren {
   if (rows.length === 0) return h('p', { class: 'empty' }, empty)
   const classOf = ({ isNumeric }: Column<Row>): string | undefined => (isNumeric ? 'numeric' : undefined)
-  const heading = (column: Column<Row>) => h('th', { scope: 'col', class: classOf(column) }, column.title)
+  const heading = (column: Column<Row>) =>
+    h(
+      'th',
+      { scope: 'col', class: classOf(column), 'aria-sort': column.sort?.order },
+      column.sort === undefined ? column.title : h('a', { href: column.sort.href }, column.title),
+    )
   const line = (row: Row) =>
     h(
       'tr',

@@ -18,6 +18,9 @@ export const PIPE_PREFIX = '\\\\.\\pipe\\'
 /** A `host` that starts with a slash or `PIPE_PREFIX` is the path of a Unix socket, and its `port` is 0. */
 export type Address = { readonly host: string; readonly port: number }
 
+/** The catalog requires a port even for an embedded node. The next start as a server replaces this placeholder. */
+export const UNBOUND_PORT = 1
+
 export function isUnixSocket({ host }: Address): boolean {
   return host.startsWith('/') || host.startsWith(PIPE_PREFIX)
 }

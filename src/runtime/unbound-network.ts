@@ -1,9 +1,6 @@
 /** The network of an embedded node for a protocol that the application did not enable: it opens no socket. */
 import assert from 'node:assert/strict'
-import type { Address, Listener, Network } from '../env/network.ts'
-
-/** The catalog requires a port for every node. The next start as a server replaces this placeholder. */
-export const UNBOUND_PORT = 1
+import { type Address, type Listener, type Network, UNBOUND_PORT } from '../env/network.ts'
 
 export function unboundListener({ host }: Address): Listener {
   return { address: { host, port: UNBOUND_PORT }, close: async () => {} }

@@ -1,16 +1,24 @@
 /** Builds a human-readable description of a collection: its fields, indexes and settings. */
 
-import { aliasesOf, type Collection } from '../../collections/catalog/collections.ts'
-import { type Field, isVector } from '../../collections/schema.ts'
+import { aliasesOf, type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { maxLengthLimit } from '../../collections/request/schema-rules.ts'
+import { DataType, type Field, isComparable, isVector } from '../../collections/schema.ts'
 import { typeName } from '../../collections/type-names.ts'
+import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { callerRights, findCollection } from '../../server/collections/service/call.ts'
 import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
+import { declaredType } from '../field-types.ts'
+import { indexedPaths } from '../operations/scalar-indexes.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
 
 export type FieldDescription = {
   readonly name: string
   /** For example `Int64`, `FloatVector(768)` or `Array<VarChar>`. */
   readonly type: string
+  /** The type as `schema` declares it, such as `string?`. Absent before release 0.7, as are the other optional members. */
+  readonly declaredType?: string
+  readonly isSortable?: boolean
   readonly isVector: boolean
   /** For example `primary key` or `nullable`. */
   readonly attributes: readonly string[]
@@ -26,6 +34,9 @@ export type CollectionDescription = {
   readonly aliases: readonly string[]
   readonly properties: Readonly<Record<string, string>>
   readonly fields: readonly FieldDescription[]
+  /** The unique constraints and the other scalar indexes, named as by `listIndexes()`. */
+  readonly unique?: readonly string[]
+  readonly indexes?: readonly string[]
 }
 
 export function describeCollection(caller: ServiceClient, name: string): Promise<CollectionDescription> {
@@ -36,6 +47,9 @@ export function describeCollection(caller: ServiceClient, name: string): Promise
     const fields = collection.schema.fields.toSorted(
       (left, right) => Number(left.isDynamic) - Number(right.isDynamic),
     )
+    const unique = constraintsOf(collection)
+      .unique.map((constraint) => constraint.fields.map((id) => fieldWithId(collection, id)?.name))
+      .map((names) => (names.length === 1 ? names.join() : `(${names.join(', ')})`))
     return {
       name: collection.name,
       description: collection.description,
@@ -43,6 +57,8 @@ export function describeCollection(caller: ServiceClient, name: string): Promise
       aliases: aliasesOf(catalog, collection).map((alias) => alias.name),
       properties: collection.properties,
       fields: fields.map((field) => describeField(collection, field, showsIndexes)),
+      unique,
+      indexes: showsIndexes ? indexedPaths(collection).filter((path) => !unique.includes(path)) : [],
     }
   })
 }
@@ -51,6 +67,7 @@ function describeField(collection: Collection, field: Field, showsIndex: boolean
   const { schema, indexes } = collection
   const { name, type, elementType, description, bm25, defaultValue } = field
   const size = field.dimension || (elementType === null ? field.maxLength : field.maxCapacity)
+  const showsSize = field.dimension > 0 || (type === DataType.varChar && size < maxLengthLimit(field))
   const index = indexes.find((one) => showsIndex && fieldNameOf(collection, one) === name)
   const params = index === undefined ? undefined : effectiveParameters(collection, index)
   const attributes = [
@@ -61,11 +78,14 @@ function describeField(collection: Collection, field: Field, showsIndex: boolean
     field.isDynamic && 'dynamic fields',
     field.analyzerParams !== undefined && 'analyzed',
     bm25 !== undefined && `BM25 of ${schema.fields.find(({ id }) => id === bm25.input)?.name}`,
-    defaultValue !== null && `default ${defaultValue}`,
+    defaultValue !== null &&
+      `default ${type === DataType.timestamptz ? formatTimestamp(BigInt(defaultValue)) : defaultValue === '' ? '""' : defaultValue}`,
   ]
   return {
     name,
     type: `${typeName(type)}${elementType === null ? '' : `<${typeName(elementType)}>`}${size > 0 ? `(${size})` : ''}`,
+    declaredType: declaredType(field).replace(/\??$/, showsSize ? `(${size})$&` : '$&'),
+    isSortable: isComparable(type) && type !== DataType.json && type !== DataType.array,
     isVector: isVector(type),
     attributes: attributes.filter((attribute) => attribute !== false),
     description,

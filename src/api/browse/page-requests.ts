@@ -67,8 +67,11 @@ export const PAGE_REQUESTS: {
       )
       return { ...summarizeRows(found), field: found.field, cursor: null }
     }
+    const sort = query.get('sort')
+    const orderBy =
+      sort === undefined ? undefined : ({ [sort]: query.get('order') === 'desc' ? 'desc' : 'asc' } as const)
     const page = await readFittingPage(PAGE_ITEMS, (limit) =>
-      call('browse.rows', name, { filter, after: query.get('cursor'), limit }),
+      call('browse.rows', name, { filter, after: query.get('cursor'), limit, orderBy }),
     )
     return { ...summarizeRows(page), field: null, cursor: page.next }
   },

@@ -1,4 +1,4 @@
-/** Reads a page of rows in primary key order. No page costs more than the first, because none uses an offset. */
+/** Reads a page of rows, by default in primary key order. No page costs more than the first, because none uses an offset. */
 
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
@@ -8,6 +8,7 @@ import { rowOperations } from '../operations/row-operations.ts'
 import { afterKey } from '../operations/row-pages.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
 import { unpackRows } from '../packed-rows.ts'
+import type { OrderBy } from '../schema-types.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
 
@@ -22,6 +23,8 @@ export type RowSelection = {
 export type RowsQuery = RowSelection & {
   readonly after?: string | undefined
   readonly id?: string | undefined
+  /** With an order, `after` and `next` are cursors of `page()`. */
+  readonly orderBy?: OrderBy | undefined
 }
 
 export type RowTable = {
@@ -36,11 +39,21 @@ export type RowTable = {
 export type RowsPage = RowTable & { readonly next: string | null }
 
 export async function readRows(call: ServiceClient, name: string, query: RowsQuery): Promise<RowsPage> {
-  checkOptions('browse.rows', query, ['filter', 'fields', 'limit', 'after', 'id'])
-  const { filter = '', limit, after, id } = query
+  checkOptions('browse.rows', query, ['filter', 'fields', 'limit', 'after', 'id', 'orderBy'])
+  const { filter = '', limit, after, id, orderBy } = query
   checkStrings({ filter, after, id })
   checkLimit(limit)
   const { schema } = await call.describe(name)
+  if (orderBy !== undefined && id === undefined) {
+    const page = await rowOperations(call).page(name, {
+      filter,
+      limit,
+      after,
+      orderBy,
+      fields: selectFields(schema, query),
+    })
+    return { ...toTable(schema, unpackRows(page.rows)), next: page.next }
+  }
   const key = primaryKeyOf(schema).name
   const matching = after === undefined ? { filter } : afterKey({ filter }, key, parseId(schema, after))
   const rows = unpackRows(

@@ -4,7 +4,7 @@ import { redactText } from '../../base/redaction.ts'
 import { showDuration } from '../../base/show-quantity.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { BackupView, DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
-import type { Address } from '../../env/network.ts'
+import { type Address, UNBOUND_PORT } from '../../env/network.ts'
 import { type Examined, examine } from '../diagnosis/examine.ts'
 import { newestOfGroups } from '../diagnosis/newest-of-groups.ts'
 import type { Labels } from '../monitoring/metrics-text.ts'
@@ -208,6 +208,6 @@ function showLabels(labels: Labels): string {
 }
 
 function show(address: Address | null): string | null {
-  if (address === null) return null
+  if (address === null || address.port === UNBOUND_PORT) return null
   return `${address.host.includes(':') ? `[${address.host}]` : address.host}:${address.port}`
 }

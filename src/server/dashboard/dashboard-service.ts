@@ -69,6 +69,7 @@ export class DashboardService {
     return {
       timeMs: world.clock.wallMs(),
       servedBy: nodeId,
+      isEmbedded: this.#node.options.isStandalone === true,
       clusterId,
       clusterVersion: upgrade?.clusterVersion ?? null,
       changes,

@@ -53,7 +53,7 @@ async function showsCluster(page: Page): Promise<void> {
   await shows(page.locator('#balancing'), 'balancedNo replicas are moving.')
   await shows(rowOf(page, 'Groups', '1'), /n1n2n30–5460/)
   await shows(rowOf(page, 'Collections', 'products'), /loaded.*vector \(16.*1,200$/)
-  for (const series of ['Key reads', 'Key writes', 'Vector reads', 'Vector writes']) {
+  for (const series of ['Key reads', 'Key writes', 'Row reads', 'Row writes']) {
     await shows(page.locator('#throughput .legend div'), new RegExp(`^${series}[0-9.]*[1-9]`))
     await shows(page.locator('#latency .legend div'), new RegExp(`^${series}[0-9.]+ m?s`))
   }
