@@ -20,20 +20,24 @@ type PackedField = readonly [
   elementType: DataType | null,
   isDynamic: boolean,
 ]
-type PackedRows = {
+export type PackedRows = {
   readonly fields: readonly PackedField[]
   readonly zone: string | undefined
   readonly bytes: Uint8Array
 }
 export type ResultRows = Row[] | PackedRows
 
-/** Clients before release 0.6 do not set `mayPack`. */
-export function packRows(rows: Rows, output: OutputFields, mayPack: boolean | undefined): ResultRows {
+/** Clients before release 0.6 do not set `mayPack`. An export passes `'always'`, because objects lose the text of JSON values. */
+export function packRows(
+  rows: Rows,
+  output: OutputFields,
+  mayPack: boolean | 'always' | undefined,
+): ResultRows {
   const { fields, dynamicKeys, time } = output
   // The dynamic field may be much larger than the selected keys.
   const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
-  if (mayPack !== true || picksKeys || rowsBytes(rows) < PACKED_BYTES_MIN)
-    return objectsFromRows(rows, output)
+  const isWanted = mayPack === 'always' || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
+  if (!isWanted || picksKeys) return objectsFromRows(rows, output)
   assert(
     fields.every(({ id }) => rows.columns.has(id)),
     'the rows lack an output field',

@@ -9,6 +9,8 @@ export type CommandContext = {
   writeError(text: string): void
   /** Standard error is a terminal. */
   readonly isTerminal?: boolean
+  /** Prompts on standard error, and resolves with the answer. Absent unless standard input is a terminal. */
+  readonly ask?: (question: string) => Promise<string>
   /** Exits the process immediately. */
   exit(code: number): never
 }

@@ -1,4 +1,6 @@
 /** The process wrapper of every `holdfast` command: runs the program with its arguments and exits with its code. */
+
+import { isatty } from 'node:tty'
 import { EXIT_FAILED, EXIT_OK } from './command-context.ts'
 import { runProgram } from './program.ts'
 
@@ -11,7 +13,16 @@ for (const stream of [process.stdout, process.stderr]) {
   })
 }
 
+/** The end of the input is an empty answer. */
+async function ask(question: string): Promise<string> {
+  const { createInterface } = await import('node:readline')
+  process.stderr.write(question)
+  for await (const line of createInterface({ input: process.stdin })) return line
+  return ''
+}
+
 const context = {
+  ...(isatty(0) && { ask }),
   environment: process.env,
   processId: process.pid,
   write: (text: string): void => void process.stdout.write(text),

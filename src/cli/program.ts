@@ -2,7 +2,10 @@
  * The command line: one command per file, each of which loads what it needs only when it runs,
  * so that `holdfast explain 2002` does not load a database.
  */
+
+import { existsSync } from 'node:fs'
 import { Command, CommanderError } from 'commander'
+import { redactText } from '../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import { type CommandContext, EXIT_OK } from './command-context.ts'
 import { addBackupCommand } from './commands/backup.ts'
@@ -33,13 +36,22 @@ export async function runProgram(words: readonly string[], context: CommandConte
     code = finished
   })
   try {
-    await program.parseAsync(withHelpAsFlag(words, program), { from: 'user' })
+    await program.parseAsync(withHelpAsFlag(withFileImport(words), program), { from: 'user' })
     return code
   } catch (error) {
     // Commander has already printed the error or the requested help.
     if (error instanceof CommanderError) return error.exitCode
     throw error
   }
+}
+
+/** `holdfast import sqlite --collection NAME` imports a file or directory named `sqlite`, not a database. */
+function withFileImport(words: readonly string[]): readonly string[] {
+  const [command, source = ''] = words
+  const isAmbiguous = command === 'import' && ['postgres', 'sqlite'].includes(source) && existsSync(source)
+  return isAmbiguous && words.some((word) => word.startsWith('--collection'))
+    ? words.toSpliced(1, 0, 'files')
+    : words
 }
 
 /** Commander's help command takes one name; this makes `help backup restore` work too. */
@@ -60,7 +72,7 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
     .configureOutput({
       writeOut: (text) => context.write(text),
       writeErr: (text) => context.writeError(text),
-      outputError: (text, write) => write(`holdfast: ${text}`),
+      outputError: (text, write) => write(`holdfast: ${redactText(text)}`),
     })
   addStartCommand(program, context, finish)
   addDemoCommand(program, context, finish)

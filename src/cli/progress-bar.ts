@@ -23,3 +23,26 @@ export function createProgressBar(context: Pick<CommandContext, 'writeError' | '
     },
   }
 }
+
+export type Reporter = {
+  readonly warn: (message: string) => void
+  /** `progress` is from 0 to 1. */
+  readonly progress: (label: string, progress: number) => void
+}
+
+/** Prints messages between the updates of a progress bar. */
+export function createReporter(context: CommandContext): Reporter & Pick<ProgressBar, 'clear'> {
+  const bar = createProgressBar(context)
+  return {
+    clear: () => bar.clear(),
+    progress: (label, progress) => bar.update(label, Math.min(100, Math.floor(100 * progress))),
+    warn(message) {
+      bar.clear()
+      context.writeError(`${message}\n`)
+    },
+  }
+}
+
+export function rowsText(count: number): string {
+  return `${count.toLocaleString('en-US')} ${count === 1 ? 'row' : 'rows'}`
+}

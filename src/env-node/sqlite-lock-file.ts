@@ -11,7 +11,7 @@ export function openLockFile(path: string): Sqlite.DatabaseSync {
  * Node.js 22 and early 24 print an ExperimentalWarning when they load the module, which would put plain text into a
  * JSON log. Loading is synchronous, so no other warning is suppressed.
  */
-function loadSqlite(): typeof Sqlite {
+export function loadSqlite(): typeof Sqlite {
   // oxlint-disable-next-line typescript/unbound-method -- restored below, never called
   const { emitWarning } = process
   process.emitWarning = () => undefined

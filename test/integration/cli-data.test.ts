@@ -75,7 +75,10 @@ test('the data of a demo', async (t) => {
 
 async function checkCollections(cli: Cli): Promise<void> {
   assert.match(await text(cli('collections', 'list')), /\nproducts +240 +vector FloatVector\(8\)/)
-  assert.match(await text(cli('collections', 'describe', 'products')), /\nid +Int64 +primary key\n[^]*COSINE/)
+  assert.match(
+    await text(cli('collections', 'describe', 'products')),
+    /\nid +integer +primary key\n[^]*COSINE/,
+  )
   const query = ['collections', 'query', 'products', '--filter', 'price > 130 or id == 2', '--limit', '2']
   const first = await cli(...query)
   assert.match(first.out, /^id +text +name +category +price +in_stock\n +2 .*red wool hat/)

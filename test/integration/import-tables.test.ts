@@ -128,6 +128,19 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     assert.equal(await events.update([1], { note: 'a '.repeat(40_000) }), 1)
   },
 
+  async 'an omitted value takes its default, and a null stays null'({ db, load }) {
+    const defaults = { on: true, tags: ['a'], at: new Date(0), meta: 'text' }
+    const flags = await db.collections.create('flags', {
+      schema: { on: 'boolean?', tags: 'string[]?', at: 'date?', meta: 'json?' },
+      defaults,
+    })
+    await load('flags.jsonl', '{"id":1}\n{"id":2,"on":null}\n')
+    assert.deepEqual(await flags.get([1, 2]), [
+      { id: 1, ...defaults },
+      { id: 2, ...defaults, on: null },
+    ])
+  },
+
   async 'a duplicate unique value is a bad row'({ db, load }) {
     const users = await db.collections.create('users', {
       id: 'auto',

@@ -1,15 +1,17 @@
-/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. Only some `queues` commands write. */
+/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
-import { withNodeFlags } from './node-flags.ts'
+import { repeatable, withNodeFlags } from './node-flags.ts'
 
 export function addDataCommands(
   program: Command,
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  const collections = program.command('collections').summary('list, describe, query and search collections')
+  const collections = program
+    .command('collections')
+    .summary('inspect and search collections, and change their rows')
   const keys = program.command('keys').summary('list keys and show their values')
   const queues = program.command('queues').summary('inspect, pause and resume queues, and retry failed jobs')
   const add = (parent: Command, name: string, usage: string, summary: string): Command => {
@@ -23,11 +25,18 @@ export function addDataCommands(
     return command.action(async () => {
       const { runDataCommand } = await import('../data/run-data-command.ts')
       const action = `${parent.name()} ${name}` as DataAction
-      finish(await runDataCommand(action, command.args[0], command.opts<DataFlags>(), context))
+      finish(
+        await runDataCommand(
+          action,
+          command.args[0],
+          { ...command.opts<DataFlags>(), ids: command.args.slice(1) },
+          context,
+        ),
+      )
     })
   }
   add(collections, 'list', '', 'list the collections of a database')
-  add(collections, 'describe', '<collection>', 'show the fields and indexes of a collection')
+  add(collections, 'describe', '<collection>', 'show the fields, constraints and indexes of a collection')
   withRowFlags(add(collections, 'query', '<collection>', 'show rows in primary key order'), '20').option(
     '--after <KEY>',
     'start after this primary key',
@@ -37,6 +46,10 @@ export function addDataCommands(
     .option('--vector <JSON>', 'search near this vector, such as [0.1,0.2] or {"7":0.5}')
     .option('--like <KEY>', 'search near the row with this primary key')
     .option('--field <NAME>', 'field to search (default: the first that fits)')
+  withChangeFlags(add(collections, 'update', '<collection> [id...]', 'set fields of rows'))
+    .addOption(repeatable('--set <FIELD=VALUE>', 'text for a string or date, else JSON; repeatable'))
+    .addOption(repeatable('--null <FIELD>', 'set a field to null; repeatable'))
+  withChangeFlags(add(collections, 'delete', '<collection> [id...]', 'delete rows'))
   add(keys, 'scan', '[pattern]', 'list the keys that match a glob pattern')
     .option('--type <TYPE>', 'list only keys of this type: string, hash, list, set, zset, stream or queue')
     .option('--limit <N>', 'maximum number of keys', '50')
@@ -57,6 +70,12 @@ export function addDataCommands(
   add(queues, 'retry', '<queue>', 'requeue failed jobs and reset their attempts')
     .option('--id <ID>', 'retry this job')
     .option('--all', 'retry every failed job')
+}
+
+function withChangeFlags(command: Command): Command {
+  return command
+    .option('--filter <EXPRESSION>', 'select the rows with a Milvus filter instead of IDs')
+    .option('--yes', 'do not ask for confirmation')
 }
 
 function withRowFlags(command: Command, limit: string): Command {

@@ -3,7 +3,8 @@
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { ExportFlags } from '../export/export-collection.ts'
-import { withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import type { SqliteExportFlags } from '../export/export-sqlite.ts'
+import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
 
 export function addExportCommand(
   program: Command,
@@ -31,5 +32,18 @@ export function addExportCommand(
     .action(async (name: string, flags: ExportFlags) => {
       const { exportCollection } = await import('../export/export-collection.ts')
       finish(await exportCollection(name, flags, context))
+    })
+  withOfflineFlag(withNodeFlags(parent.command('sqlite <FILE>')))
+    .summary('export all tables as a SQLite database')
+    .description(
+      'Writes all tables to a new SQLite file, from one snapshot of each group. holdfast import sqlite restores them. ' +
+        'Keys and jobs are not included; they need a backup.',
+    )
+    .addOption(repeatable('--table <NAME>', 'export this table; repeatable', 'all'))
+    .option('--database <NAME>', 'database of the tables', 'default')
+    .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
+    .action(async (path: string, flags: SqliteExportFlags) => {
+      const { exportSqlite } = await import('../export/export-sqlite.ts')
+      finish(await exportSqlite(path, flags, context))
     })
 }

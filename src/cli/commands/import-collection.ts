@@ -1,9 +1,11 @@
-/** The subcommands of `holdfast import` that fill a collection. */
+/** The subcommands of `holdfast import` that fill collections. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { expandHome } from '../../runtime/options/expand-home.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { FileImportFlags } from '../import/files/file-source.ts'
 import type { MilvusImportFlags } from '../import/milvus-source.ts'
-import { withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import type { DatabaseImportFlags } from '../import/sql/import-database.ts'
+import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
 
 type Finish = (code: number) => void
 
@@ -63,6 +65,41 @@ export function addMilvusImport(parent: Command, context: CommandContext, finish
     })
 }
 
+export function addDatabaseImports(parent: Command, context: CommandContext, finish: Finish): void {
+  const sources = [
+    {
+      usage: 'postgres <URL>',
+      name: 'a PostgreSQL database',
+      open: async (url: string) => (await import('../import/sql/postgres-database.ts')).openPostgres(url),
+    },
+    {
+      usage: 'sqlite <FILE>',
+      name: 'a SQLite file',
+      open: async (path: string) =>
+        (await import('../import/sql/sqlite-database.ts')).openSqlite(expandHome(path, context.environment)),
+    },
+  ]
+  for (const { usage, name, open } of sources)
+    withOfflineFlag(withNodeFlags(parent.command(usage)))
+      .summary(`copy the tables of ${name}`)
+      .description(
+        `Copies the tables of ${name} from one snapshot, with their IDs, defaults, unique constraints and indexes. ` +
+          'Prints their TypeScript declarations, and lists what has no equivalent on standard error.',
+      )
+      .addOption(repeatable('--table <TABLE>', 'copy this table; repeatable', 'all'))
+      .addOption(repeatable('--ignore <TABLE[.COLUMN]>', 'do not copy a table or column; repeatable', 'none'))
+      .addOption(pairs('--rename <TABLE[.COLUMN]=NAME>', 'rename a table or column; repeatable'))
+      .option('--database <NAME>', 'database that receives the tables', 'default')
+      .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
+      .option('--dry-run', 'read and check every row, and write nothing')
+      .option('--restart', 'start even if the process of an earlier import seems to be running')
+      .option('--no-load', 'do not load the new tables')
+      .action(async (location: string, flags: DatabaseImportFlags) => {
+        const { importDatabase } = await import('../import/sql/import-database.ts')
+        finish(await importDatabase(() => open(location), flags, context))
+      })
+}
+
 function withTargetFlags(command: Command): Command {
   return withOfflineFlag(withNodeFlags(command))
     .requiredOption('--collection <NAME>', 'collection that receives the rows')
@@ -104,11 +141,7 @@ function withFileFlags(command: Command): Command {
       ),
     )
     .addOption(pairs('--rename <COLUMN=FIELD>', 'store a column in a field of another name; repeatable'))
-    .addOption(
-      new Option('--ignore <COLUMN>', 'do not import a column; repeatable')
-        .argParser((name, names: string[]) => [...names, name])
-        .default([], 'none'),
-    )
+    .addOption(repeatable('--ignore <COLUMN>', 'do not import a column; repeatable', 'none'))
 }
 
 function pairs(flags: string, description: string): Option {

@@ -1,5 +1,5 @@
 /** The flags that name a node and its credentials, shared by all admin commands. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 
 export type DirectoryFlags = { readonly config?: string; readonly dataDir?: string }
 
@@ -54,4 +54,11 @@ export function withNodeFlags(command: Command): Command {
       "name to verify in the nodes' certificates (env: HOLDFAST_TLS_SERVER_NAME)",
     )
     .optionsGroup('Options:')
+}
+
+/** An option whose values form a list. `whenEmpty` describes the default. */
+export function repeatable(flags: string, description: string, whenEmpty = 'none'): Option {
+  return new Option(flags, description)
+    .argParser((name, names: string[]) => [...names, name])
+    .default([], whenEmpty)
 }

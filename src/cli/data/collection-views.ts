@@ -3,9 +3,11 @@ import { invalidArgument } from '../../api/arguments.ts'
 import type { CollectionDescription } from '../../api/browse/describe-collection.ts'
 import { showCell } from '../../api/browse/display.ts'
 import type { RowSelection, RowTable } from '../../api/browse/read-rows.ts'
+import { readFittingPage } from '../../api/fitting-page.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { showText } from '../../base/show-bytes.ts'
+import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import { quoteForShell } from '../target/settings.ts'
 import { renderTable, type View, type ViewFlags } from './view.ts'
@@ -47,21 +49,28 @@ function renderDescription(collection: CollectionDescription, rows: number | nul
     rows: String(rows ?? 'unknown: the collection is not loaded, or the user may not query it'),
     shards: String(collection.shards),
     aliases: collection.aliases.join(', '),
-    properties: Object.entries(collection.properties)
+    unique: collection.unique?.join(', ') ?? '',
+    indexes: collection.indexes?.join(', ') ?? '',
+    properties: Object.entries(
+      collection.indexes === undefined
+        ? collection.properties
+        : withoutCompoundIndexes(collection.properties),
+    )
       .map(([key, value]) => `${key}=${value}`)
       .join(', '),
   }
   const lines = Object.entries(facts)
     .filter(([, value]) => value !== '')
     .map(([label, value]) => `${`${label}:`.padEnd(13)}${showText(value)}\n`)
-  const fields = collection.fields.map(({ name, type, index, attributes, description }) =>
-    [
-      name,
-      type,
-      `${index?.type ?? ''} ${index?.metric ?? ''}`.trim(),
-      attributes.join(', '),
-      description,
-    ].map(showText),
+  const fields = collection.fields.map(
+    ({ name, type, declaredType = type, index, attributes, description }) =>
+      [
+        name,
+        declaredType,
+        `${index?.type ?? ''} ${index?.metric ?? ''}`.trim(),
+        attributes.join(', '),
+        description,
+      ].map(showText),
   )
   return `${lines.join('')}\n${renderColumns(['FIELD', 'TYPE', 'INDEX', 'ATTRIBUTES', 'DESCRIPTION'], fields)}`
 }
@@ -71,7 +80,9 @@ export async function queryRows(
   name: string | undefined,
   flags: ViewFlags,
 ): Promise<View> {
-  const page = await call('browse.rows', name ?? '', { ...selectionOf(flags), after: flags.after })
+  const page = await readFittingPage(Number(flags.limit), (limit) =>
+    call('browse.rows', name ?? '', { ...selectionOf(flags), limit, after: flags.after }),
+  )
   const json = { rows: page.rows, next: page.next }
   if (page.rows.length === 0) return { json, text: '', note: 'no rows match' }
   const note = page.next === null ? undefined : `continue with --after ${quoteForShell(showText(page.next))}`

@@ -6,6 +6,7 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
+import { type ChangeFlags, changeRows } from './change-rows.ts'
 import { openSession } from './cli-session.ts'
 import { describeCollection, listCollections, queryRows, searchRows } from './collection-views.ts'
 import { scanKeys, showKey } from './key-views.ts'
@@ -17,6 +18,8 @@ const VIEWS = {
   'collections describe': { what: 'cannot describe the collection', view: describeCollection },
   'collections query': { what: 'cannot query the collection', view: queryRows },
   'collections search': { what: 'cannot search the collection', view: searchRows },
+  'collections update': { what: 'cannot update the rows', view: 'update' as const },
+  'collections delete': { what: 'cannot delete the rows', view: 'delete' as const },
   'keys scan': { what: 'cannot scan the keys', view: scanKeys },
   'keys show': { what: 'cannot show the key', view: showKey },
   'queues list': { what: 'cannot list the queues', view: listQueues },
@@ -30,6 +33,7 @@ const VIEWS = {
 export type DataAction = keyof typeof VIEWS
 
 export type DataFlags = NodeFlags &
+  ChangeFlags &
   ViewFlags & { readonly json?: true; readonly database?: string; readonly db?: string }
 
 export async function runDataCommand(
@@ -41,9 +45,11 @@ export async function runDataCommand(
   const { what, view } = VIEWS[action]
   try {
     const session = await openSession(await findNode(flags, context), flags)
-    const { json, text, note } = await view(session.call, argument, flags, session.send).finally(() =>
-      session.close(),
-    )
+    const running =
+      typeof view === 'string'
+        ? changeRows(view, session.call, argument ?? '', flags, context)
+        : view(session.call, argument, flags, session.send)
+    const { json, text, note } = await running.finally(() => session.close())
     context.write(flags.json ? `${showJson(json)}\n` : text)
     if (!flags.json && note !== undefined) context.writeError(`${note}\n`)
     return EXIT_OK

@@ -17,14 +17,13 @@ import { syncFolder } from '../../env-node/sync-folder.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
-import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { MilvusConnection } from '../import/milvus-connection.ts'
+import { connectMilvus, type MilvusConnection } from '../import/milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from '../import/open-node.ts'
 import { readDefinition } from '../import/read-definition.ts'
 import type { Definition } from '../import/source.ts'
 import { countRows, loadCollection } from '../import/staging.ts'
-import { createProgressBar } from '../progress-bar.ts'
+import { createReporter } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes } from '../status/render-status.ts'
 import { createEncoder, type ExportFormat, formatOf } from './encoders.ts'
@@ -55,25 +54,20 @@ export async function exportCollection(
   flags: ExportFlags,
   context: CommandContext,
 ): Promise<number> {
-  const bar = createProgressBar(context)
-  const warn = (message: string): void => {
-    bar.clear()
-    context.writeError(`${message}\n`)
-  }
+  const reporter = createReporter(context)
   let node: OpenedNode | null = null
   let connection: MilvusConnection | null = null
   try {
-    const output = checkOutput(expandHome(flags.to, context.environment), flags, warn)
+    const output = checkOutput(expandHome(flags.to, context.environment), flags, reporter.warn)
     node = await openNode(flags, context, 'milvus', false)
-    const { address, tls, ...login } = node.target
-    connection = new MilvusConnection({ address, tls, token: milvusTokenOf(login), database: flags.database })
+    connection = connectMilvus(node.target, flags.database)
     const { id: _id, partitions: _partitions, ...definition } = await readDefinition(connection, collection)
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
     const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(schema)
     const total = context.isTerminal === true ? await countRows(connection, collection) : 0
     const counted = withProgress(pages, (rows) =>
-      bar.update(`${rows} rows`, Math.floor((100 * rows) / Math.max(rows, total))),
+      reporter.progress(`${rows} rows`, rows / Math.max(rows, total)),
     )
     const writing = writeExport({ collection, definition, schema }, counted, output, flags)
     await Promise.allSettled([writing])
@@ -81,13 +75,13 @@ export async function exportCollection(
     const { rowCount, files } = await writing
     const bytes = showBytes(files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0))
     const parts = `${files.length === 1 ? 'one file' : `${files.length} files`} in `
-    bar.clear()
+    reporter.clear()
     context.write(
       `${collection}: ${rowCount} rows, ${bytes} in ${output.format === null ? parts : ''}${output.to}\n`,
     )
     return EXIT_OK
   } catch (thrown) {
-    bar.clear()
+    reporter.clear()
     reportError(context, `cannot export collection ${collection}`, thrown)
     return EXIT_FAILED
   } finally {
@@ -113,7 +107,7 @@ function checkOutput(to: string, { spreadsheet }: ExportFlags, warn: Output['war
  * Loads the collection for an offline export, where the user has no server through which to load it. Returns a function that
  * releases the collection, or null if it was already loaded.
  */
-async function loadOffline(
+export async function loadOffline(
   connection: MilvusConnection,
   collection_name: string,
 ): Promise<(() => Promise<unknown>) | null> {

@@ -16,7 +16,8 @@ import { unpackLongs } from '../../milvus/packed.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
-const FIRST_PAGE_ROWS = 100
+const FIRST_PAGE_ROWS = 4
+const PAGE_GROWTH_MAX = 16
 const PAGE_BYTES = 8 * 1024 * 1024
 
 export type Key = string | bigint
@@ -34,25 +35,8 @@ export class RemoteCollection {
     this.#filter = filter.trim()
   }
 
-  async *pages(schema: Schema): AsyncGenerator<Page> {
-    let limit = FIRST_PAGE_ROWS
-    let after: Key | null = null
-    for (;;) {
-      const rows: Rows | null = await readFittingPage(limit, (fitting) => {
-        limit = fitting
-        return this.#page(schema, after, limit)
-      })
-      if (rows === null) return
-      const page: Page = {
-        rows,
-        firstKey: keyAt(schema, rows, 0),
-        lastKey: keyAt(schema, rows, rows.count - 1),
-      }
-      yield page
-      if (rows.count < limit) return
-      after = page.lastKey
-      limit = Math.min(RESULTS_MAX, Math.ceil(PAGE_BYTES / (rowsBytes(rows) / rows.count)))
-    }
+  pages(schema: Schema): AsyncGenerator<Page> {
+    return readPages(schema, (after, limit) => this.#page(schema, after, limit))
   }
 
   /** Null after the last page. */
@@ -73,6 +57,35 @@ export class RemoteCollection {
     const count = rowCountOf(fields_data, name)
     const rules = { autoId: 'required', isPartial: false, allowsHiddenValues: true } as const
     return count === 0 ? null : decodeRows(schema, { fields_data, num_rows: count }, rules)
+  }
+}
+
+/** Sizes each page by the rows of the previous one. `read` gives null after the last page. */
+export async function* readPages(
+  schema: Schema,
+  read: (after: Key | null, limit: number) => Promise<Rows | null>,
+): AsyncGenerator<Page> {
+  let limit = FIRST_PAGE_ROWS
+  let after: Key | null = null
+  for (;;) {
+    const rows: Rows | null = await readFittingPage(limit, (fitting) => {
+      limit = fitting
+      return read(after, limit)
+    })
+    if (rows === null) return
+    const page: Page = {
+      rows,
+      firstKey: keyAt(schema, rows, 0),
+      lastKey: keyAt(schema, rows, rows.count - 1),
+    }
+    yield page
+    if (rows.count < limit) return
+    after = page.lastKey
+    limit = Math.min(
+      RESULTS_MAX,
+      PAGE_GROWTH_MAX * limit,
+      Math.ceil(PAGE_BYTES / (rowsBytes(rows) / rows.count)),
+    )
   }
 }
 

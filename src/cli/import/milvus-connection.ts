@@ -10,6 +10,7 @@ import { StorageError } from '../../base/errors/errors.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
 import type { Address } from '../../env/network.ts'
 import type { Status } from '../../milvus/status.ts'
+import { milvusTokenOf, type NodeTarget } from '../ask-node.ts'
 import { connectGrpc, type GrpcClient } from '../grpc-client.ts'
 
 const SERVICES = {
@@ -101,6 +102,10 @@ export class MilvusConnection {
     this.#clients.set(service, client)
     return client
   }
+}
+
+export function connectMilvus({ address, tls, ...login }: NodeTarget, database: string): MilvusConnection {
+  return new MilvusConnection({ address, tls, token: milvusTokenOf(login), database })
 }
 
 function isTemporary(error: unknown): boolean {

@@ -16,6 +16,7 @@ import { checkProperties } from '../../milvus/properties.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import { encodeColumn } from '../../milvus/rows-encoder.ts'
 import type { CommandContext } from '../command-context.ts'
+import type { Reporter } from '../progress-bar.ts'
 import { type ConnectionOptions, MilvusConnection } from './milvus-connection.ts'
 import { readDefinition } from './read-definition.ts'
 import { type ImportFlags, runImport } from './run-import.ts'
@@ -27,7 +28,7 @@ import {
   type Position,
   type Source,
 } from './source.ts'
-import { countRows, type Reporter } from './staging.ts'
+import { countRows } from './staging.ts'
 
 export type MilvusImportFlags = ImportFlags & {
   readonly from: string

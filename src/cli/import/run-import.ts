@@ -12,9 +12,8 @@ import { checkName } from '../../collections/request/schema-rules.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
-import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { createProgressBar } from '../progress-bar.ts'
+import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { tuneCollector } from '../start/tune-collector.ts'
 import {
@@ -27,16 +26,16 @@ import {
   startCheckpoint,
 } from './checkpoint.ts'
 import { withoutHiddenValues } from './hidden-values.ts'
-import { MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
+import { connectMilvus, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
 import {
   countRows,
   createStaging,
+  finishStaging,
+  hasCollection,
   listStaging,
-  publishStaging,
-  type Reporter,
   raiseKeyFloor,
 } from './staging.ts'
 import { type Destination, deleteGeneratedRows, writeBatches } from './write-batches.ts'
@@ -53,14 +52,14 @@ export type ImportFlags = OpenNodeFlags & {
   readonly maxBadRows?: number
 }
 
-type Run = {
+export type Run = {
   readonly connection: MilvusConnection
   readonly source: Source
   readonly flags: ImportFlags
   readonly context: CommandContext
   readonly reporter: Reporter
 }
-type Opened = Destination &
+export type Opened = Destination &
   Target &
   Pick<Description, 'properties'> & { readonly checkpoint: Checkpoint | null }
 type Description = {
@@ -70,52 +69,51 @@ type Description = {
   readonly properties: readonly KeyValue[]
 }
 
-export async function runImport(
+export function runImport(
   openSource: (reporter: Reporter) => Promise<Source>,
   flags: ImportFlags,
   context: CommandContext,
 ): Promise<number> {
-  // Use a node's garbage collector settings: like a node's requests, rows live only until their batch is acknowledged.
-  tuneCollector()
-  const bar = createProgressBar(context)
-  const reporter: Reporter = {
-    progress: (label, progress) => bar.update(label, Math.min(100, Math.floor(100 * progress))),
-    warn: (message) => {
-      bar.clear()
-      context.writeError(`${message}\n`)
-    },
-  }
-  let connection: MilvusConnection | null = null
-  let node: OpenedNode | null = null
-  try {
+  return runCommand(`cannot import into ${flags.collection}`, flags, context, async (reporter, connect) => {
     checkName('collection', flags.collection, 'parameterInvalid')
-    const source = await openSource(reporter)
-    node = await (flags.dryRun === true
-      ? openIfPresent(flags, context)
-      : openNode(flags, context, 'milvus', true))
-    if (node !== null) {
-      const { address, tls, ...login } = node.target
-      connection = new MilvusConnection({
-        address,
-        tls,
-        token: milvusTokenOf(login),
-        database: flags.database,
-      })
-    }
-    const run = { source, flags, context, reporter }
-    const reply = await connection?.call<{ value: boolean }>('HasCollection', {
-      collection_name: flags.collection,
-    })
-    const existing = reply?.value === true ? connection : null
+    const run = { source: await openSource(reporter), flags, context, reporter }
+    const connection = await connect()
+    const existing =
+      connection !== null && (await hasCollection(connection, flags.collection)) ? connection : null
     const summary = await (connection === null || flags.dryRun === true
       ? dryRun(run, existing)
       : (existing === null ? importIntoNew : importIntoExisting)({ ...run, connection }))
-    bar.clear()
-    context.write(`${flags.collection}: ${summary}\n`)
+    return `${flags.collection}: ${summary}\n`
+  })
+}
+
+/** Prints the result or the error of `body`, and returns the exit code. `connect` gives null in a dry run that finds no node. */
+export async function runCommand(
+  failure: string,
+  flags: Omit<ImportFlags, 'collection'>,
+  context: CommandContext,
+  body: (reporter: Reporter, connect: () => Promise<MilvusConnection | null>) => Promise<string>,
+): Promise<number> {
+  // Use a node's garbage collector settings: like a node's requests, rows live only until their batch is acknowledged.
+  tuneCollector()
+  const reporter = createReporter(context)
+  let connection = null as MilvusConnection | null
+  let node = null as OpenedNode | null
+  try {
+    const output = await body(reporter, async () => {
+      node = await (flags.dryRun === true
+        ? openIfPresent(flags, context)
+        : openNode(flags, context, 'milvus', true))
+      if (node === null) return null
+      connection = connectMilvus(node.target, flags.database)
+      return connection
+    })
+    reporter.clear()
+    context.write(output)
     return EXIT_OK
   } catch (thrown) {
-    bar.clear()
-    reportError(context, `cannot import into ${flags.collection}`, asInputError(thrown))
+    reporter.clear()
+    reportError(context, failure, asInputError(thrown))
     return EXIT_FAILED
   } finally {
     connection?.close()
@@ -124,7 +122,7 @@ export async function runImport(
 }
 
 /** Returns null if no node is reachable, so that a dry run also works without a running node. */
-async function openIfPresent(flags: ImportFlags, context: CommandContext): Promise<OpenedNode | null> {
+async function openIfPresent(flags: OpenNodeFlags, context: CommandContext): Promise<OpenedNode | null> {
   try {
     return await openNode({ ...flags, offline: false }, context, 'milvus', false)
   } catch (error) {
@@ -245,8 +243,9 @@ async function importIntoNew(run: Run): Promise<string> {
     else reporter.warn(`the rows imported so far are in ${opened.collection}; the same command resumes`)
     throw error
   }
-  const names = { staging: opened.collection, collection: flags.collection, load: flags.load }
-  const distinctRows = await publishStaging(connection, names, done, reporter)
+  await finishStaging(connection, { staging: opened.collection, load: flags.load }, done, reporter)
+  const distinctRows = await countRows(connection, opened.collection)
+  await connection.call('RenameCollection', { oldName: opened.collection, newName: flags.collection })
   await complete(opened, done)
   const replaced = done.rows - distinctRows
   const hasTtl = opened.properties.some(({ key }) => key === 'ttl_field' || key === LIFE_PROPERTY)
@@ -282,7 +281,7 @@ async function startStaging(run: Run): Promise<[Opened, Checkpoint]> {
   return [opened, startCheckpoint(run.source.version, definition.indexes)]
 }
 
-async function open(
+export async function open(
   { connection, source, flags, context, reporter }: Run,
   collection: string,
 ): Promise<Opened> {
@@ -311,7 +310,7 @@ async function open(
   }
 }
 
-async function write(
+export async function write(
   { source, reporter }: Run,
   opened: Opened,
   start: Checkpoint,
@@ -342,7 +341,7 @@ async function* watchOrder(
   }
 }
 
-async function discard({ connection, collection, checkpointPath: path }: Opened): Promise<void> {
+export async function discard({ connection, collection, checkpointPath: path }: Opened): Promise<void> {
   await connection.retry('DropCollection', { collection_name: collection })
   await removeCheckpoint(path)
 }
@@ -360,10 +359,6 @@ function complete({ checkpointPath: path }: Opened, done: Checkpoint): Promise<v
 function summarize({ position, duplicates = 0 }: Checkpoint, rows: string): string {
   const badRows = position.badRows + duplicates
   return `imported ${rows}${badRows > 0 ? `; skipped ${badRows} bad` : ''}`
-}
-
-function rowsText(count: number): string {
-  return `${countText(count)} ${count === 1 ? 'row' : 'rows'}`
 }
 
 function countText(count: number): string {

@@ -41,7 +41,7 @@ export type Batch = {
   /** The columns of some rows. Without it, a duplicate unique value fails the whole batch. */
   readonly slice?: (start: number, end: number) => readonly FieldDataMessage[]
   readonly count: number
-  /** The primary keys of the rows, or null if the importer generates them. */
+  /** The primary keys that other batches may also have, or null if the importer generates the keys. */
   readonly keys: readonly (bigint | string)[] | null
   readonly partition: string
   /** The position after this batch. */

@@ -5,6 +5,7 @@ import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../server/collections/service/auto-ids.ts'
+import type { Reporter } from '../progress-bar.ts'
 import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
@@ -14,9 +15,12 @@ const LOAD_POLL_MS = 100
 /** The refusals of long strings below cluster version 6, and by a node of an earlier release. */
 const NO_LONG_STRINGS = /long strings.*requires cluster version|has max_length/
 
-export type Reporter = {
-  readonly warn: (message: string) => void
-  readonly progress: (label: string, progress: number) => void
+export function isStagingName(name: string): boolean {
+  return /^_import_.+_[0-9a-f]{8}$/.test(name)
+}
+
+export async function hasCollection(connection: MilvusConnection, collection_name: string): Promise<boolean> {
+  return (await connection.call<{ value: boolean }>('HasCollection', { collection_name })).value
 }
 
 export async function listStaging(connection: MilvusConnection, collection: string): Promise<string[]> {
@@ -24,13 +28,15 @@ export async function listStaging(connection: MilvusConnection, collection: stri
   return collection_names.filter((name) => name.replace(/[0-9a-f]{8}$/, '') === stagingPrefix(collection))
 }
 
+/** The name ends with eight hexadecimal digits, of which `tag` gives the first. */
 export async function createStaging(
   connection: MilvusConnection,
   collection: string,
   { indexes: _, partitions = [], ...definition }: Definition,
   { warn }: Reporter,
+  tag = '',
 ): Promise<string> {
-  const collection_name = stagingPrefix(collection) + randomBytes(4).toString('hex')
+  const collection_name = stagingPrefix(collection) + tag + randomBytes(4).toString('hex').slice(tag.length)
   const schema = { ...definition.schema, name: collection }
   const create = (fields: typeof schema.fields): Promise<unknown> =>
     connection.call('CreateCollection', { ...definition, schema: { ...schema, fields }, collection_name })
@@ -74,13 +80,13 @@ export async function raiseKeyFloor(
   await connection.retry('AlterCollection', { collection_name, properties })
 }
 
-/** Indexes, loads and renames the collection. Returns its number of rows. */
-export async function publishStaging(
+/** Indexes and loads a collection that has all its rows. */
+export async function finishStaging(
   connection: MilvusConnection,
-  names: { readonly staging: string; readonly collection: string; readonly load: boolean },
+  names: { readonly staging: string; readonly load: boolean },
   { indexes, keyMax }: Checkpoint,
   reporter: Reporter,
-): Promise<number> {
+): Promise<void> {
   const collection_name = names.staging
   await raiseKeyFloor(connection, collection_name, keyMax)
   const { unique = [], plain = [] } = Object.groupBy(indexes, ({ params }) =>
@@ -89,12 +95,11 @@ export async function publishStaging(
   for (const index of plain) await createIndex(connection, collection_name, index, reporter)
   // The node validates a constraint on the loaded rows. A refusal fails the import, because applications rely on the constraint.
   if (names.load || unique.length > 0) await load(connection, collection_name, reporter)
-  for (const { field_name, params } of unique)
+  for (const [at, { field_name, params }] of unique.entries()) {
+    reporter.progress(`checking that ${field_name} is unique`, at / unique.length)
     await connection.retry('CreateIndex', { collection_name, field_name, extra_params: params })
+  }
   if (!names.load && unique.length > 0) await connection.retry('ReleaseCollection', { collection_name })
-  const count = await countRows(connection, collection_name)
-  await connection.call('RenameCollection', { oldName: collection_name, newName: names.collection })
-  return count
 }
 
 export async function countRows(connection: MilvusConnection, collection_name: string): Promise<number> {

@@ -200,7 +200,7 @@ function largestKey(keys: readonly (bigint | string)[], before: number): number 
 }
 
 /** Replaces the row number in a node's error, which is relative to the request, with the row's location in the source. */
-function locateRefusal(error: unknown, batch: Write['batch']): unknown {
-  const match = error instanceof MilvusRefusal ? /^(field '.+?'), row (\d+)(.*)$/s.exec(error.message) : null
+export function locateRefusal(error: unknown, batch: Write['batch']): unknown {
+  const match = error instanceof Error ? /^(field '.+?'), row (\d+)(.*)$/s.exec(error.message) : null
   return match === null ? error : invalidInput(`${batch.locate(Number(match[2]))}, ${match[1]}${match[3]}`)
 }

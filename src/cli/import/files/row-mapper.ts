@@ -3,9 +3,11 @@ import { Buffer } from 'node:buffer'
 import { DataType, type Field } from '../../../collections/schema.ts'
 import { BadValue, expected } from '../../../collections/values/bad-value.ts'
 import { isJsonObject } from '../../../collections/values/exact-json.ts'
+import { formatTimestamp } from '../../../collections/values/timestamps.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
 import { parseJson } from '../readers/json-parser.ts'
 import type { ColumnUses, FileReader, FileRow } from '../readers/reader.ts'
+import { holdsStructure, parseEmbedded } from './cells.ts'
 import {
   fieldNameFor,
   findNamed,
@@ -53,6 +55,7 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
   const { fields } = rules
   const conversion = { ...rules, reader }
   const dynamicAt = fields.findIndex(({ isDynamic }) => isDynamic)
+  const defaults = fields.map(defaultOf)
   const assignSlots = createSlotAssigner(rules, reader)
   let known: readonly string[] | null = null
   let slots: readonly Slot[] = []
@@ -61,7 +64,7 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
     if (repeated !== undefined)
       rules.notify(`column '${repeated}'`, 'a row has it twice; the later value is kept')
     if (names !== known) [slots, known] = [assignSlots(names), names]
-    const row: unknown[] = []
+    const row = [...defaults]
     const extras: [string, unknown][] = []
     for (let at = 0; at < slots.length; at++) {
       const [slot, value] = [slots[at] ?? null, values[at]]
@@ -83,6 +86,14 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
     row[dynamicAt] = { ...own, ...Object.fromEntries(extras) }
     return row
   }
+}
+
+/** A request marks an omitted value as null, which a default of the library does not replace in an optional field. */
+function defaultOf(field: Field): unknown {
+  const { backfill, defaultValue, type } = field
+  if (backfill === undefined || defaultValue === null) return undefined
+  if (type === DataType.timestamptz) return formatTimestamp(BigInt(defaultValue))
+  return holdsStructure(field) ? parseEmbedded(field, String(defaultValue)) : defaultValue
 }
 
 /**

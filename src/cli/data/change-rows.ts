@@ -1,0 +1,90 @@
+/**
+ * `holdfast collections update` and `delete`.
+ *
+ * Failure model: the change is one call, which is not retried. It is not sent if the number of matching rows changed during the prompt.
+ */
+import { Buffer } from 'node:buffer'
+import type { Filter, Row } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
+import type { FieldDescription } from '../../api/browse/describe-collection.ts'
+import type { CallOperation } from '../../api/operations/table.ts'
+import { parseExactJson } from '../../collections/values/exact-json.ts'
+import { INTEGER_TEXT } from '../../collections/values/scalar-values.ts'
+import type { CommandContext } from '../command-context.ts'
+import { toBase64Value, toIsoDate } from '../import/files/declared-text.ts'
+import { rowsText } from '../progress-bar.ts'
+import type { View, ViewFlags } from './view.ts'
+
+export type ChangeFlags = Pick<ViewFlags, 'filter'> & {
+  readonly ids: readonly string[]
+  readonly set?: readonly string[]
+  readonly null?: readonly string[]
+  readonly yes?: true
+}
+
+export async function changeRows(
+  verb: 'update' | 'delete',
+  call: CallOperation,
+  name: string,
+  flags: ChangeFlags,
+  { ask }: CommandContext,
+): Promise<View> {
+  const { fields } = await call('browse.describe', name)
+  const selection = selectionOf(fields, flags)
+  const changes = verb === 'update' ? changesOf(fields, flags) : null
+  const count = await call('count', name, selection)
+  if (count === 0) return { json: { rows: 0 }, text: '', note: 'no rows match' }
+  if (flags.yes !== true) {
+    if (ask === undefined)
+      throw invalidArgument(`this would ${verb} ${rowsText(count)}; pass --yes to confirm`)
+    const answer = await ask(`${verb} ${rowsText(count)} of ${name}? [y/N] `)
+    if (!/^y(es)?$/i.test(answer.trim())) return { json: { rows: 0 }, text: '', note: 'nothing was changed' }
+    const now = await call('count', name, selection)
+    if (now !== count) throw invalidArgument(`the selection now has ${rowsText(now)}; nothing was changed`)
+  }
+  const rows =
+    (await (changes === null ? call('delete', name, selection) : call('update', name, selection, changes))) ??
+    count
+  return { json: { rows }, text: `${verb}d ${rowsText(rows)}\n` }
+}
+
+function selectionOf(fields: readonly FieldDescription[], { ids, filter }: ChangeFlags): Filter {
+  if (ids.length > 0 === (filter !== undefined) || filter?.trim() === '')
+    throw invalidArgument('pass either IDs or a --filter that is not empty')
+  if (filter !== undefined) return { filter }
+  const key = fields.find(({ attributes }) => attributes.includes('primary key')) as FieldDescription
+  const wrong = ids.find((id) => key.type === 'Int64' && !INTEGER_TEXT.test(id))
+  if (wrong !== undefined)
+    throw invalidArgument(`the primary key '${key.name}' is an integer, and ${JSON.stringify(wrong)} is not`)
+  return { filter: `${key.name} in {ids}`, values: { ids: key.type === 'Int64' ? ids.map(BigInt) : ids } }
+}
+
+function changesOf(fields: readonly FieldDescription[], { set = [], null: cleared = [] }: ChangeFlags): Row {
+  if (set.length + cleared.length === 0) throw invalidArgument('pass --set FIELD=VALUE or --null FIELD')
+  const isDynamic = fields.some(({ attributes }) => attributes.includes('dynamic fields'))
+  const assigned = set.map((pair): [string, unknown] => {
+    const [, name, text = ''] = /^([^=]+)=(.*)$/s.exec(pair) ?? []
+    if (name === undefined) throw invalidArgument('--set takes FIELD=VALUE')
+    const type = fields.find((field) => field.name === name)?.type
+    if (type === undefined && !isDynamic) throw invalidArgument(`the collection has no field '${name}'`)
+    try {
+      return [name, parseValue(type ?? '', text)]
+    } catch (error) {
+      if (type === undefined) return [name, text]
+      throw invalidArgument(
+        `--set ${name}: ${error instanceof SyntaxError ? 'write the value as JSON, such as 7, true or ["a"]' : (error as Error).message}`,
+      )
+    }
+  })
+  return Object.fromEntries([...assigned, ...cleared.map((name) => [name, null] as const)])
+}
+
+function parseValue(type: string, text: string): unknown {
+  if (/^(VarChar|Text|Geometry)/.test(type)) return text
+  if (type.startsWith('Bytes'))
+    return Buffer.from(
+      toBase64Value(text, () => {}),
+      'base64',
+    )
+  return type === 'Timestamptz' ? toIsoDate(text) : parseExactJson(text)
+}

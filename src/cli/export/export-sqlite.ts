@@ -1,0 +1,236 @@
+/**
+ * `holdfast export sqlite`: writes the tables of a database to one file. The tables of each group come from one read snapshot.
+ *
+ * Failure model: the file gets its name only when it is complete and synced.
+ */
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import { afterKey } from '../../api/operations/row-pages.ts'
+import type { CallOperation } from '../../api/operations/table.ts'
+import type { PackedRows } from '../../api/packed-rows.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { Column } from '../../collections/column.ts'
+import { decodeRows } from '../../collections/rows-codec.ts'
+import { primaryKeyOf } from '../../collections/schema.ts'
+import { fromMilvusField } from '../../collections/values/bytes-fields.ts'
+import { rename } from '../../env-node/busy-files.ts'
+import { loadSqlite } from '../../env-node/sqlite-lock-file.ts'
+import { syncFolder } from '../../env-node/sync-folder.ts'
+import { writableFields } from '../../milvus/json/column-builder.ts'
+import { makeDirectory } from '../../runtime/make-directory.ts'
+import { expandHome } from '../../runtime/options/expand-home.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import { openSession } from '../data/cli-session.ts'
+import { findNode } from '../find-node.ts'
+import { connectMilvus, type MilvusConnection } from '../import/milvus-connection.ts'
+import { type OpenNodeFlags, openNode } from '../import/open-node.ts'
+import { readDefinition } from '../import/read-definition.ts'
+import { countRows, isStagingName } from '../import/staging.ts'
+import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
+import { reportError } from '../report-error.ts'
+import { loadOffline } from './export-collection.ts'
+import { type Page, RemoteCollection, readPages } from './remote-collection.ts'
+import { type ExportSource, SqliteTables } from './sqlite-tables.ts'
+
+export type SqliteExportFlags = OpenNodeFlags & {
+  readonly database: string
+  readonly table: readonly string[]
+}
+
+/** `pages` defaults to the current rows. */
+type Copy = (source: ExportSource, pages?: AsyncIterable<Page>) => Promise<void>
+
+/** The errors of a node or cluster that has no read snapshots, and of a collection whose shards are in several groups. */
+const NO_SNAPSHOT: readonly string[] = ['unimplemented', 'clusterVersionTooLow', 'crossGroup']
+
+export async function exportSqlite(
+  given: string,
+  flags: SqliteExportFlags,
+  context: CommandContext,
+): Promise<number> {
+  const reporter = createReporter(context)
+  const path = resolve(expandHome(given, context.environment))
+  const cleanups: (() => unknown)[] = []
+  try {
+    if (existsSync(path))
+      throw storageError('invalidConfiguration', {
+        message: `${given} exists`,
+        hint: 'Remove it, or choose another name.',
+      })
+    const node = await openNode(flags, context, 'milvus', false)
+    const connection = connectMilvus(node.target, flags.database)
+    cleanups.push(
+      () => node.close(),
+      () => connection.close(),
+    )
+    const sources = await listSources(connection, flags, reporter)
+    await writeDatabase(path, connection, reporter, async (copy) => {
+      if (!node.isOffline) {
+        const session = await openSession(await findNode(flags, context), flags)
+        return copyGroups(session.call, sources, copy, reporter).finally(() => session.close())
+      }
+      // No other process can write to the directory, so the export needs no snapshot.
+      for (const source of sources) {
+        const release = await loadOffline(connection, source.collection)
+        try {
+          await copy(source)
+        } finally {
+          await release?.()
+        }
+      }
+    })
+    reporter.warn('keys and jobs are not exported; to keep them, run holdfast backup create')
+    context.write(`exported ${sources.length} ${sources.length === 1 ? 'table' : 'tables'} to ${given}\n`)
+    return EXIT_OK
+  } catch (thrown) {
+    reporter.clear()
+    reportError(context, `cannot export to ${given}`, explain(thrown))
+    return EXIT_FAILED
+  } finally {
+    for (const cleanup of cleanups.toReversed()) await cleanup()
+  }
+}
+
+function explain(error: unknown): unknown {
+  if (error instanceof HoldfastError)
+    return storageError('requestRefused', {
+      message: `${error.code}: ${error.message}`,
+      hint: 'Correct the cause and run the same command again, or choose tables with --table.',
+    })
+  if ((error as NodeJS.ErrnoException).code !== 'ERR_SQLITE_ERROR') return error
+  return storageError('requestRefused', {
+    message: `SQLite: ${(error as Error).message}`,
+    hint: 'Check the free space and the permissions of the directory.',
+  })
+}
+
+async function listSources(
+  connection: MilvusConnection,
+  { table, database }: SqliteExportFlags,
+  { warn }: Reporter,
+): Promise<ExportSource[]> {
+  const { collection_names: all } = await connection.call<{ collection_names: string[] }>(
+    'ShowCollections',
+    {},
+  )
+  const sources: ExportSource[] = []
+  for (const collection of new Set(
+    table.length > 0 ? table : all.filter((name) => !isStagingName(name)).sort(),
+  )) {
+    const { id: _id, partitions = [], ...definition } = await readDefinition(connection, collection)
+    if (partitions.length > 1) warn(`${collection}: the partition of each row is not exported`)
+    sources.push({ collection, definition, fields: writableFields(definition.schema).map(fromMilvusField) })
+  }
+  const { db_names } = await connection.call<{ db_names: string[] }>('ListDatabases', {})
+  for (const other of db_names)
+    if (other !== database) warn(`the database ${other} is not exported; --database selects it`)
+  return sources
+}
+
+async function writeDatabase(
+  path: string,
+  connection: MilvusConnection,
+  reporter: Reporter,
+  fill: (copy: Copy) => Promise<void>,
+): Promise<void> {
+  const partial = `${path}.partial`
+  await makeDirectory(dirname(path))
+  await rm(partial, { force: true })
+  const file = new (loadSqlite().DatabaseSync)(partial)
+  try {
+    const tables = new SqliteTables(file)
+    await fill(
+      async (source, pages = new RemoteCollection(connection, source.collection, '').pages(source)) => {
+        const { collection } = source
+        const [{ table, insert }, total] = [tables.add(source), await countRows(connection, collection)]
+        let count = 0
+        for await (const { rows } of pages) {
+          insert(rows)
+          count += rows.count
+          reporter.progress(`${collection}: ${rowsText(count)}`, count / Math.max(count, total))
+        }
+        reporter.warn(
+          `${collection}: ${rowsText(count)}${table === collection ? '' : ` in the table ${table}`}`,
+        )
+      },
+    )
+    tables.finish((progress) => reporter.progress('building the indexes', progress))
+    file.close()
+    await rename(partial, path)
+    await syncFolder(dirname(path))
+  } finally {
+    if (file.isOpen) file.close()
+    await rm(partial, { force: true })
+  }
+}
+
+/** Each round opens a snapshot of the first remaining table's group, and copies all tables that it covers. */
+async function copyGroups(
+  call: CallOperation,
+  sources: readonly ExportSource[],
+  copy: Copy,
+  { warn }: Reporter,
+): Promise<void> {
+  const remaining = new Set(sources)
+  for (const first of remaining) {
+    if (first !== sources[0]) warn('the following tables are read at a later moment')
+    const token = await orNoSnapshot(call('openRead', first.collection))
+    for (const source of remaining) {
+      if (
+        token === null ||
+        (await orNoSnapshot(call('readAt', token, 'count', source.collection, [{}]))) === null
+      )
+        continue
+      remaining.delete(source)
+      await copy(
+        source,
+        snapshotPages(source, (options) =>
+          call('readAt', token, 'query', source.collection, [options, 'always']),
+        ),
+      )
+    }
+    if (token !== null) await call('closeRead', token)
+    if (!remaining.delete(first)) continue
+    warn(
+      `${first.collection}: concurrent writes may be included, because it spans groups or the cluster is not upgraded`,
+    )
+    await copy(first)
+  }
+}
+
+function orNoSnapshot<Result>(result: Promise<Result>): Promise<Result | null> {
+  return result.catch((error: unknown) => {
+    if (error instanceof HoldfastError && NO_SNAPSHOT.includes(error.code)) return null
+    throw error
+  })
+}
+
+function snapshotPages(
+  { collection, fields }: ExportSource,
+  query: (options: object) => Promise<unknown>,
+): AsyncIterable<Page> {
+  return readPages({ fields }, async (after, limit) => {
+    const packed = (await query(
+      after === null ? { limit } : afterKey({ limit }, primaryKeyOf({ fields }).name, after),
+    )) as PackedRows
+    const { count, columns } = decodeRows(packed.bytes)
+    // The fields of a definition are numbered by position, unlike those of the collection.
+    const ids = fields.flatMap(
+      (field) =>
+        packed.fields.find(([, name, type]) => name === field.name && type === field.type)?.[0] ?? [],
+    )
+    if (ids.length !== fields.length || ids.length !== packed.fields.length)
+      throw new HoldfastError({
+        code: 'schemaMismatch',
+        message: `the fields of ${collection} changed during the export`,
+      })
+    return count === 0
+      ? null
+      : {
+          count,
+          columns: new Map(fields.map(({ id }, at) => [id, columns.get(ids[at] as number) as Column])),
+        }
+  })
+}

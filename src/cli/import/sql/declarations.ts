@@ -1,0 +1,35 @@
+/** Prints the TypeScript that opens the imported tables. */
+import { inspect } from 'node:util'
+import { showJson } from '../../../api/browse/display.ts'
+import type { TablePlan } from './plan-table.ts'
+
+const LINE_CHARS = 100
+
+/** The handles are properties, because a table may have the name of a reserved word. */
+export function showDeclarations(plans: readonly TablePlan[]): string {
+  const lines = plans.flatMap(({ collection, options }) => {
+    if (options === null) return []
+    const used = Object.entries(options).filter(
+      ([name, value]) => name === 'schema' || !/^(\[\]|\{\})$/.test(literal(value, '')),
+    )
+    return `    ${collection}: await db.collections.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
+  })
+  if (lines.length === 0) return ''
+  return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  return {\n${lines.join('')}  }\n}\n`
+}
+
+function literal(value: unknown, indent: string): string {
+  if (value instanceof Date) return `new Date('${value.toISOString()}')`
+  if (typeof value === 'string') return /^[\p{L}\w ?[\].-]*$/u.test(value) ? `'${value}'` : showJson(value)
+  if (typeof value !== 'object' || value === null) return inspect(value)
+  if (Array.isArray(value)) return `[${value.map((item) => literal(item, indent)).join(', ')}]`
+  const members = Object.entries(value).map(
+    ([name, item]) =>
+      `${/^[a-z_]\w*$/i.test(name) ? name : literal(name, '')}: ${literal(item, `${indent}  `)}`,
+  )
+  if (members.length === 0) return '{}'
+  const line = `{ ${members.join(', ')} }`
+  return line.length + 4 * indent.length <= LINE_CHARS
+    ? line
+    : `{\n${members.map((member) => `${indent}  ${member},\n`).join('')}${indent}}`
+}

@@ -1,0 +1,224 @@
+/**
+ * `holdfast import postgres` and `import sqlite`: copies tables from one snapshot into staging collections, and renames them
+ * when all are complete.
+ *
+ * Failure model: the next run drops the staging collections of a killed one and reads a new snapshot. If the renames had begun,
+ * it finishes them instead. Either way, the tables never come from two snapshots.
+ */
+import { hash, randomUUID } from 'node:crypto'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { showText } from '../../../base/show-bytes.ts'
+import { checkName } from '../../../collections/request/schema-rules.ts'
+import { writableFields } from '../../../milvus/json/column-builder.ts'
+import { decodeRows } from '../../../milvus/rows-decoder.ts'
+import type { CommandContext } from '../../command-context.ts'
+import { type Reporter, rowsText } from '../../progress-bar.ts'
+import { type Checkpoint, removeCheckpoint, startCheckpoint } from '../checkpoint.ts'
+import type { NamingOptions } from '../files/column-names.ts'
+import { discard, type ImportFlags, type Opened, open, type Run, runCommand, write } from '../run-import.ts'
+import { invalidInput, type Source } from '../source.ts'
+import { createStaging, finishStaging, hasCollection, listStaging } from '../staging.ts'
+import { locateRefusal } from '../write-batches.ts'
+import { showDeclarations } from './declarations.ts'
+import { planTable, type TablePlan } from './plan-table.ts'
+import { BAD_ROW_HINT, claimName, type SqlDatabase, type SqlTable } from './sql-database.ts'
+import { tableSource } from './table-source.ts'
+
+export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
+  NamingOptions & { readonly table: readonly string[] }
+
+const TAG_DIGITS = 4
+
+type TableRun = Run & { readonly plan: TablePlan }
+type Staged = { readonly run: Run; readonly opened: Opened; readonly done: Checkpoint }
+
+export function importDatabase(
+  openDatabase: () => Promise<SqlDatabase>,
+  flags: DatabaseImportFlags,
+  context: CommandContext,
+): Promise<number> {
+  return runCommand('cannot import the database', flags, context, async (reporter, connect) => {
+    const database = await openDatabase()
+    try {
+      const plans = await planTables(database, flags, reporter)
+      const [connection, snapshot] = [await connect(), randomUUID()]
+      const tables = plans.map((plan) => ({
+        plan,
+        context,
+        source: tableSource(database, plan, snapshot),
+        flags: { ...flags, collection: plan.collection },
+        reporter: {
+          warn: (message: string) => reporter.warn(`${plan.collection}: ${message}`),
+          progress: (label: string, share: number) =>
+            reporter.progress(`${plan.collection}: ${label}`, share),
+        },
+      }))
+      const runs = connection === null ? [] : tables.map((table) => ({ ...table, connection }))
+      const interrupted = await findInterrupted(runs)
+      if (flags.dryRun === true)
+        for (const table of tables) await checkRows(table.plan, table.source, table.reporter)
+      else await publish(interrupted ?? (await stage(runs, database)))
+      return showDeclarations(plans)
+    } finally {
+      await database.close()
+    }
+  })
+}
+
+async function planTables(
+  database: SqlDatabase,
+  flags: DatabaseImportFlags,
+  reporter: Reporter,
+): Promise<TablePlan[]> {
+  const { rename, ignore } = flags
+  const chosen = flags.table.map((name) =>
+    database.tables.includes(name) ? name : name.replace(/^public\./, ''),
+  )
+  const tables: SqlTable[] = []
+  for (const name of database.tables)
+    if ((chosen.length === 0 || chosen.includes(name)) && !ignore.includes(name))
+      tables.push(await database.describe(name))
+  const columns = tables.flatMap((table) => table.columns.map(({ name }) => `${table.name}.${name}`))
+  const unknown = [
+    ...chosen,
+    ...[...ignore, ...rename.keys()].filter((name) => !columns.includes(name)),
+  ].find((name) => !database.tables.includes(name))
+  if (unknown !== undefined || tables.length === 0)
+    throw storageError('invalidConfiguration', {
+      message:
+        unknown === undefined ? 'there is no table to import' : `there is no table or column '${unknown}'`,
+      hint: `The tables are: ${showText(database.tables.join(', ')) || 'none'}.`,
+    })
+  const taken = new Set([...database.tables, ...rename.values()])
+  const plans: TablePlan[] = []
+  for (const [at, table] of tables.entries()) {
+    const { name, exported } = table
+    const ascii = name
+      .normalize('NFKD')
+      .replace(/\p{M}/gu, '')
+      .replace(/\W+/g, '_')
+      .replace(/^(?=\d)/, '_')
+      .replace(/^_?$/, 'table')
+    const collection =
+      rename.get(name) ?? exported?.collection ?? (ascii === name ? name : claimName(taken, ascii))
+    checkName('collection', collection, 'parameterInvalid')
+    if (plans.some((plan) => plan.collection === collection))
+      throw invalidInput(`two tables would be named ${collection}`, 'Correct --rename.')
+    reporter.progress(`${collection}: choosing the types`, at / tables.length)
+    const plan = await planTable(database, table, collection, flags)
+    const notes = [...(collection === name ? [] : [`becomes the table ${collection}`]), ...plan.notes]
+    if (notes.length > 0) reporter.warn([`${name}:`, ...notes].map(showText).join('\n  '))
+    plans.push(plan)
+  }
+  if (chosen.length === 0) for (const note of database.notes) reporter.warn(showText(note))
+  return plans
+}
+
+/** Validates every row as a node would. */
+async function checkRows(
+  { definition: { schema }, rowCount }: TablePlan,
+  source: Source,
+  reporter: Reporter,
+): Promise<void> {
+  const fields = writableFields(schema)
+  for await (const batch of source.batches(
+    { schema, exists: false },
+    { part: 0, offset: null, badRows: 0 },
+  )) {
+    try {
+      decodeRows(
+        { fields },
+        { fields_data: batch.columns, num_rows: batch.count },
+        { autoId: 'required', isPartial: false, allowsHiddenValues: true },
+      )
+    } catch (error) {
+      throw withRowHint(locateRefusal(error, batch))
+    }
+    reporter.progress('checking the rows', batch.progress)
+  }
+  reporter.warn(`would import ${rowsText(rowCount)}`)
+}
+
+/** The collections of a run that was killed between its renames, or null if no table exists. Throws if another one has a table's name. */
+async function findInterrupted(runs: readonly Run[]): Promise<Staged[] | null> {
+  const existing: Run[] = []
+  for (const run of runs) if (await hasCollection(run.connection, run.flags.collection)) existing.push(run)
+  const [first] = existing
+  if (first === undefined) return null
+  const snapshot = (await open(first, first.flags.collection)).checkpoint?.version
+  const staged: Staged[] = []
+  for (const run of runs) {
+    const { collection } = run.flags
+    for (const name of existing.includes(run)
+      ? [collection]
+      : await listStaging(run.connection, collection)) {
+      const opened = await open(run, name)
+      if (opened.checkpoint !== null && opened.checkpoint.version === snapshot)
+        staged.push({ run, opened, done: opened.checkpoint })
+    }
+  }
+  if (staged.length < runs.length)
+    throw storageError('invalidConfiguration', {
+      message: `these tables already exist: ${existing.map(({ flags }) => flags.collection).join(', ')}`,
+      hint: 'Skip a table with --ignore TABLE, or copy it under another name with --rename TABLE=NAME.',
+    })
+  first.reporter.warn('an interrupted import had copied every table; its rows are kept')
+  return staged
+}
+
+async function stage(runs: readonly TableRun[], database: SqlDatabase): Promise<Staged[]> {
+  // The tag identifies the leftovers of this source even if the earlier run saved no checkpoint.
+  const tag = hash('sha256', database.identity).slice(0, TAG_DIGITS)
+  for (const run of runs)
+    for (const name of await listStaging(run.connection, run.flags.collection)) {
+      if (name.split('_').at(-1)?.startsWith(tag)) await discard(await open(run, name))
+      else run.reporter.warn(`${name} belongs to another import; drop it if that was abandoned`)
+    }
+  const [created, staged]: [Opened[], Staged[]] = [[], []]
+  try {
+    for (const run of runs) {
+      const { collection, definition, keyMax } = run.plan
+      const opened = await open(
+        run,
+        await createStaging(run.connection, collection, definition, run.reporter, tag),
+      )
+      created.push(opened)
+      const done = await write(run, opened, {
+        ...startCheckpoint(run.source.version, definition.indexes),
+        keyMax,
+      })
+      staged.push({ run, opened, done })
+    }
+    await database.close()
+    for (const { run, opened, done } of staged)
+      await finishStaging(
+        run.connection,
+        { staging: opened.collection, load: run.flags.load },
+        done,
+        run.reporter,
+      )
+    return staged
+  } catch (error) {
+    const isReachable = !(error instanceof StorageError && error.name === 'connectionFailed')
+    if (isReachable) for (const opened of created) await discard(opened)
+    throw withRowHint(error)
+  }
+}
+
+function withRowHint(error: unknown): unknown {
+  const isBadRow =
+    error instanceof StorageError && error.name === 'invalidImportData' && error.message.startsWith('table ')
+  return isBadRow ? invalidInput(showText(error.message), BAD_ROW_HINT) : error
+}
+
+async function publish(staged: readonly Staged[]): Promise<void> {
+  for (const { run, opened, done } of staged) {
+    if (!opened.exists)
+      await run.connection.call('RenameCollection', {
+        oldName: opened.collection,
+        newName: run.flags.collection,
+      })
+    run.reporter.warn(`imported ${rowsText(done.rows)}`)
+  }
+  for (const { opened } of staged) await removeCheckpoint(opened.checkpointPath)
+}

@@ -1,0 +1,70 @@
+/** Translates the indexes of a SQL table, both for the Milvus API and as options of `collections.create()`. */
+import { checkColumns, propertyOfIndex } from '../../../collections/catalog/compound-indexes.ts'
+import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
+import { DataType, type Field, isComparable, isVector } from '../../../collections/schema.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
+import type { IndexDefinition } from '../source.ts'
+import type { SqlTable } from './sql-database.ts'
+
+type IndexPlan = {
+  readonly indexes: IndexDefinition[]
+  readonly properties: KeyValue[]
+  readonly options: object
+}
+
+/** `fields` has the field of each imported column. */
+export function planIndexes(table: SqlTable, fields: ReadonlyMap<string, Field>, notes: string[]): IndexPlan {
+  const [unique, plain] = [new Map<string, Field[]>(), new Map<string, Field[]>()]
+  const metrics = new Map<string, string>()
+  for (const { name, columns, isUnique, metric } of table.indexes) {
+    const indexed = columns.flatMap((column) => fields.get(column) ?? [])
+    const [[first], key] = [indexed, indexed.map((field) => field.name).join()]
+    if (metric !== undefined && first?.type === DataType.floatVector && !metrics.has(key)) {
+      metrics.set(key, metric)
+      continue
+    }
+    const problem = indexed.length < columns.length ? 'a column is ignored' : findProblem(indexed, isUnique)
+    if (problem !== null)
+      notes.push(`not copied: ${isUnique ? 'unique ' : ''}index ${name}, because ${problem}`)
+    else if (key !== 'id') (isUnique ? unique : plain).set(key, indexed)
+  }
+  for (const key of unique.keys()) plain.delete(key)
+  const vectors = [...fields.values()].filter(({ type }) => isVector(type))
+  for (const { name, type } of vectors)
+    if (!metrics.has(name)) metrics.set(name, type === DataType.floatVector ? 'COSINE' : 'IP')
+  const declare = (lists: typeof plain): unknown[] =>
+    [...lists.keys()].map((key) => (key.includes(',') ? key.split(',') : key))
+  return {
+    indexes: [
+      ...[...metrics].map(([name, metric_type]) => indexOn(name, { index_type: 'AUTOINDEX', metric_type })),
+      ...[...plain]
+        .filter(([, { length }]) => length === 1)
+        .map(([name]) => indexOn(name, { index_type: 'AUTOINDEX' })),
+      ...[...unique.keys()].map((names) => indexOn(names, { index_type: UNIQUE_PROPERTY })),
+    ],
+    properties: [...plain.values()]
+      .filter(({ length }) => length > 1)
+      .map((list) => ({ key: propertyOfIndex(list.map((field) => ({ field, path: [] }))), value: 'true' })),
+    options: {
+      ...(metrics.has('vector') && { metric: metrics.get('vector') }),
+      unique: declare(unique),
+      indexes: declare(plain),
+    },
+  }
+}
+
+function findProblem(fields: readonly Field[], isUnique: boolean): string | null {
+  const unfit = fields.find(
+    ({ type }) => !isComparable(type) || type === DataType.json || (isUnique && type === DataType.array),
+  )
+  if (unfit !== undefined) return `'${unfit.name}' cannot have such an index`
+  return fields.length === 1 ? null : checkColumns(fields.map((field) => ({ field, path: [] })))
+}
+
+function indexOn(name: string, parameters: Readonly<Record<string, string>>): IndexDefinition {
+  return {
+    field_name: name,
+    index_name: name,
+    params: Object.entries(parameters).map(([key, value]) => ({ key, value })),
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * Reads a PostgreSQL database in one read-only REPEATABLE READ transaction.
+ *
+ * Failure model: any error of the server or the connection ends the import. No message quotes the URL, which may hold a password.
+ */
+import { storageError } from '../../../base/errors/errors.ts'
+import { describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
+import { decodeCopy } from './postgres-rows.ts'
+import type { SqlDatabase } from './sql-database.ts'
+
+const CONNECT_TIMEOUT_MS = 30_000
+/** With `row_security` off, a policy that would hide rows causes an error. SET LOCAL leaves a pooled session unchanged. */
+const SETTINGS = [
+  "client_encoding = 'UTF8'",
+  "TimeZone = 'UTC'",
+  "DateStyle = 'ISO'",
+  "IntervalStyle = 'iso_8601'",
+  'extra_float_digits = 3',
+  'row_security = off',
+  'statement_timeout = 0',
+  'idle_in_transaction_session_timeout = 0',
+  'jit = off',
+]
+
+export async function openPostgres(url: string): Promise<SqlDatabase> {
+  // An unescaped / ? or # in the password would move its parts into the port or the database name, which errors quote.
+  if (!/^postgres(ql)?:\/\/[^/?#]*(\/[^@?#]*)?(\?\w+=[^#]*)?$/.test(url))
+    throw storageError('invalidConfiguration', {
+      message: 'the URL is not valid',
+      hint: 'Use postgres://USER@HOST:PORT/DATABASE, with the password in PGPASSWORD or percent-encoded in the URL.',
+    })
+  const [{ Client }, { to: copyTo }] = await Promise.all([import('pg'), import('pg-copy-streams')])
+  const client = await Promise.resolve()
+    .then(
+      () =>
+        new Client({
+          connectionString: url,
+          connectionTimeoutMillis: CONNECT_TIMEOUT_MS,
+          keepAlive: true,
+          fallback_application_name: 'holdfast import',
+        }),
+    )
+    .catch(fail)
+  // A lost connection also fails the current query, or the next one.
+  client.on('error', () => {})
+  const query: Query = async <Row>(sql: string, ...values: unknown[]) =>
+    (await client.query(sql, values).catch(fail)).rows as Row[]
+  try {
+    await client.connect().catch(fail)
+    await query(['BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY', ...SETTINGS].join('; SET LOCAL '))
+    const { tables = [], others = [] } = Object.groupBy(await query<Relation>(RELATIONS), ({ kind }) =>
+      kind === 'table' ? 'tables' : 'others',
+    )
+    const largeObjects = await query('SELECT FROM pg_largeobject_metadata LIMIT 1')
+    return {
+      identity: JSON.stringify([client.host, client.port, client.database]),
+      tables: tables.map(({ name }) => name),
+      notes: [
+        ...others.map(({ kind, name }) => `not copied: ${kind} ${name}`),
+        ...largeObjects.map(() => 'not copied: large objects'),
+      ],
+      describe: (table) => describeTable(query, tables.find(({ name }) => name === table) as Relation),
+      aggregate: async (text) =>
+        (await client.query<unknown[]>({ text, rowMode: 'array' }).catch(fail)).rows.flat().map(Number),
+      async *rows(from, reads) {
+        const sql = `COPY (SELECT ${reads.map(({ select }) => select).join()} FROM ${from}) TO STDOUT (FORMAT binary)`
+        try {
+          yield* decodeCopy(
+            client.query(copyTo(sql)),
+            reads.map(({ field }) => field),
+          )
+        } catch (error) {
+          fail(error)
+        }
+      },
+      close: () => client.end(),
+    }
+  } catch (error) {
+    await client.end()
+    throw error
+  }
+}
+
+function fail(error: unknown): never {
+  const { message, code } = error as NodeJS.ErrnoException
+  throw storageError('requestRefused', {
+    message: `PostgreSQL: ${message || code}`,
+    hint: 'Check the URL, the password (PGPASSWORD) and that the user may read every row. Then run the same command again.',
+  })
+}

@@ -1,0 +1,94 @@
+/** The interface through which the importer reads a SQL database. All calls see one snapshot. */
+import type { FieldType } from '../../../api/schema-types.ts'
+import type { Field } from '../../../collections/schema.ts'
+import type { Scalar } from '../../../collections/values/scalar-values.ts'
+import type { Definition } from '../source.ts'
+
+/** One way to store a column. */
+export type Mapping = {
+  readonly type: Exclude<FieldType, `${string}?`> | 'vector' | 'sparse'
+  /** The SQL expression that reads the value. */
+  readonly select: string
+  /** A SQL condition that every non-null value must meet, because the type would otherwise change it. */
+  readonly fits?: string
+  /** How the field differs from the column. */
+  readonly note?: string | undefined
+  readonly dimension?: number
+  readonly hasMicroseconds?: true
+  /** The column holds JSON's `null`, which only an optional field can return. */
+  readonly isOptional?: true
+}
+
+export type SqlColumn = {
+  readonly name: string
+  readonly isNullable: boolean
+  /** In order of preference. */
+  readonly mappings: readonly Mapping[]
+  /** `constant` is an expression that is safe to evaluate, or null if the default is computed for each row. */
+  readonly default: { readonly text: string; readonly constant: string | null } | null
+  /** Present if the database generates the column's values: the highest that it has issued. */
+  readonly lastGenerated?: number | undefined
+}
+
+export type SqlIndex = {
+  readonly name: string
+  readonly columns: readonly string[]
+  readonly isUnique: boolean
+  readonly metric?: 'COSINE' | 'IP' | 'L2' | undefined
+}
+
+/** The record that `holdfast export sqlite` keeps of a collection. `columns` has one name for each writable field. */
+export type ExportedTable = {
+  readonly collection: string
+  readonly columns: readonly string[]
+  readonly definition: Definition
+}
+
+export type SqlTable = {
+  readonly name: string
+  /** The table as a FROM clause names it. */
+  readonly from: string
+  readonly columns: readonly SqlColumn[]
+  readonly primaryKey: readonly string[]
+  readonly indexes: readonly SqlIndex[]
+  /** The table's features that have no equivalent. */
+  readonly notes: readonly string[]
+  readonly exported?: ExportedTable | undefined
+}
+
+export type ColumnRead = { readonly select: string; readonly field: Field }
+/** A timestamp is a bigint of microseconds since 1970, and the value of a bytes field is raw. */
+export type SqlRow = (Scalar | null)[]
+
+export type SqlDatabase = {
+  /** Names the database without its credentials. */
+  readonly identity: string
+  readonly tables: readonly string[]
+  /** The objects besides tables, which are not copied. */
+  readonly notes: readonly string[]
+  describe(table: string): Promise<SqlTable>
+  /** Runs a query that returns one row of numbers. Null becomes 0. */
+  aggregate(sql: string): Promise<number[]>
+  /** Yields blocks of bounded size. */
+  rows(from: string, reads: readonly ColumnRead[]): AsyncIterable<SqlRow[]>
+  /** May be called twice. */
+  close(): Promise<void>
+}
+
+export const EXPORT_TABLE = '_holdfast_tables'
+export const SAFE_INTEGERS: string = `BETWEEN ${Number.MIN_SAFE_INTEGER} AND ${Number.MAX_SAFE_INTEGER}`
+export const HEX_NOTE = 'stored as hexadecimal text, because bytes cannot be indexed'
+export const BAD_ROW_HINT =
+  'Correct the row, or omit its column with --ignore TABLE.COLUMN. No table was created.'
+
+export function quoteName(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`
+}
+
+/** Adds `name`, with a numeric suffix if it is taken. `fold` maps the names that collide to one key. */
+export function claimName(taken: Set<string>, name: string, fold = (text: string): string => text): string {
+  let free = name
+  for (let suffix = 2; taken.has(fold(free)); suffix++) free = `${name}_${suffix}`
+  taken.add(fold(free))
+  return free
+}

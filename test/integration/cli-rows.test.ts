@@ -1,0 +1,81 @@
+/** `holdfast collections describe`, `update` and `delete` on a table, and the commands that page through large rows. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { startCliNode } from './cli-node.ts'
+import { readEndpointsJson } from './holdfast-process.ts'
+import { milvusAddress } from './milvus-client.ts'
+
+test('rows are changed only after their count is confirmed', async (t) => {
+  const { db, run } = await startCliNode(t)
+  const users = await db.collections.create('users', {
+    schema: { code: 'string', level: 'integer', seen: 'date?', photo: 'bytes?', tags: 'string[]?' },
+    defaults: { level: 1 },
+    unique: ['code'],
+    indexes: [['level', 'seen']],
+  })
+  await users.insert([1, 2, 3].map((id) => ({ id, code: `c${id}`, tags: ['a'] })))
+  const cli = (line: string, ask?: (question: string) => Promise<string>) =>
+    run(['collections', ...line.split(' ')], ask && { ask })
+  assert.match(
+    (await cli('describe users')).out,
+    /unique: +code\nindexes: +\(level, seen\)\n.*level +integer +default 1.*tags +string\[\]\?/s,
+  )
+
+  const before = await users.query({ limit: 9 })
+  for (const [line, message] of Object.entries({
+    'delete users 1 2 9': /would delete 2 rows; pass --yes/,
+    'delete users --yes': /either IDs or a --filter/,
+    'delete users --filter= --yes': /either IDs or a --filter/,
+    'delete users 1 --filter=id>0 --yes': /either IDs or a --filter/,
+    'delete users 0x1 --yes': /is an integer/,
+    'update users 1 --set level=high --yes': /--set level: write the value as JSON/,
+    'update users 1 --set levle=2 --yes': /no field 'levle'/,
+    'update users 1 --set code=c2 --yes': /uniqueViolation/,
+  })) {
+    const { code, err } = await cli(line)
+    assert.match(err, message)
+    assert.equal(code, 1)
+  }
+  assert.match((await cli('delete users 1', async () => '')).err, /nothing was changed/)
+  const raced = await cli('delete users --filter=id>2', () =>
+    users.insert([{ id: 4, code: 'c4' }]).then(() => 'y'),
+  )
+  assert.match(raced.err, /now has 2 rows/)
+  assert.deepEqual(await users.query({ limit: 3 }), before)
+
+  const confirm = async (question: string) => (question === 'delete 3 rows of users? [y/N] ' ? 'y' : 'n')
+  assert.equal((await cli('delete users --filter=id>1', confirm)).out, 'deleted 3 rows\n')
+  const update =
+    'update users 1 --set code=007= --set level=2 --set seen=2024/01/31 --set photo=\\xff --null tags --yes --json'
+  assert.equal((await cli(update)).out, '{"rows":1}\n')
+  assert.deepEqual(await users.query({ limit: 9 }), [
+    { id: 1, code: '007=', level: 2, seen: new Date('2024-01-31'), photo: Uint8Array.of(255), tags: null },
+  ])
+})
+
+test('pages shrink when small rows are followed by more than one result can hold', async (t) => {
+  const { db, run, dataDir, directory } = await startCliNode(t)
+  const docs = await db.collections.create('docs', { schema: { body: 'string' } })
+  const body = 'a'.repeat(16_000_000)
+  for (let id = 0; id < 22; id++) await docs.insert([{ id, body: id < 4 ? '' : body }])
+  assert.match((await run(['collections', 'query', 'docs'])).err, /continue with --after/)
+  const page = await fetch(
+    `http://127.0.0.1:${(await readEndpointsJson(dataDir)).http.port}/data/api/rows?collection=docs`,
+  )
+  assert.match(await page.text(), /"cursor":"\d+"/)
+  const copied = await run([
+    'import',
+    'milvus',
+    '--from',
+    await milvusAddress(dataDir),
+    '--source-collection=docs',
+    '--collection=copy',
+    '--no-load',
+  ])
+  assert.match(copied.out, /imported 22 rows/, copied.err)
+  assert.match(
+    (await run(['export', 'sqlite', join(directory, 'all.db'), '--table=docs'])).err,
+    /docs: 22 rows/,
+  )
+})
