@@ -85,6 +85,7 @@ const FILTERS: readonly (readonly [where: object, unrelated: object, matching: o
   [{ name: { startsWith: 'жу', ignoreCase: true } }, { name: 'ЖАК' }, { name: 'ЖУК' }],
   [{ name: { startsWith: 'é' } }, { name: 'e' }, { name: 'é😀' }],
   [{ name: { lte: 'b' } }, { name: 'c' }, { name: '' }],
+  [{ plan: 'free' }, { plan: 'paid' }, {}],
   [{ price: { in: [0, 1.5] } }, { price: 1 }, { price: -0 }],
   [{ extra: 'a"é' }, { extra: 7 }, { extra: 'a"é' }],
   [{ extra: { in: ['a', 'b'] } }, { extra: 'c' }, { extra: 'b' }],
@@ -94,7 +95,10 @@ const FILTERS: readonly (readonly [where: object, unrelated: object, matching: o
 test('a filter conflicts with a concurrent row only if the row can match it', ({ mock }) =>
   runConnected({ seed: 'predicates', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
-    await db.collections.create('rows', { schema: { at: 'date?', name: 'string?', price: 'number?' } })
+    await db.collections.create('rows', {
+      schema: { at: 'date?', name: 'string?', price: 'number?', plan: 'string' },
+      defaults: { plan: 'free' },
+    })
     await db.collections.create('loose', {})
     const other = await connect()
     const race = async (where: object, row: object): Promise<{ count: number; plans: number }> => {

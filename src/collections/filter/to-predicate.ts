@@ -22,12 +22,13 @@ export function toPredicate(condition: Condition, schema: Schema): Predicate | n
   const source =
     condition.kind === 'caseless' ? condition.text : 'source' in condition ? condition.source : null
   if (source?.kind !== 'column' && (source?.kind !== 'json' || source.type === 'length')) return null
+  const field = schema.fields.find(({ id }) => id === source.field)
   const target = {
     field: source.field,
     ...(source.kind === 'json' && {
       path: source.path.map(({ key, index }) => [textOf(key), index] as const),
     }),
-    ...(schema.fields.find(({ id }) => id === source.field)?.defaultValue !== null && {
+    ...((field?.defaultValue !== null || field.backfill !== undefined) && {
       hasDefault: true as const,
     }),
   }

@@ -106,8 +106,8 @@ export function requiredValues(condition: Condition, schema: Schema): readonly R
   if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
   const field = schema.fields.find(({ id }) => id === source.field)
   // A batch that omits a column has its default value, which replicas do not know.
-  if (field?.defaultValue !== null || (field.type !== DataType.int64 && field.type !== DataType.varChar))
-    return null
+  if (field?.defaultValue !== null || field.backfill !== undefined) return null
+  if (field.type !== DataType.int64 && field.type !== DataType.varChar) return null
   const values = listedKeys(condition)
   return values && [{ count: values.length, columns: new Map([[field.id, values]]) }]
 }

@@ -60,8 +60,10 @@ export class ViewPins {
       capture ??= { shard, snapshots: view.segments.map((segment) => segment.openSnapshot()), users: 0 }
       capture.users += 1
       pin.set(shard, capture)
-      this.#captures.add(capture)
     }
+    if (capture === undefined) return
+    this.#captures.add(capture)
+    this.evict(false)
   }
 
   /** Takes the view from all pins, or from those that have the capture `only`. */
@@ -76,10 +78,13 @@ export class ViewPins {
   /** Call after a compaction, and while memory is short. */
   evict(isMemoryShort: boolean): void {
     let excessBytes = this.heldBytes - this.#bytesMax
-    for (const capture of this.#captures) {
+    if (excessBytes <= 0 && !isMemoryShort) return
+    // Dropping a capture without a replaced segment frees only its bitmaps, so those go last.
+    const rankOf = ({ snapshots }: Capture): number =>
+      snapshots.some(({ segment }) => segment.isFreed) ? 0 : 1
+    for (const capture of [...this.#captures].sort((left, right) => rankOf(left) - rankOf(right))) {
       const { shard, snapshots } = capture
-      const isInExcess = excessBytes > 0 && snapshots.some(({ segment }) => segment.isFreed)
-      if (!isInExcess && !(isMemoryShort && reclaimableBytes(snapshots) > SHORT_BYTES_MAX)) continue
+      if (excessBytes <= 0 && !(isMemoryShort && reclaimableBytes(snapshots) > SHORT_BYTES_MAX)) continue
       this.invalidate(shard, NO_MEMORY, capture)
       this.#captures.delete(capture)
       excessBytes = this.heldBytes - this.#bytesMax
