@@ -21,7 +21,7 @@ type Fixture = {
 }
 
 /** Listing operations need no privilege on a key or collection, and return only what the user may see. */
-const LISTINGS = ['aliases', 'browse.databases', 'commandKeys', 'browse.keys', 'health', 'list']
+const LISTINGS = ['aliases', 'browse.databases', 'browse.keys', 'commandKeys', 'health', 'list']
 const ALL_COMMANDS = '+@all'
 const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'default', collection]]
 
