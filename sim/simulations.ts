@@ -23,6 +23,7 @@ export const SIMULATION_NAMES = [
   'snapshots',
   'commits',
   'ingestion',
+  'migrations',
   'rows',
   'fields',
   'transactions',
@@ -74,6 +75,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       await runCommits(seed)
       return
     case 'ingestion':
+    case 'migrations':
     case 'rows':
     case 'fields':
     case 'transactions':

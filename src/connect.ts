@@ -49,6 +49,15 @@ export { HoldfastError } from './api/holdfast-error.ts'
 export { type Increment, increment } from './api/increment.ts'
 export { json, optionalJson } from './api/json-fields.ts'
 export type {
+  MigrateOptions,
+  Migration,
+  MigrationProgress,
+  MigrationStep,
+  RebuildOptions,
+  RowProgress,
+  RowTransform,
+} from './api/migration-types.ts'
+export type {
   BatchOptions,
   BatchProgress,
   Job,

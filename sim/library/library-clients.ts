@@ -8,6 +8,7 @@ import { GracefulStops } from './graceful-stops.ts'
 import { IngestionWorkers } from './ingestion-workers.ts'
 import { JobWorkers } from './job-workers.ts'
 import { Languages } from './languages.ts'
+import { Migrations } from './migrations.ts'
 import { NameChanges } from './name-changes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
@@ -28,6 +29,7 @@ const SHARED_PACE = 8
 const FOCUSED = {
   ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
   fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
+  migrations: (world: LibraryWorld) => ({ migrations: new Migrations(world) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
   transactions: (world: LibraryWorld) => ({
     transactions: new Transactions(world),

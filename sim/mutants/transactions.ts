@@ -104,7 +104,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-constraint-unfenced',
     'a shard refuses rows that were planned without its newest constraint',
     GUARDS,
-    'constraintRevision < Number(enforced)',
+    'constraintRevision < fence.revision',
     'false',
   ),
   bug(

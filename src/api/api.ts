@@ -11,10 +11,12 @@ import type { Aggregates } from './aggregate-types.ts'
 import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { Keys } from './key-types.ts'
+import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
 import type {
   IfDates,
   Indexes,
+  KeyedRowOf,
   OrderBy,
   PageOptions,
   RowPage,
@@ -127,6 +129,15 @@ export interface Database extends AsyncDisposable {
     callback: (tx: Transaction) => Result | Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result>
+  /**
+   * Runs the steps that the database has not recorded, in order, and resolves with their names. If several processes call it,
+   * one runs the steps and the others wait.
+   *
+   * @example
+   * await db.migrate([{ name: 'reset views', run: ({ backfill }) => backfill(notes, () => ({ views: 0 })) }])
+   * @throws The error of a step. The next call runs that step again.
+   */
+  migrate(steps: readonly Migration[], options?: MigrateOptions): Promise<string[]>
   /**
    * Checks that all data can be read, and that the node that answers has no storage fault, such as a full disk. An outage or
    * a closed database is reported in the result, after at most `timeoutMs` (default: 2,000).
@@ -246,6 +257,28 @@ export interface Collections extends SchemaChanges {
    * @throws `collectionExists` if it exists with other options.
    */
   create<R extends object = Row>(name: string, options: UntypedOptions): Promise<Collection<R>>
+  /**
+   * Copies a collection through `transform` into one with the given options of `create`, which then replaces it atomically.
+   * Reads continue meanwhile, and writes reject with `collectionRebuilding`.
+   *
+   * @example
+   * await db.collections.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }))
+   * @throws `parameterInvalid` or `uniqueViolation` for a row that does not fit; `rebuildAborted`; the error of `transform`. The
+   * collection is then unchanged.
+   */
+  rebuild<const O extends TypedOptions, Old extends object = Row>(
+    name: string,
+    options: O,
+    transform?: RowTransform<Old, NoInfer<KeyedRowOf<O>>>,
+    settings?: RebuildOptions,
+  ): Promise<TypedCollection<O>>
+  /** Rebuilds a collection as one without a schema. */
+  rebuild<Old extends object = Row>(
+    name: string,
+    options: UntypedOptions,
+    transform?: RowTransform<Old, Row>,
+    settings?: RebuildOptions,
+  ): Promise<Collection>
   /**
    * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node.
    *

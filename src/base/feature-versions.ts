@@ -109,4 +109,6 @@ export const FEATURE_VERSIONS = {
   schemaChanges: 7,
   /** The write guards `claim` and `narrowed`. */
   claims: 7,
+  /** Staging collections and frozen shards. */
+  rebuilds: 7,
 } as const

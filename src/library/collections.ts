@@ -11,6 +11,7 @@ import { partsOf } from '../api/write-arguments.ts'
 import { abortable, signalOf, withoutSignal } from './abortable.ts'
 import { type Declaration, declarationOf, UNTYPED } from './declaration.ts'
 import type { HandleTransport } from './handle-policy.ts'
+import { createRebuild } from './migrations/rebuild.ts'
 import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
 import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder } from './row-decoder.ts'
 import { toPlainData, trim } from './row-inputs.ts'
@@ -58,6 +59,7 @@ export function createCollections(thread: HandleTransport): Collections {
     ...traced<Omit<Collections, 'get'>>('collections', {
       create: create as Collections['create'],
       ...createSchemaChanges(thread),
+      rebuild: createRebuild(thread, get),
       list: async (options) => abortable(thread, options).call('list'),
       drop: (name) => thread.call('drop', name),
       rename: (from, to, options) => thread.call('rename', from, to, options),

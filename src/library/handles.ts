@@ -8,11 +8,12 @@ import { orderCommits } from './commit-order.ts'
 import type { HandlePolicy } from './handle-policy.ts'
 import { readHealth } from './health.ts'
 import { createKeys } from './keys.ts'
+import { createMigrate } from './migrations/migrate.ts'
 import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
-import { traced } from './tracing.ts'
+import { trace, traced } from './tracing.ts'
 import { createTransactions } from './transactions/transactions.ts'
 import type { Transport } from './transport.ts'
 import { guardOptions } from './unknown-options.ts'
@@ -30,7 +31,7 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
   // Handlers use the database until their workers have stopped.
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
-  return guardOptions<Database>(policy, 'db', {
+  const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(
       'keys',
@@ -50,7 +51,10 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
       publish: (channel, message) => keys.command('publish', channel, message) as Promise<number>,
       subscribe: (channels, options = {}) => subscribe(transport, closing.signal, channels, options),
     }),
+    migrate: (steps, options) =>
+      trace('db.migrate', undefined, () => createMigrate(transport, db)(steps, options)),
     close,
     [Symbol.asyncDispose]: close,
   })
+  return db
 }

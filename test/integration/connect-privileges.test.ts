@@ -309,6 +309,15 @@ async function checkSchemaChange(
   await root.collections.setAlias('docs', 'docs_v2')
   await root.collections.drop('docs_v1')
   assert.equal(await (await reader.create('docs', options)).count(), 1)
+  const writes: GrantSpec = ['CollectionReadWrite', 'default', 'docs_v2']
+  const defines: GrantSpec = ['DatabaseAdmin', 'default', '*']
+  assert(await isDenied((await login('row_writer', writes)).rebuild('docs', options)))
+  assert(await isDenied((await login('definer', defines)).rebuild('docs', options)))
+  await (await login('rebuilder', writes, defines)).rebuild('docs', options, (row) => ({
+    ...row,
+    body: 'rebuilt',
+  }))
+  assert.equal((await docs.get([1]))[0]?.body, 'rebuilt')
   await succeeded(node.root.releaseCollection({ collection_name: 'docs_v2' }))
   assert(await isDenied(reader.create('docs', options)))
 }

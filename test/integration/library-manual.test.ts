@@ -21,6 +21,7 @@ for (const page of [
   'queries.md',
   'user-input.md',
   'indexes.md',
+  'migrations.md',
   'atomic.md',
   'transactions.md',
   'reports.md',

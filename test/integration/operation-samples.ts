@@ -1,6 +1,7 @@
 /** Valid arguments for every operation of the library. The type checker requires an entry for a new operation. */
 
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
+import type { RebuildOperations } from '../../src/api/operations/rebuild-operations.ts'
 import type { Operations } from '../../src/api/operations/table.ts'
 import type { Statements } from '../../src/api/operations/transaction-operations.ts'
 import type { HostAddress } from '../../src/client/policy.ts'
@@ -56,6 +57,7 @@ export function sampleCalls(
     explain: [collection, { filter: 'id > 0' }],
     dropIndex: [collection, 'note'],
     ...alterSamples(collection),
+    ...rebuildCalls(collection),
     backup: [{ full: false }],
     'snapshots.create': [collection, 's', { description: 'd' }],
     'snapshots.list': [collection],
@@ -75,6 +77,20 @@ export function sampleCalls(
     rename: [collection, collection, { keepAlias: false }],
     delete: [collection, [1]],
     drop: [collection],
+  }
+}
+
+function rebuildCalls(collection: string): {
+  readonly [Name in keyof RebuildOperations]: Parameters<RebuildOperations[Name]>
+} {
+  const token = '0123456789abcdef'
+  return {
+    hashTagOf: [collection],
+    'rebuild.begin': [collection, token, { dimension: 2 }, token, true],
+    'rebuild.renew': [collection, token],
+    'rebuild.freeze': [collection, token],
+    'rebuild.switch': [collection, token, token, 0],
+    'rebuild.abort': [collection, token],
   }
 }
 

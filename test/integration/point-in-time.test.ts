@@ -411,3 +411,40 @@ test('restore-on-corruption replays the archive', OPTIONS, async (t) => {
   )
   assert.match(await holdfast(t, 'quarantine', 'list', data), /and the archive; writes from/)
 })
+
+test('restores from before and during a rebuild have the old schema and values', OPTIONS, async (t) => {
+  const { path, data, store, flags } = await prepare(t)
+  await startNodeProcess(t, data, flags)
+  await untilArchived(data)
+  await using db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(data)).redis.port}`)
+  const [before, after] = [{ schema: { price: 'string' } }, { schema: { price: 'integer' } }] as const
+  await (await db.collections.create('items', before)).insert([{ id: 1, price: '4' }])
+  await untilArchived(data)
+  let during = ''
+  await db.collections.rebuild('items', after, async () => {
+    await db.snapshots.create('items', 'during')
+    await untilArchived(data)
+    during = new Date().toISOString()
+    await sleep(2)
+    return { price: 400 }
+  })
+  await untilArchived(data)
+  const history = await holdfast(t, 'backup', 'history', '--from', store)
+  const undoAt = /rebuild collection default.items +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
+  await db.backup()
+  await db.snapshots.restore({ collection: 'items', snapshot: 'during' }, 'copy')
+  assert.deepEqual(await (await db.collections.rebuild('copy', before)).get([1]), [{ id: 1, price: '4' }])
+  for (const [name, at, options, price] of [
+    ['before', ['--at', undoAt], before, '4'],
+    ['during', ['--at', during], before, '4'],
+    ['after', [], after, 400],
+  ] as const) {
+    await holdfast(t, 'backup', 'restore', '--from', store, '--data-dir', path(name), ...at)
+    await using restored = await open({ dataDir: path(name), onLog: () => {} })
+    const items = await restored.collections.create('items', options)
+    assert.deepEqual(await items.get([1]), [{ id: 1, price }], name)
+    // A step waits until the lease of the restored rebuild has expired.
+    await restored.migrate([{ name: 'write', run: () => items.delete([1]) }])
+    assert.equal(await items.count(), 0)
+  }
+})

@@ -12,6 +12,7 @@ import type { AdminContext, OperationContext } from './context.ts'
 import { type KeyOperations, keyOperations } from './key-operations.ts'
 import { type NameOperations, nameOperations } from './name-operations.ts'
 import { type ReadOnlyOperations, readOnlyOperations } from './read-only-operations.ts'
+import { type RebuildOperations, rebuildOperations } from './rebuild-operations.ts'
 import { type RowOperations, rowOperations } from './row-operations.ts'
 import { type SearchOperations, searchOperations } from './search-operations.ts'
 import { type SnapshotOperations, snapshotOperations } from './snapshot-operations.ts'
@@ -30,6 +31,7 @@ export type Operations = KeyOperations &
   ReadOnlyOperations &
   SearchOperations &
   BrowseOperations &
+  RebuildOperations &
   BackupOperations &
   SnapshotOperations
 
@@ -99,6 +101,11 @@ const searches = (...methods: string[]): Declaration<SearchOperations> => ({
   retry: 'read',
   privilege: { methods },
   bind: (context: OperationContext) => searchOperations(context.collections),
+})
+const rebuilding = (method: string): Declaration<RebuildOperations> => ({
+  retry: 'once',
+  privilege: { methods: [method, 'DropCollection', 'Query'] },
+  bind: (context: OperationContext) => rebuildOperations(context.collections),
 })
 const browsing = (privilege: Grants): Declaration<BrowseOperations> => ({
   retry: 'read',
@@ -180,6 +187,17 @@ export const OPERATIONS: { readonly [Name in keyof Operations]: Declaration<Pick
   search: searches('Search'),
   hybridSearch: searches('HybridSearch'),
   explain: searches('Query', 'Search'),
+
+  hashTagOf: {
+    bind: (context: OperationContext) => rebuildOperations(context.collections),
+    retry: 'read',
+    privilege: { methods: ['DescribeCollection'] },
+  },
+  'rebuild.begin': rebuilding('AlterCollectionField'),
+  'rebuild.switch': rebuilding('AlterCollectionField'),
+  'rebuild.freeze': rebuilding('DescribeCollection'),
+  'rebuild.renew': rebuilding('DescribeCollection'),
+  'rebuild.abort': rebuilding('DescribeCollection'),
 
   'browse.keys': browsing({ commands: true }),
   'browse.value': browsing({ commands: true }),

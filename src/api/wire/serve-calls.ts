@@ -96,6 +96,8 @@ function encodeOutcome(outcome: Outcome): ByteString {
 function verdictOf(error: unknown): FailureVerdict {
   if (!(error instanceof StorageError)) return 'rejected'
   if (error.name === 'outcomeUnknown' || error.name === 'partlyWritten') return 'unknown'
+  // Every node would give the same answer, and the client's retries would delay its other calls.
+  if (error.name === 'collectionRebuilding' || error.name === 'rebuildAborted') return 'rejected'
   return error.type === 'temporary' ? 'unavailable' : 'rejected'
 }
 

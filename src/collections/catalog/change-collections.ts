@@ -10,6 +10,7 @@ import { type CollectionsChange, type Outcome, put, type Refusal, refuse, withPr
 import { changeSchema } from './change-fields.ts'
 import { changeIndex } from './change-indexes.ts'
 import { changePartitions } from './change-partitions.ts'
+import { beginRebuild, changeRebuild, refuseDuringRebuild, refuseTemporary } from './change-rebuilds.ts'
 import {
   type Collection,
   type Collections,
@@ -39,6 +40,10 @@ export function changeCollections(
       return changeDatabase(collections, change)
     case 'createCollection':
       return createCollection(collections, change, timeMs)
+    case 'beginRebuild':
+      return beginRebuild(createCollection(collections, change.creation, timeMs), change, timeMs)
+    case 'rebuild':
+      return changeRebuild(collections, change, timeMs)
     case 'dropAlias': {
       const aliases = collections.aliases.filter(
         ({ database, name }) => database !== change.database || name !== change.alias,
@@ -56,7 +61,11 @@ export function changeCollections(
       // The collection may have been dropped by an earlier attempt of the same request.
       if (collection === null && change.kind === 'dropCollection') return { collections }
       if (collection === null) return notFound(collections, change.database, change.collection)
-      return changeCollection(collections, collection, change, timeMs)
+      return (
+        refuseDuringRebuild(collection, change) ??
+        refuseTemporary(collection, change) ??
+        changeCollection(collections, collection, change, timeMs)
+      )
     }
   }
 }
@@ -71,6 +80,8 @@ type CollectionChange = Exclude<
       | 'createCollection'
       | 'dropAlias'
       | 'forgetDropped'
+      | 'beginRebuild'
+      | 'rebuild'
       | 'allocateRowIds'
   }
 >

@@ -10,6 +10,20 @@ type OfCollection = { readonly database: string; readonly collection: string }
 /** With a `receipt`, a change of names applies once however often it is proposed (change-receipts.ts). */
 type Deduplicated = { readonly receipt?: string }
 
+export type Creation = OfCollection & {
+  readonly kind: 'createCollection'
+  readonly description: string
+  readonly fields: readonly Field[]
+  readonly shardCount: number
+  readonly consistencyLevel: number
+  readonly properties: Properties
+  /** The number of partitions, if the collection has a partition key. */
+  readonly partitionCount: number
+  /** The slot that the collection's shard must have (hash-tag.ts). */
+  readonly slot?: number
+  readonly request: string
+}
+
 export type CollectionsChange =
   | {
       readonly kind: 'createDatabase'
@@ -24,19 +38,7 @@ export type CollectionsChange =
       readonly set: Properties
       readonly remove: readonly string[]
     }
-  | (OfCollection & {
-      readonly kind: 'createCollection'
-      readonly description: string
-      readonly fields: readonly Field[]
-      readonly shardCount: number
-      readonly consistencyLevel: number
-      readonly properties: Properties
-      /** The number of partitions, if the collection has a partition key. */
-      readonly partitionCount: number
-      /** The slot that the collection's shard must have (hash-tag.ts). */
-      readonly slot?: number
-      readonly request: string
-    })
+  | Creation
   | (OfCollection & { readonly kind: 'dropCollection' })
   | (OfCollection &
       Deduplicated & {
@@ -94,6 +96,26 @@ export type CollectionsChange =
   /** Null `partitions` means all, including future ones. */
   | (OfCollection & { readonly kind: 'load'; readonly partitions: readonly string[] | null })
   | (OfCollection & { readonly kind: 'release'; readonly partitions: readonly string[] | null })
+  | {
+      readonly kind: 'beginRebuild'
+      readonly source: number
+      readonly updatedMs: number
+      readonly creation: Creation
+    }
+  /** `target` is a temporary collection, with the `source` 0 if it is a replaced one. `coversKeys`: `keyFloor` is above every key that a client has chosen. */
+  | {
+      readonly kind: 'rebuild'
+      readonly source: number
+      readonly target: number
+      readonly step:
+        | { readonly kind: 'renew' | 'abort' | 'expire' }
+        | {
+            readonly kind: 'switch'
+            readonly key: string
+            readonly keyFloor: number
+            readonly coversKeys: boolean
+          }
+    }
   /** Reserves the row IDs up to the new `nextRowId`. */
   | { readonly kind: 'allocateRowIds'; readonly count: number }
   /** Removes a dropped collection from the catalog. Proposed once the records of all its shards have been removed. */
@@ -112,6 +134,8 @@ export type RefusalKind =
   | 'indexNotFound'
   | 'indexExists'
   | 'collectionLoaded'
+  | 'collectionRebuilding'
+  | 'rebuildAborted'
   | 'snapshotNotFound'
   | 'snapshotPinned'
   | 'limitExceeded'

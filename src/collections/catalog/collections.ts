@@ -73,6 +73,12 @@ export type Collection = {
   readonly indexes: readonly Index[]
   readonly constraints?: Constraints
   readonly removedIndexes?: readonly RemovedIndex[]
+  /** Set during a rebuild: the collection that will replace this one (change-rebuilds.ts). */
+  readonly stagingId?: number
+  /** Marks the staging collection of `source`, or without it a replaced collection. Clients do not see either in lists. */
+  readonly temporary?: { readonly source?: number; readonly untilMs: number }
+  /** The keys of the most recent rebuilds, oldest first. */
+  readonly rebuildKeys?: readonly string[]
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
   /**

@@ -74,6 +74,7 @@ const hasCollectionShape = objectWith({
   partitions: listOf(objectWith({ id: isCount, name: isString, createdMs: isCount })),
   hasPartitionKey: isBoolean,
   indexes: listOf(objectWith({ id: isCount, name: isString, field: isCount, parameters: isProperties })),
+  rebuildKeys: optional(listOf(isString)),
   constraints: optional(
     objectWith({
       revision: isCount,

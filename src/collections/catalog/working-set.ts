@@ -39,6 +39,8 @@ export type WorkingSet = {
 
 export function referencesOf(change: CollectionsChange): readonly CatalogReference[] {
   if (change.kind === 'forgetDropped') return [change.id]
+  if (change.kind === 'beginRebuild') return [change.source, change.creation]
+  if (change.kind === 'rebuild') return [change.source, change.target]
   if (change.kind === 'renameCollection')
     return [change, { database: change.toDatabase, collection: change.to }]
   const named: CatalogReference[] = 'collection' in change ? [change] : []

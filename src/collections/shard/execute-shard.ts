@@ -33,6 +33,7 @@ import {
   u64Bytes,
 } from './shard-records.ts'
 import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotStep } from './snapshot-steps.ts'
+import { raisedFence } from './write-fence.ts'
 
 /**
  * The steps and their arguments:
@@ -45,6 +46,7 @@ import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotSte
  *   head
  *   givenKeys
  *   fence         request id, catalog version
+ *   freeze        constraint revision, fence level
  *   merges
  *   drop          limit
  */
@@ -57,6 +59,7 @@ export const ShardStep = {
   head: 'head',
   givenKeys: 'givenKeys',
   fence: 'fence',
+  freeze: 'freeze',
   merges: 'merges',
   drop: 'drop',
   ...SnapshotStep,
@@ -111,6 +114,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   if (step === ShardStep.drop) return drop(records, head, found !== null, Number(rest[0]))
   if (head.isDropped) return DROPPED
   if (step === ShardStep.fence) return fence(records, rest)
+  if (step === ShardStep.freeze) return freeze(records, head, rest)
   if (step === ShardStep.want) return writeMerges(records, { ...merges, wanted: head.next })
   // Only merges change existing records. Reject the step if the merge count has changed, because the records that the leader read
   // may have changed too.
@@ -126,6 +130,18 @@ function fence(records: ShardRecords, [id = '', version]: readonly ByteString[])
   if (receipt.result !== null) return HAS_RECEIPT + receipt.note
   receipt.fence()
   return '0'
+}
+
+function freeze(
+  records: ShardRecords,
+  head: ShardHead,
+  [revision, level]: readonly ByteString[],
+): ByteString | undefined {
+  const stored = records.get(CONSTRAINTS_KEY)
+  if (stored === undefined) return undefined
+  const raised = raisedFence(stored, { revision: Number(revision), level: Number(level) })
+  if (raised !== null) records.write(CONSTRAINTS_KEY, raised, stored)
+  return formatHead(head)
 }
 
 function write(records: ShardRecords, head: ShardHead, args: readonly ByteString[]): ByteString {

@@ -26,12 +26,13 @@ import { affectsReads, type Reads } from './predicates.ts'
 import { lookUpReceipt, lookUpReceipts, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { matchesAny, type Watches } from './watches.ts'
+import { FenceLevel, parseFence } from './write-fence.ts'
 import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyKey } from './written-keys.ts'
 
 /** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `FEATURE_VERSIONS.sequenceResult`. */
 export const SEQUENCE_RESULT_BASE: number = 2 ** 32
 
-/** The record that holds the highest `constraintRevision` that was enforced. */
+/** The record that holds the highest `constraintRevision` that was enforced (write-fence.ts). */
 export const CONSTRAINTS_KEY: ByteString = 'k'
 
 export type WriteGuards = {
@@ -100,6 +101,7 @@ const Reply = {
   reserved: 'r',
   fenced: 'f',
   outdated: 'o',
+  frozen: 'z',
 } as const
 const APPLIED_REPLY_BYTES = 17
 
@@ -133,7 +135,12 @@ export function guardedWrite(
   if (earlier !== null && guards.mustBeNew === true) return Reply.conflict
   const isAppending = earlier === null && batches.length > 0
   const { constraintRevision = 0, reserve, holds, watches } = guards
-  if (isAppending && insertedRows !== '0' && constraintRevision < Number(enforced)) return Reply.outdated
+  const fence = parseFence(enforced)
+  if (earlier === null && constraintRevision < fence.revision) {
+    if (isAppending && fence.level >= FenceLevel.frozen) return Reply.frozen
+    if (isAppending && insertedRows !== '0') return Reply.outdated
+    if (watches !== undefined && fence.level === FenceLevel.sealed) return Reply.outdated
+  }
   const ranges = parseRanges(given)
   if (isAppending && generatedKeys?.some((range) => findOverlap(ranges, range))) return Reply.outdated
   const isHolding = earlier === null && reserve !== undefined && holds !== undefined
@@ -154,7 +161,7 @@ export function guardedWrite(
     const record = JSON.stringify(coverRanges([...ranges, ...givenKeys]))
     if (record !== given) records.write(GIVEN_KEYS_KEY, record, given)
   }
-  if (guards.enforcesRevision === true && constraintRevision > Number(enforced))
+  if (guards.enforcesRevision === true && constraintRevision > fence.revision)
     records.write(CONSTRAINTS_KEY, String(constraintRevision), enforced)
   const result = earlier ?? resultOf(guards, head)
   const note = (earlier === null ? guards.note : receipt?.note) ?? ''
@@ -217,12 +224,16 @@ export function bypassedReservation(reply: ByteString): boolean {
   return reply[APPLIED_REPLY_BYTES] === Reply.reserved
 }
 
-/** Throws `outcomeUnknown` for a fenced attempt, because the attempt that fenced it decides the outcome. */
+/**
+ * Throws `collectionRebuilding` for a frozen shard, and `outcomeUnknown` for a fenced attempt, because the attempt that fenced it
+ * decides the outcome.
+ */
 export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {
   if (reply === Reply.fenced)
     throw storageError('outcomeUnknown', {
       message: 'the collection name has moved, and another attempt of this request has superseded this one',
     })
+  if (reply === Reply.frozen) throw storageError('collectionRebuilding')
   if (reply === '') return { kind: 'dropped' }
   if (reply === Reply.conflict) return { kind: 'conflict' }
   if (reply === Reply.reserved) return { kind: 'reserved' }

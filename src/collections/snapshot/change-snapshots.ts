@@ -1,8 +1,10 @@
 /** The state machine of snapshots and their pins: PENDING → COMMITTED → DELETING. Pure. */
+
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import { toWideJson } from '../../base/wide-json.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
+import { withoutRebuild } from '../catalog/change-rebuilds.ts'
 import { type Collection, collectionWithId } from '../catalog/collections.ts'
 import { beginRestore, publishRestore, retainedJobs, updateRestore } from './change-restores.ts'
 import type {
@@ -19,6 +21,7 @@ import {
   type CollectionSnapshotState,
   isPinActive,
   isVisible,
+  ownerIdOf,
   referencesTo,
   replaceById,
   visibleSnapshot,
@@ -33,6 +36,10 @@ const PROBLEM_CHARS_MAX = 512
 export const CAPTURE_TIMEOUT_MS = 60_000
 
 const NOT_FOUND = refuse('snapshotNotFound', 'snapshot not found: it was dropped, or its creation timed out')
+const COLLECTION_REBUILT = refuse(
+  'collectionRebuilding',
+  'the collection was rebuilt meanwhile; create the snapshot again',
+)
 const COLLECTION_DROPPED = refuse(
   'collectionNotFound',
   'collection not found: it was dropped while the snapshot was being created',
@@ -84,6 +91,7 @@ function begin(
 ): SnapshotOutcome {
   const collection = collectionWithId(collections, collectionId)
   if (collection === null) return COLLECTION_DROPPED
+  if (collection.temporary !== undefined) return COLLECTION_REBUILT
   if (state.snapshots.length >= SNAPSHOTS_MAX)
     return refuse(
       'limitExceeded',
@@ -119,7 +127,7 @@ function refuseTakenName(
   collection: Collection,
   name: string,
 ): Refusal | null {
-  return snapshots.some((one) => isVisible(one) && one.collectionId === collection.id && one.name === name)
+  return snapshots.some((one) => isVisible(one) && ownerIdOf(one) === collection.id && one.name === name)
     ? refuse(
         'invalid',
         `snapshot ${name} already exists in collection ${collection.name}; drop it first, or use another name`,
@@ -213,8 +221,9 @@ function capture({ state, collections }: ChangeContext, snapshot: CollectionSnap
   if (snapshot.phase !== 'PENDING') return NOT_FOUND
   const collection = collectionWithId(collections, snapshot.collectionId)
   if (collection === null) return COLLECTION_DROPPED
+  if (collection.temporary !== undefined) return COLLECTION_REBUILT
   const descriptor: CollectionDescriptor = {
-    collection,
+    collection: withoutRebuild(collection),
     nextId: collections.nextId,
     nextRowId: collections.nextRowId,
   }
@@ -232,12 +241,22 @@ export function markDropped(
   { id, database, name }: Collection,
   atMs: number,
 ): CollectionSnapshotState {
-  if (!state.snapshots.some(({ collectionId }) => collectionId === id)) return state
+  if (!state.snapshots.some((one) => ownerIdOf(one) === id)) return state
   const dropped = { database, collection: name, atMs }
   return {
     ...state,
-    snapshots: state.snapshots.map((one) => (one.collectionId === id ? { ...one, dropped } : one)),
+    snapshots: state.snapshots.map((one) => (ownerIdOf(one) === id ? { ...one, dropped } : one)),
   }
+}
+
+/** Moves snapshots to a rebuilt collection. It counts as published, so that no backup has its name without all its rows. */
+export function markRebuilt(
+  state: CollectionSnapshotState,
+  source: number,
+  ownerId: number,
+): CollectionSnapshotState {
+  const snapshots = state.snapshots.map((one) => (ownerIdOf(one) === source ? { ...one, ownerId } : one))
+  return { ...state, snapshots, published: state.published + 1 }
 }
 
 /** Applies the effects of all deadlines that have passed. Returns `state` itself if none has. */

@@ -24,6 +24,8 @@ export type CollectionSnapshot = {
   readonly name: string
   readonly description: string
   readonly collectionId: number
+  /** Set by a rebuild: the collection that has replaced `collectionId`, and owns the snapshot. */
+  readonly ownerId?: number
   readonly shardCount: number
   readonly phase: SnapshotPhase
   /** Every shard is pinned and the descriptor is recorded. Until then clients do not see the snapshot. */
@@ -78,7 +80,7 @@ export type CollectionSnapshotState = {
   readonly version: number
   /** The next id to allocate. Snapshots, pins and jobs share this counter. */
   readonly nextId: number
-  /** Counts completed restores, so that a backup can detect one that overlaps it. */
+  /** Counts completed restores and rebuilds, so that a backup can detect one that overlaps it. */
   readonly published: number
   readonly snapshots: readonly CollectionSnapshot[]
   readonly pins: readonly SnapshotPin[]
@@ -150,4 +152,8 @@ export function replaceById<Item extends { readonly id: number }>(
   changed: Item,
 ): readonly Item[] {
   return items.map((item) => (item.id === changed.id ? changed : item))
+}
+
+export function ownerIdOf({ ownerId, collectionId }: CollectionSnapshot): number {
+  return ownerId ?? collectionId
 }

@@ -123,7 +123,8 @@ function findChange(
   after: ControlState,
   outcomes: ReadonlyMap<GroupId, FetchOutcome>,
 ): string | null {
-  if (after.publishedRestores !== before.publishedRestores) return 'a collection restore was completing'
+  if (after.publishedRestores !== before.publishedRestores)
+    return 'a collection restore or rebuild was completing'
   const scopeOf = (group: GroupId): ByteString | undefined => {
     const outcome = outcomes.get(group)
     return outcome?.kind === 'entries' ? outcome.scope : undefined

@@ -81,6 +81,8 @@ function describeDrop(command: ControlCommand): readonly string[] {
   if (change.kind === 'dropCollection') return [`drop collection ${change.database}.${change.collection}`]
   if (change.kind === 'changeSchema' && change.change.kind === 'drop')
     return [`drop a field of ${change.database}.${change.collection}`]
+  if (change.kind === 'beginRebuild')
+    return [`rebuild collection ${change.creation.database}.${change.creation.collection.split('#')[0]}`]
   if (change.kind !== 'dropPartition') return []
   return [`drop partition ${change.partition} of ${change.database}.${change.collection}`]
 }

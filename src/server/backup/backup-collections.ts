@@ -1,4 +1,5 @@
 /** Reads collections out of a backup, fetching only the chunks that hold them. */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -6,6 +7,7 @@ import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { CATALOG_RANGE, decodeCollections } from '../../collections/catalog/catalog-records.ts'
+import { withoutRebuild } from '../../collections/catalog/change-rebuilds.ts'
 import type { Collections } from '../../collections/catalog/collections.ts'
 import {
   batchKey,
@@ -29,7 +31,9 @@ export type BackupShard = {
 
 export async function readBackupCollections(source: RunSource, manifest: Manifest): Promise<Collections> {
   refuseNewerBackup(manifest)
-  return collectionsIn(readState(source, runsOf(manifest, CONTROL_GROUP), CATALOG_RANGE.from))
+  const catalog = await collectionsIn(readState(source, runsOf(manifest, CONTROL_GROUP), CATALOG_RANGE.from))
+  const visible = catalog.collections.filter(({ temporary }) => temporary === undefined)
+  return { ...catalog, collections: visible.map(withoutRebuild) }
 }
 
 /** `pages`: the control group's records, by ascending key. */

@@ -75,7 +75,7 @@ async function freezeOnce({
     // Freeze the control group last, so that it knows of every move that the other states may reflect.
     for (const id of wanted.toSorted((left, right) => right - left)) states.set(id, await freeze(id))
     const sources = [...states].map(([group, state]) => sourceOf(group, state, machines)).toReversed()
-    // Retry if a collection restore completed meanwhile: the control group's state would include it, but the groups frozen
+    // Retry if a collection restore or rebuild completed meanwhile: the control group's state would include it, but the groups frozen
     // earlier would hold only part of it.
     const snapshots = decodeSnapshotState(
       await readRecord(states.get(CONTROL_GROUP) as FrozenState, SNAPSHOTS_KEY),

@@ -10,6 +10,7 @@ import {
   type CatalogEntry,
   type CatalogHeader,
   type CatalogIndex,
+  type Collection,
   type Collections,
   type DroppedCollection,
   type FormerName,
@@ -24,6 +25,7 @@ type Tables = {
   readonly byName: PersistentMap<CatalogEntry>
   readonly formerNames: PersistentMap<readonly FormerName[]>
   readonly dropped: PersistentMap<DroppedCollection>
+  readonly temporary: PersistentMap<Collection>
 }
 
 const NO_TABLES: Tables = {
@@ -32,6 +34,7 @@ const NO_TABLES: Tables = {
   byName: new PersistentMap(),
   formerNames: new PersistentMap(),
   dropped: new PersistentMap(),
+  temporary: new PersistentMap(),
 }
 
 export class CatalogCopy implements Collections {
@@ -74,6 +77,10 @@ export class CatalogCopy implements Collections {
     return this.#tables.dropped.values().sort(ascendingId)
   }
 
+  get temporary(): readonly Collection[] {
+    return this.#tables.temporary.values()
+  }
+
   /** Returns the newer version, and the IDs of the collections that differ in it. */
   updated({ since, header, entries }: CatalogUpdate): {
     readonly copy: CatalogCopy
@@ -83,7 +90,7 @@ export class CatalogCopy implements Collections {
       (since ?? 0) <= this.version && this.version < header.version,
       'the update must cover this version',
     )
-    const { byId, byName, formerNames, dropped } = this.#tables
+    const { byId, byName, formerNames, dropped, temporary } = this.#tables
     const listed = new Set(entries.map(({ id }) => id))
     const removed = since === null ? byId.values().flatMap(({ id }) => (listed.has(id) ? [] : { id })) : []
     const changed: readonly CatalogEntry[] = [...entries, ...removed].filter(
@@ -103,6 +110,9 @@ export class CatalogCopy implements Collections {
         ...changed.flatMap((entry) => namesOf(entry).map((name) => [name, entry] as const)),
       ]),
       formerNames: updateFormerNames(formerNames, replaced, changed),
+      temporary: temporary.with(
+        changed.map(({ id, collection }) => [String(id), collection?.temporary && collection]),
+      ),
       dropped: dropped.with(changed.map((entry) => [String(entry.id), entry.dropped])),
     })
     return { copy, ids: changed.map(({ id }) => id) }

@@ -11,7 +11,7 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import { toWideJson } from '../../base/wide-json.ts'
 import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catalog/catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
-import type { Collections } from '../../collections/catalog/collections.ts'
+import type { Collection, Collections } from '../../collections/catalog/collections.ts'
 import type { Group } from '../../replica/group.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
 import { failureError } from '../routing/operation.ts'
@@ -27,6 +27,8 @@ const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set([
   'allocateRowIds',
   'forgetDropped',
   'constrain',
+  'beginRebuild',
+  'rebuild',
 ])
 
 export class ChangeRefused extends Error {
@@ -66,6 +68,10 @@ export class CollectionCatalog {
   /** The newest catalog that this node has seen. It may be stale. */
   get known(): Collections {
     return this.#known
+  }
+
+  get temporary(): readonly Collection[] {
+    return this.#known.temporary
   }
 
   get counts(): CollectionCounts {
@@ -182,7 +188,11 @@ export class CollectionCatalog {
     const known = this.#known.version
     if (reply.kind === 'knownCollections') return known
     if (reply.kind === 'collectionsVersion') return reply.version
-    if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
+    if (reply.kind === 'refusedChange') {
+      const { refusal, message } = reply
+      const isTemporary = refusal === 'collectionRebuilding' || refusal === 'rebuildAborted'
+      throw isTemporary ? storageError(refusal, { message }) : new ChangeRefused(refusal, message)
+    }
     if (reply.kind === 'collections' && reply.collections.version <= known) return reply.collections.version
     const update = updateIn(reply)
     const { version } = update.header

@@ -1,6 +1,6 @@
 /**
  * Deletes the rows of dropped collections in small steps, and then removes their tombstones from the catalog.
- * Runs on the control leader; a new leader resumes the work.
+ * It also expires the temporary collections of rebuilds. Runs on the control leader; a new leader resumes the work.
  */
 
 import { parseDropped, ShardStep } from '../../collections/shard/execute-shard.ts'
@@ -27,7 +27,7 @@ export type DroppedSources = {
 
 export class DroppedCollections {
   readonly #sources: DroppedSources
-  #timer: Timer | null = null
+  #timers: readonly Timer[] = []
   #isStopped = false
 
   constructor(sources: DroppedSources) {
@@ -36,17 +36,32 @@ export class DroppedCollections {
 
   start(): void {
     const { clock, logger } = this.#sources
-    this.#timer = startPeriodicTask(clock, POLL_MS, () =>
-      this.#clear().catch((error: unknown) => {
-        if (!this.#isStopped)
-          logger.warning('removing the rows of a dropped collection failed; retrying', { error })
-      }),
+    // The tasks are separate, so that clearing a large collection does not keep another one frozen.
+    this.#timers = [() => this.#clear(), () => this.#expire()].map((task) =>
+      startPeriodicTask(clock, POLL_MS, () =>
+        task().catch((error: unknown) => {
+          if (!this.#isStopped)
+            logger.warning('removing the rows of a dropped collection failed; retrying', { error })
+        }),
+      ),
     )
   }
 
   stop(): void {
     this.#isStopped = true
-    this.#timer?.cancel()
+    for (const timer of this.#timers) timer.cancel()
+  }
+
+  async #expire(): Promise<void> {
+    const { catalog, clock, isLeader } = this.#sources
+    for (const { id, temporary } of catalog.temporary)
+      if (isLeader() && temporary !== undefined && temporary.untilMs <= clock.wallMs())
+        await catalog.change({
+          kind: 'rebuild',
+          source: temporary.source ?? 0,
+          target: id,
+          step: { kind: 'expire' },
+        })
   }
 
   async #clear(): Promise<void> {

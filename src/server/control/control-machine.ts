@@ -46,6 +46,7 @@ import {
   executeSnapshotCommand,
   isSnapshotCommand,
   writesForDrop,
+  writesForRebuild,
 } from './snapshot-machine.ts'
 
 type ChangeCommand = {
@@ -159,7 +160,12 @@ function change(
     return refused(refuse('limitExceeded', `${exceeded}: drop collections, or shorten their properties`))
   const dropped =
     wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
-  const snapshots = dropped === null ? [] : writesForDrop(view, dropped, timeMs)
+  const snapshots =
+    wanted.kind === 'rebuild' && wanted.step.kind === 'switch'
+      ? writesForRebuild(view, wanted.source, wanted.target)
+      : dropped === null
+        ? []
+        : writesForDrop(view, dropped, timeMs)
   if ('kind' in snapshots) return snapshots
   const { writes, update } = writeWorkingSet(workingSet, collections)
   return {

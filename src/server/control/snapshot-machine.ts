@@ -17,7 +17,7 @@ import {
   readWorkingSet,
   writeWorkingSet,
 } from '../../collections/catalog/working-set.ts'
-import { changeSnapshots, markDropped } from '../../collections/snapshot/change-snapshots.ts'
+import { changeSnapshots, markDropped, markRebuilt } from '../../collections/snapshot/change-snapshots.ts'
 import type { SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
@@ -67,10 +67,21 @@ export function writesForDrop(
   collection: Collection,
   timeMs: number,
 ): readonly Write[] | Need {
+  return writesFor(view, (state) => markDropped(state, collection, timeMs))
+}
+
+export function writesForRebuild(view: MachineView, source: number, target: number): readonly Write[] | Need {
+  return writesFor(view, (state) => markRebuilt(state, source, target))
+}
+
+function writesFor(
+  view: MachineView,
+  update: (state: CollectionSnapshotState) => CollectionSnapshotState,
+): readonly Write[] | Need {
   const stored = view.get(SNAPSHOTS_KEY)
   if (stored === undefined) return need(SNAPSHOTS_KEY)
   const before = decodeSnapshotState(stored)
-  const state = markDropped(before, collection, timeMs)
+  const state = update(before)
   return state === before
     ? []
     : [write(SNAPSHOTS_KEY, encodeSnapshotState({ ...state, version: before.version + 1 }))]

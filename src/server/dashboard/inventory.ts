@@ -24,7 +24,7 @@ export class Inventory {
 
   read(): Pick<DashboardState, 'collections' | 'snapshots' | 'jobs'> {
     const { catalog, clock } = this.#parts
-    const { collections } = catalog.known
+    const collections = catalog.known.collections.filter(({ temporary }) => temporary === undefined)
     const { snapshots, jobs } = this.#parts.snapshots.known()
     if (clock.monotonicMs() >= this.#nextCountMs) void this.#count(collections.slice(-ITEMS_MAX))
     return {

@@ -45,6 +45,7 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
     return TRANSACTION_GUARDS.test(guards) ? FEATURE_VERSIONS.transactions : 2
   },
   fence: FEATURE_VERSIONS.nameChanges,
+  freeze: FEATURE_VERSIONS.rebuilds,
   pin: 2,
   unpin: 2,
   cut: 2,
@@ -105,6 +106,8 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   release: 1,
   allocateRowIds: 1,
   forgetDropped: 1,
+  beginRebuild: FEATURE_VERSIONS.rebuilds,
+  rebuild: FEATURE_VERSIONS.rebuilds,
 }
 
 const CONTROL_COMMANDS: Table<ControlCommand> = {

@@ -7,6 +7,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import type { Rows } from '../../../collections/column.ts'
 import { deletionsOf } from '../../../collections/record-batch.ts'
@@ -90,6 +91,8 @@ export class FieldExpiry {
     // Read the current catalog: the local one may be stale, and the property may have been removed since.
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return
+    if ((collection.stagingId ?? collection.temporary) !== undefined) return
+    const { revision } = constraintsOf(collection)
     const keyField = primaryKeyOf(collection.schema).id
     let count = 0
     const plan = async (): Promise<ShardWrite> => {
@@ -97,7 +100,11 @@ export class FieldExpiry {
       const isCurrent = await feed.reached(unchangedSince, REACH_MS)
       const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, BATCH_ROWS) : NO_ROWS
       count = rows.count
-      return { shard: feed.shard, batches: deletionsOf(rows), guards: { keyField, unchangedSince } }
+      return {
+        shard: feed.shard,
+        batches: deletionsOf(rows),
+        guards: { keyField, unchangedSince, ...(revision > 0 && { constraintRevision: revision }) },
+      }
     }
     for (let isMore = true; isMore; isMore = count === BATCH_ROWS) {
       const write = await plan()

@@ -268,8 +268,18 @@ export const createDatabase: Method<OfDatabase & { readonly properties: readonly
   })
 }
 
-export const dropDatabase: Method<OfDatabase> = (call, { db_name: database }) =>
-  change(call, { kind: 'dropDatabase', database })
+export const dropDatabase: Method<OfDatabase> = async (call, { db_name: database }) => {
+  const remaining = (await call.catalog.read()).collections.filter((one) => one.database === database)
+  if (remaining.every(({ temporary }) => temporary !== undefined))
+    for (const { id, temporary } of remaining)
+      await call.catalog.change({
+        kind: 'rebuild',
+        source: temporary?.source ?? 0,
+        target: id,
+        step: { kind: 'abort' },
+      })
+  return change(call, { kind: 'dropDatabase', database })
+}
 
 export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
   change(call, {

@@ -63,6 +63,8 @@ const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   indexNotFound: 'indexNotFound',
   indexExists: 'indexDuplicate',
   collectionLoaded: 'parameterInvalid',
+  collectionRebuilding: 'notReady',
+  rebuildAborted: 'notReady',
   snapshotNotFound: 'snapshotNotFound',
   snapshotPinned: 'snapshotPinned',
   limitExceeded: 'tooManyCollections',

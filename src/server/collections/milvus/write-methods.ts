@@ -1,5 +1,7 @@
 /** The RPCs Insert, Upsert, Delete and TruncateCollection. */
 
+import { storageError } from '../../../base/errors/errors.ts'
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -75,7 +77,15 @@ export const deleteEntities: Method<DeleteRequest> = async (call, request) => {
 export const truncateCollection: Method<OfCollection> = async (call, request) => {
   const collection = await describedCollection(call, request)
   const partitions = collection.partitions.map(({ id }) => id)
+  if (collection.stagingId !== undefined) throw storageError('collectionRebuilding')
   await call.writer.emptyPartitions(collection, partitions)
+  // A truncation has no guards, so a rebuild that began meanwhile may have copied the rows first.
+  const catalog = await call.catalog.read().catch((cause: unknown) => {
+    throw storageError('outcomeUnknown', { cause })
+  })
+  const current = collectionWithId(catalog, collection.id)
+  if ((current?.stagingId ?? current?.temporary) !== undefined)
+    throw storageError('outcomeUnknown', { message: 'the collection was rebuilt during the truncation' })
   return { status: OK }
 }
 

@@ -157,7 +157,7 @@ export function generatedKeys(schema: Schema, first: number, count: number): Row
   )
 }
 
-function floorOf({ properties, minRowId = 0, constraints }: Collection): number {
+export function floorOf({ properties, minRowId = 0, constraints }: Collection): number {
   const wanted = Number(properties[AUTO_ID_MIN_PROPERTY] ?? 0)
   return Math.max(
     Number.isInteger(wanted) && wanted <= AUTO_ID_MIN_LIMIT ? wanted : 0,

@@ -1,6 +1,7 @@
 /** Creates and lists collections, and adds fields to them. */
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Creation } from '../../../collections/catalog/change.ts'
 import { PARTITIONS_MAX } from '../../../collections/catalog/change-partitions.ts'
 import {
   type Collection,
@@ -59,6 +60,10 @@ export async function defineCollection(
   target: OfCollection,
   wanted: NewCollection,
 ): Promise<void> {
+  await createOrRepeat(call, await creationOf(call, target, wanted))
+}
+
+export async function creationOf(call: Call, target: OfCollection, wanted: NewCollection): Promise<Creation> {
   const { timezone } = requireDatabase(await call.catalog.read(), databaseOf(call, target)).properties
   const properties = timezone === undefined ? wanted.properties : { timezone, ...wanted.properties }
   const schema = wanted.schema(properties)
@@ -72,7 +77,7 @@ export async function defineCollection(
   checkName('collection', target.collection_name, 'parameterInvalid')
   const shardCount = countOf('shards', wanted.shardCount ?? 0, 1, SHARDS_MAX)
   checkHashTag(properties, shardCount)
-  await createOrRepeat(call, {
+  return {
     kind: 'createCollection',
     ...nameOf(call, target),
     description: wanted.description ?? '',
@@ -83,7 +88,7 @@ export async function defineCollection(
     properties,
     partitionCount: countOf('partitions', wanted.partitionCount ?? 0, PARTITIONS_BY_KEY, PARTITIONS_MAX),
     request: wanted.requestId ?? randomRequestId(call),
-  })
+  }
 }
 
 const REQUEST_ID_BYTES = 16
@@ -123,7 +128,8 @@ export function visibleCollections(call: Call, catalog: Collections, database: s
   const rights = callerRights(call)
   if (rights.canSeeDatabase(database)) requireDatabase(catalog, database)
   return catalog.collections.filter(
-    (one) => one.database === database && rights.canSeeCollection(database, one.name),
+    (one) =>
+      one.database === database && one.temporary === undefined && rights.canSeeCollection(database, one.name),
   )
 }
 

@@ -33,14 +33,19 @@ type OfDatabase = { readonly db_name?: string }
 type OfCollection = OfDatabase & { readonly collection_name: string }
 type OfAlias = OfCollection & { readonly alias: string }
 
-/** Grants apply to the collection behind an alias. A name that resolves to nothing is checked as it is. */
+/** Grants apply to the collection behind an alias, or to the source of a rebuild. A name that resolves to nothing is checked as it is. */
 function resolve(
   { collections, database: usual }: Subject,
   given: string | undefined,
   name: string,
 ): QualifiedName {
   const database = given || usual
-  return { database, collection: collectionNamed(collections, database, name)?.name ?? name }
+  const found = collectionNamed(collections, database, name)
+  const source = found?.temporary?.source
+  return {
+    database,
+    collection: (source === undefined ? found : collectionWithId(collections, source))?.name ?? name,
+  }
 }
 
 function has(subject: Subject, privilege: Privilege, given: string | undefined, name: string): boolean {

@@ -6,6 +6,7 @@
  */
 
 import { Buffer } from 'node:buffer'
+import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
@@ -34,7 +35,7 @@ import {
 import { planIfValid, planMutation, taggedContent } from './plan-mutation.ts'
 import { isSchemaChange } from './read-rows.ts'
 import { explicitTag, inferredTag } from './request-tags.ts'
-import { ShardDraft } from './shard-draft.ts'
+import { newestVersion, ShardDraft } from './shard-draft.ts'
 import { requireUnique } from './unique-rows.ts'
 
 export type Written = Changed & { readonly time: HybridTime; readonly collection: Collection }
@@ -104,6 +105,10 @@ async function applyToShards(request: Write): Promise<readonly Applied[]> {
       (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
       async (at, isSlow) => {
         await call.catalog.read()
+        const { temporary } = newestVersion(call, collection)
+        // The shard of a replaced collection would refuse every further plan.
+        if (temporary !== undefined && temporary.source === undefined)
+          throw storageError('collectionRebuilding')
         return Object.assign(some[at] as Part, await planShard(request, (some[at] as Part).number, isSlow))
           .write
       },

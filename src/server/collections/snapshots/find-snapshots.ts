@@ -13,6 +13,7 @@ import {
   type CollectionSnapshot,
   type CollectionSnapshotState,
   isVisible,
+  ownerIdOf,
   type QualifiedName,
 } from '../../../collections/snapshot/snapshot-state.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
@@ -73,12 +74,9 @@ export function objectsMissing({
 }
 
 /** The current name of a snapshot's collection, or its last one. Null if the collection is newer than `collections`. */
-export function ownerOf(
-  collections: Collections,
-  { collectionId, dropped }: CollectionSnapshot,
-): QualifiedName | null {
-  const live = collectionWithId(collections, collectionId)
-  return dropped ?? (live === null ? null : { database: live.database, collection: live.name })
+export function ownerOf(collections: Collections, snapshot: CollectionSnapshot): QualifiedName | null {
+  const live = collectionWithId(collections, ownerIdOf(snapshot))
+  return snapshot.dropped ?? (live === null ? null : { database: live.database, collection: live.name })
 }
 
 /**
@@ -99,7 +97,7 @@ export function snapshotsOf(
 ): readonly CollectionSnapshot[] {
   const live = liveCollection(collections, ref)
   const visible = state.snapshots.filter(isVisible)
-  const own = visible.filter(({ collectionId }) => collectionId === live?.id)
+  const own = visible.filter((one) => ownerIdOf(one) === live?.id)
   if (live !== null && ref.hidesReplaced === true) return own
   // Grants on a database do not cover the snapshots of a dropped database with the same name.
   const sinceMs =

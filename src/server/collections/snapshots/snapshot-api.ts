@@ -14,6 +14,7 @@ import {
   type CollectionSnapshotState,
   isPinActive,
   isVisible,
+  ownerIdOf,
   type QualifiedName,
   type RestoreJob,
   type RestoreSource,
@@ -193,7 +194,7 @@ export class SnapshotApi {
     const sources = new Map<number, QualifiedName>()
     for (const { id, source } of state.jobs) {
       const snapshot = state.snapshots.find((one) => source.kind === 'snapshot' && one.id === source.snapshot)
-      const found = snapshot === undefined ? null : collectionWithId(collections, snapshot.collectionId)
+      const found = snapshot === undefined ? null : collectionWithId(collections, ownerIdOf(snapshot))
       if (found !== null) sources.set(id, { database: found.database, collection: found.name })
     }
     return sources

@@ -1,0 +1,51 @@
+/** Bugs in rebuilds and migrations. */
+import { edit, type Mutant } from './mutant.ts'
+
+const GUARDS = 'src/collections/shard/guarded-write.ts'
+const CATALOG = 'src/collections/catalog/change-rebuilds.ts'
+const OPERATIONS = 'src/api/operations/rebuild-operations.ts'
+const FROZEN = 'isAppending && fence.level >= FenceLevel.frozen'
+
+function bug(name: string, source: string, ...edits: readonly Parameters<typeof edit>[]): Mutant {
+  return { name: `migrations-${name}`, source, edits: edits.map((one) => edit(...one)) }
+}
+
+export const REBUILD_MUTANTS: readonly Mutant[] = [
+  bug(
+    'source-not-frozen',
+    'the source refuses writes from before the copy',
+    [OPERATIONS, 'String(fenceRevision(found.source))', "'0'"],
+    [OPERATIONS, '!== sequence', '< sequence'],
+  ),
+  bug(
+    'frozen-shard-deletes',
+    'a frozen shard refuses tombstones too',
+    [GUARDS, FROZEN, `${FROZEN} && insertedRows !== '0'`],
+    [OPERATIONS, '!== sequence', '< sequence'],
+  ),
+  bug('abort-stays-frozen', 'an aborted rebuild leaves the source writable', [
+    CATALOG,
+    'revision: fenceRevision(source)',
+    '',
+  ]),
+  bug('lease-never-expires', 'the rebuild of a dead caller ends', [
+    CATALOG,
+    'timeMs < target.temporary.untilMs',
+    'true',
+  ]),
+  bug('rebuild-repeated', 'a step that runs again skips the rebuild that has switched', [
+    OPERATIONS,
+    '.includes(key)',
+    ".includes('')",
+  ]),
+  bug('receipts-forgotten', 'a retried write finds its receipt in the replaced collection', [
+    'src/server/collections/service/former-targets.ts',
+    'formers.map(fence)',
+    'formers.filter((one) => !one.temporary).map(fence)',
+  ]),
+  bug('backfill-restarts', 'a step that runs again resumes its backfill', [
+    'src/library/migrations/backfill.ts',
+    "context.step.nextKey('backfill', request.handle.name)",
+    'context.transport.env.uniqueId()',
+  ]),
+]

@@ -1,0 +1,144 @@
+/** The guards of rebuilds and migrations (docs/internals/design/rebuilds.md), each against the delay or death that needs it. */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import type { Database } from '../../../src/api/api.ts'
+import { increment } from '../../../src/api/increment.ts'
+import type { Migration } from '../../../src/api/migration-types.ts'
+import type { TypedCollection } from '../../../src/api/schema-types.ts'
+import { Journal } from '../../../src/library/migrations/journal.ts'
+import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
+import { CommitPlan } from '../../../src/server/collections/service/commit-plan.ts'
+import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+
+const OPTIONS = { schema: { value: 'integer' } } as const
+const REFUSED = { code: 'collectionRebuilding' }
+const double = ({ value }: { value: number }): { value: number } => ({ value: 2 * value })
+
+type Scenario = ConnectScenario & {
+  readonly db: Database
+  readonly other: Database
+  readonly table: TypedCollection<typeof OPTIONS>
+  readonly values: () => Promise<number[]>
+}
+
+function withTable(script: (scenario: Scenario) => Promise<void>): Promise<void> {
+  return runConnected({ seed: 'rebuilds', nodes: 1 }, async (scenario) => {
+    const [db, other] = [await scenario.connect(), await scenario.connect()]
+    const table = await db.collections.create('rows', OPTIONS)
+    await table.insert([1, 2].map((id) => ({ id, value: id })))
+    const values = async (): Promise<number[]> => (await table.query({ limit: 9 })).map(({ value }) => value)
+    await script({ ...scenario, db, other, table, values })
+  })
+}
+
+/** Runs `action` before or after the first call of a method whose arguments match. */
+function intercept(
+  { mock }: TestContext,
+  [owner, method, pattern]: readonly [object, string, RegExp?],
+  action: (proceed: () => Promise<unknown>) => Promise<unknown>,
+): void {
+  const methods = owner as Record<string, (...args: unknown[]) => Promise<unknown>>
+  const original = methods[method] ?? assert.fail(`no method ${method}`)
+  const mocked = mock.method(methods, method, function (this: unknown, ...args: unknown[]) {
+    if (pattern?.test(JSON.stringify(args)) === false) return original.apply(this, args)
+    mocked.mock.restore()
+    return action(() => original.apply(this, args))
+  })
+}
+
+test('a delete that was planned before a rebuild is refused after the switch', (t) =>
+  withTable(async ({ other, table, values }) => {
+    intercept(t, [ShardRouter.prototype, 'ask', /guardedWrite/], (proceed) =>
+      other.collections.rebuild('rows', OPTIONS, double).then(proceed),
+    )
+    await assert.rejects(table.delete([1]), REFUSED)
+    assert.deepEqual(await values(), [2, 4])
+  }))
+
+test('a write whose reply is lost before a rebuild applies once', () =>
+  withTable(async ({ cluster, other, table, values, delayNext, wait }) => {
+    delayNext('reply', 'answered', 1_000_000)
+    const updated = table.update([1], { value: increment(10) })
+    await wait(300)
+    await other.collections.rebuild('rows', OPTIONS, double)
+    await wait(3_000)
+    for (const { host } of cluster.nodes) cluster.network.reset('application', host)
+    assert.deepEqual([await updated, await values()], [1, [22, 4]])
+  }))
+
+test('a transaction does not commit on the reads of a replaced collection', (t) =>
+  withTable(async ({ db, other, table }) => {
+    intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
+      proceed().then((verdict) => other.collections.rebuild('rows', OPTIONS, double).then(() => verdict)),
+    )
+    await db.transaction(async (tx) =>
+      tx.keys.set('copy', (await tx.collection(table).get([2]))[0]?.value ?? 0),
+    )
+    assert.equal(await db.keys.get('copy'), '4')
+  }))
+
+test('the lease of a dead caller expires, and its delayed switch is refused', (t) =>
+  withTable(async ({ other, table, values, wait }) => {
+    const late = Promise.withResolvers<() => Promise<unknown>>()
+    intercept(t, [CollectionCatalog.prototype, 'change', /"switch"/], (proceed) => {
+      late.resolve(proceed)
+      return new Promise(() => {})
+    })
+    const rebuilt = assert.rejects(other.collections.rebuild('rows', OPTIONS, double))
+    const proceed = await late.promise
+    const closed = other.close()
+    await assert.rejects(table.delete([1]), REFUSED)
+    await wait(18_000)
+    assert.equal(await table.delete([1]).catch(assert.ifError), 1)
+    await assert.rejects(proceed(), { name: 'rebuildAborted' })
+    assert.deepEqual(await values(), [2])
+    await Promise.all([rebuilt, closed])
+  }))
+
+test('a slow rebuild keeps its lease, refuses a new constraint, and ignores the delayed freeze of an earlier one', (t) =>
+  withTable(async ({ other, table, values, wait }) => {
+    const late = Promise.withResolvers<() => Promise<unknown>>()
+    intercept(t, [ShardRouter.prototype, 'ask', /"freeze"/], (proceed) => {
+      late.resolve(proceed)
+      return proceed()
+    })
+    await assert.rejects(other.collections.rebuild('rows', OPTIONS, () => ({ value: 0.5 })))
+    const slowly = async (row: { value: number }): Promise<{ value: number }> => {
+      await (await late.promise)()
+      await wait(10_000)
+      await assert.rejects(table.createIndex('value', { unique: true }), REFUSED)
+      await assert.rejects(table.insert([{ id: 3, value: 3 }]), REFUSED)
+      return double(row)
+    }
+    await other.collections.rebuild('rows', OPTIONS, slowly)
+    assert.deepEqual(await values(), [2, 4])
+  }))
+
+test('concurrent rebuilds take turns, and a repeated key is skipped', () =>
+  withTable(async ({ db, values }) => {
+    await Promise.all(
+      ['a', 'b', 'a'].map((key) =>
+        db.collections.rebuild('rows', OPTIONS, double, { key }).catch(assert.ifError),
+      ),
+    )
+    assert.deepEqual(await values(), [4, 8])
+  }))
+
+test('a process that stalls in a backfill loses the lock, and changes no row again', (t) =>
+  withTable(async ({ db, other, table, values }) => {
+    const steps: Migration[] = [{ name: 'double', run: ({ backfill }) => backfill(table, double) }]
+    const [stalled, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    t.mock.method(Journal.prototype, 'renew', async () => true)
+    intercept(t, [Journal.prototype, 'position'], (proceed) =>
+      proceed().then((position) => {
+        stalled.resolve()
+        return resumed.promise.then(() => position)
+      }),
+    )
+    const first = db.migrate(steps)
+    await stalled.promise
+    assert.deepEqual(await other.migrate(steps), ['double'])
+    resumed.resolve()
+    assert.deepEqual([await first, await values()], [[], [2, 4]])
+  }))

@@ -1,0 +1,54 @@
+/** The types of `db.migrate()` and `collections.rebuild()`. Part of the public API: see docs/guide/migrations.md. */
+import type { RowOfHandle } from './schema-types.ts'
+import type { Where } from './where-types.ts'
+
+/** `rows` of about `total` have been processed. */
+export type RowProgress = { readonly collection: string; readonly rows: number; readonly total: number }
+
+export type RebuildOptions = {
+  /**
+   * Names the rebuild, so that a repetition has no effect. In a migration, the default comes from the step's name. Elsewhere,
+   * a call without a key is skipped if the collection's latest rebuild had the same options and the same code in `transform`.
+   */
+  readonly key?: string | undefined
+  /** Called after each batch. */
+  readonly onProgress?: ((progress: RowProgress) => void) | undefined
+  /** Abandons the rebuild, unless it has switched. */
+  readonly signal?: AbortSignal | undefined
+}
+
+/** Returns the new row. A field that it omits keeps its value if the new options declare it, and is dropped otherwise. */
+export type RowTransform<Old, New> = (row: Old) => Partial<New> | Promise<Partial<New>>
+
+export type Migration = {
+  /** The database records the step under this name, so never change it. */
+  readonly name: string
+  /** Runs again from its start if it is interrupted. */
+  readonly run: (step: MigrationStep) => unknown
+}
+
+export type MigrationStep = {
+  /** Aborts if the migration is cancelled, or if another process has taken it over. */
+  readonly signal: AbortSignal
+  /**
+   * Updates the matching rows in small transactions, in key order. `change` returns the new values, or null to skip a row. It
+   * may be called again for a row, but each row is updated once, also if the step is interrupted.
+   */
+  readonly backfill: <C extends string | { readonly name: string }>(
+    collection: C,
+    change: (row: RowOfHandle<C>) => Partial<RowOfHandle<C>> | null | Promise<Partial<RowOfHandle<C>> | null>,
+    options?: { readonly where?: Where<RowOfHandle<C>> },
+  ) => Promise<void>
+}
+
+/** `waiting`: another process holds the migration lock. A `running` step reports the rows of its rebuilds and backfills. */
+export type MigrationProgress = {
+  readonly step: string
+  readonly state: 'waiting' | 'running' | 'done'
+} & Partial<RowProgress>
+
+export type MigrateOptions = {
+  readonly onProgress?: ((progress: MigrationProgress) => void) | undefined
+  /** Stops the wait, or the running rebuild or backfill. */
+  readonly signal?: AbortSignal | undefined
+}

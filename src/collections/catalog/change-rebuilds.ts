@@ -1,0 +1,143 @@
+/**
+ * The catalog's part of a rebuild, which fills a staging collection and gives it the name of its source
+ * (docs/internals/design/rebuilds.md). Pure. Every change is idempotent.
+ */
+import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
+import { type CollectionsChange, type Outcome, put, type Refusal, refuse } from './change.ts'
+import { type Collection, type Collections, collectionWithId } from './collections.ts'
+import { constraintsOf } from './constraints.ts'
+
+type ChangeOf<Kind> = Extract<CollectionsChange, { readonly kind: Kind }>
+
+/** A staging collection is dropped this long after its last renewal. A replaced one stays loaded for as long, for retried writes. */
+const LEASE_MS = 15_000
+const REBUILD_KEYS_MAX = 64
+/** The changes that the switch does not undo. */
+const CONCURRENT_CHANGES: readonly string[] = [
+  'load',
+  'dropCollection',
+  'createAlias',
+  'alterAlias',
+  'setAlias',
+  'givenKeys',
+  'keyFloor',
+]
+
+export const REBUILD_ENDED =
+  'the rebuild was abandoned, because its lease expired or the collection was dropped'
+
+export function refuseDuringRebuild(
+  { name, stagingId }: Collection,
+  change: CollectionsChange,
+): Refusal | null {
+  const kind = change.kind === 'constrain' ? change.change.kind : change.kind
+  if (stagingId === undefined || CONCURRENT_CHANGES.includes(kind)) return null
+  return refuse('collectionRebuilding', `collection '${name}' cannot change while it is rebuilt`)
+}
+
+/** The constraint revision below which the source's shards refuse writes. Only an abort gives the source that revision. */
+export function fenceRevision(source: Collection): number {
+  return constraintsOf(source).revision + 1
+}
+
+/** `created` is the outcome of the change's `creation`. */
+export function beginRebuild(created: Outcome, change: ChangeOf<'beginRebuild'>, timeMs: number): Outcome {
+  if ('refusal' in created) return created
+  const { collections } = created
+  const source = collectionWithId(collections, change.source)
+  const staging = collections.collections.find(
+    ({ name }) => name === change.creation.collection,
+  ) as Collection
+  if (source?.stagingId === staging.id) return created
+  // The gateway has derived the staging collection from the source as it was at `updatedMs`.
+  if (
+    source?.updatedMs !== change.updatedMs ||
+    source.database !== staging.database ||
+    (source.stagingId ?? source.temporary) !== undefined
+  )
+    return refuse('collectionRebuilding', 'another rebuild or change of the collection is in progress')
+  const temporary = { source: source.id, untilMs: timeMs + LEASE_MS }
+  return putAll(collections, { ...source, stagingId: staging.id }, { ...staging, temporary })
+}
+
+export function changeRebuild(
+  collections: Collections,
+  change: ChangeOf<'rebuild'>,
+  timeMs: number,
+): Outcome {
+  const [source, target] = [
+    collectionWithId(collections, change.source),
+    collectionWithId(collections, change.target),
+  ]
+  const { step } = change
+  const isActive = source?.stagingId === change.target
+  // The switch has been applied.
+  if (target !== null && (target.temporary === undefined || (target.temporary.source ?? 0) !== change.source))
+    return { collections }
+  if (step.kind === 'renew' || step.kind === 'switch') {
+    if (!isActive || target === null) return refuse('rebuildAborted', REBUILD_ENDED)
+    if (step.kind === 'switch') return switchTo(collections, source, target, step, timeMs)
+    return put(collections, { ...target, temporary: { source: source.id, untilMs: timeMs + LEASE_MS } })
+  }
+  if (target?.temporary === undefined || (step.kind === 'expire' && timeMs < target.temporary.untilMs))
+    return { collections }
+  if (step.kind === 'expire' && target.temporary.source === undefined && target.loaded !== null)
+    return put(collections, { ...target, loaded: null, temporary: { untilMs: timeMs + RECEIPT_EPOCH_MS } })
+  const rest = {
+    ...collections,
+    collections: collections.collections.filter((one) => one !== target),
+    dropped: [...collections.dropped, { id: target.id, shardCount: target.shardCount }],
+  }
+  if (!isActive) return { collections: rest }
+  return put(rest, {
+    ...withoutRebuild(source),
+    constraints: { ...constraintsOf(source), revision: fenceRevision(source) },
+  })
+}
+
+/** Only `changeRebuild` renames or drops a temporary collection, so that its source never stays frozen. */
+export function refuseTemporary({ name, temporary }: Collection, change: CollectionsChange): Refusal | null {
+  const namesIt = 'alias' in change || change.kind === 'renameCollection' || change.kind === 'dropCollection'
+  if (temporary === undefined || (temporary.source !== undefined && !namesIt)) return null
+  return refuse('collectionRebuilding', `collection '${name}' belongs to a rebuild, which will remove it`)
+}
+
+export function withoutRebuild({
+  stagingId: _stagingId,
+  temporary: _temporary,
+  ...collection
+}: Collection): Collection {
+  return collection
+}
+
+function switchTo(
+  collections: Collections,
+  source: Collection,
+  staging: Collection,
+  { key, keyFloor, coversKeys }: Extract<ChangeOf<'rebuild'>['step'], { readonly kind: 'switch' }>,
+  timeMs: number,
+): Outcome {
+  const { givenKeysEnd: _givenKeysEnd, ...constraints } = constraintsOf(staging)
+  const rebuilt: Collection = {
+    ...withoutRebuild(staging),
+    name: source.name,
+    createdMs: source.createdMs,
+    updatedMs: timeMs,
+    constraints: { ...(coversKeys ? constraints : constraintsOf(staging)), keyFloor },
+    rebuildKeys: [...(source.rebuildKeys ?? []), key].slice(-REBUILD_KEYS_MAX),
+  }
+  const replaced = {
+    ...withoutRebuild(source),
+    name: `${source.name}#replaced-${source.id}`,
+    temporary: { untilMs: timeMs + LEASE_MS },
+  }
+  const aliases = collections.aliases.map((alias) =>
+    alias.collection === source.id ? { ...alias, collection: staging.id } : alias,
+  )
+  return putAll({ ...collections, aliases }, rebuilt, replaced)
+}
+
+function putAll(catalog: Collections, ...changed: readonly Collection[]): Outcome {
+  const collections = catalog.collections.map((one) => changed.find(({ id }) => id === one.id) ?? one)
+  return { collections: { ...catalog, collections } }
+}

@@ -1,0 +1,158 @@
+/**
+ * The backfill of a migration step. Each batch is a transaction that also advances the backfill's position in the journal, so
+ * it overwrites no concurrent write, and neither a repeated step nor a second process updates a row again.
+ */
+
+import type { Collection, Id, Row, Transaction } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { isIncrement } from '../../api/increment.ts'
+import type { MigrationStep } from '../../api/migration-types.ts'
+import { sizeOf } from '../../api/operations/value-size.ts'
+import type { Where } from '../../api/where-types.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { hasCode } from '../queues/queue-calls.ts'
+import type { Journal, MigratedDatabase, Position } from './journal.ts'
+import { keepPrecision, mapRows, type RunningStep } from './running-step.ts'
+
+type Context = {
+  readonly transport: HandleTransport
+  readonly db: MigratedDatabase
+  readonly journal: Journal
+  readonly step: RunningStep
+}
+type Request = {
+  readonly handle: { readonly name: string }
+  readonly change: (row: Row) => unknown
+  readonly conditions: readonly Where[]
+}
+
+const FIRST_BATCH_ROWS = 16
+/** These bound how long a batch occupies the node, and how long it may reserve its rows after a conflict. */
+const BATCH_ROWS_MAX = 512
+const BATCH_BYTES = 256 * 1024
+const CALLBACKS_MS = 50
+
+export function createBackfill(context: Context): MigrationStep['backfill'] {
+  return async (collection, change, options = {}) => {
+    checkOptions('backfill()', options, ['where'])
+    const handle =
+      typeof collection === 'string'
+        ? context.db.collections.get(collection as string)
+        : (collection as Request['handle'] | null)
+    if (typeof handle?.name !== 'string' || typeof change !== 'function')
+      throw invalidArgument('backfill() takes a collection and a function')
+    const conditions = 'where' in options ? [options.where as Where] : []
+    await new Backfill(context, { handle, change: change as Request['change'], conditions }).run()
+  }
+}
+
+class Backfill {
+  readonly #context: Context
+  readonly #request: Request
+  readonly #key: string
+  /** Its rows are as they are stored, so a write of one keeps the fields that the application's handle lacks. */
+  readonly #untyped: Collection
+  #batchRows = FIRST_BATCH_ROWS
+
+  constructor(context: Context, request: Request) {
+    this.#context = context
+    this.#request = request
+    this.#key = context.step.nextKey('backfill', request.handle.name)
+    this.#untyped = context.db.collections.get(request.handle.name)
+  }
+
+  async run(): Promise<void> {
+    const { journal, step, transport } = this.#context
+    const { name } = this.#untyped
+    let position = await journal.position(this.#key)
+    if (position.isDone) return
+    const total = position.rows + (await this.#untyped.count({ where: this.#remaining(position) }))
+    while (!position.isDone) {
+      const limit = this.#batchRows
+      try {
+        position = await this.#batch(position, limit)
+      } catch (error) {
+        if (hasCode(error, 'crossGroup') && position.journal === undefined)
+          position = await journal.relocate(this.#key, await transport.call('hashTagOf', name))
+        else if (limit > 1 && isTooLarge(error)) this.#batchRows = Math.ceil(limit / 4)
+        else throw error
+      }
+      step.report({ collection: name, rows: position.rows, total: Math.max(total, position.rows) })
+    }
+  }
+
+  #remaining({ after }: Position): Where {
+    return { and: [{ id: after === null ? { ne: null } : { gt: after } }, ...this.#request.conditions] }
+  }
+
+  async #batch(from: Position, limit: number): Promise<Position> {
+    const { db, journal, step } = this.#context
+    // A range that the transaction read itself would conflict with every insert.
+    const found = await this.#untyped.query({ where: this.#remaining(from), fields: ['id'], limit })
+    const ids = found.map(({ id }) => id as Id)
+    const to = {
+      ...from,
+      after: ids.at(-1) ?? from.after,
+      rows: from.rows + ids.length,
+      isDone: ids.length < limit,
+    }
+    const commit = async (tx: Transaction): Promise<Position> => {
+      const stored = await journal.current(this.#key, from, tx)
+      if (stored.rows !== from.rows || stored.isDone || stored.journal !== from.journal) return stored
+      if (ids.length > 0) await this.#update(tx, ids)
+      await journal.advance(this.#key, to, tx)
+      return to
+    }
+    return db.transaction(commit, { signal: step.signal })
+  }
+
+  /** Also chooses the size of the next batch. */
+  async #update(tx: Transaction, ids: readonly Id[]): Promise<void> {
+    const {
+      transport: { env },
+      step,
+    } = this.#context
+    const { handle, change, conditions } = this.#request
+    const untyped = tx.collection(this.#untyped)
+    const stored = await untyped.get(ids)
+    const byId = new Map(stored.map((row) => [row['id'], row]))
+    const typed = tx.collection(handle as Collection)
+    const rows = await (conditions.length === 0
+      ? typed.get(ids)
+      : typed.query({ where: { and: [{ id: { in: ids } }, ...conditions] } }))
+    const originals = rows.map((row) => byId.get(row['id']) ?? row)
+    const startedMs = env.clock.monotonicMs()
+    const changes = await mapRows(env, rows, step.signal, change)
+    const spentMs = env.clock.monotonicMs() - startedMs
+    const changed = originals.flatMap((row, at) =>
+      changes[at] === null ? [] : [withChanges(row, changes[at])],
+    )
+    const growth = Math.min(
+      tx.attempt > 1 ? 0.5 : 2,
+      CALLBACKS_MS / spentMs,
+      BATCH_BYTES / Math.max(sizeOf(stored), sizeOf(changed)),
+    )
+    this.#batchRows = Math.min(BATCH_ROWS_MAX, Math.ceil(ids.length * growth))
+    await untyped.upsert(changed)
+  }
+}
+
+function withChanges(stored: Row, changes: unknown): Row {
+  if (
+    !isPlainObject(changes) ||
+    (changes['id'] ?? stored['id']) !== stored['id'] ||
+    Object.values(changes).some(isIncrement)
+  )
+    throw invalidArgument(
+      `a backfill must return null or plain new values, and keep the ID, but did not for the row with ID ${String(stored['id'])}`,
+    )
+  const row = { ...stored }
+  for (const [name, value] of Object.entries(changes))
+    if (value !== undefined) row[name] = keepPrecision(value, stored[name])
+  return row
+}
+
+function isTooLarge(error: unknown): boolean {
+  if (hasCode(error, 'parameterInvalid')) return /result size limit|split it/.test(error.message)
+  return hasCode(error, 'transactionConflict') || hasCode(error, 'memoryExhausted')
+}

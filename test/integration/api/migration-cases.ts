@@ -1,0 +1,187 @@
+/** `collections.rebuild()` and `db.migrate()`. */
+import assert from 'node:assert/strict'
+import type { Migration, RowOf } from 'holdfast'
+import type { Cases } from './suite.ts'
+
+const BEFORE = { id: 'auto', schema: { slug: 'string', price: 'string', at: 'date?' } } as const
+const AFTER = { id: 'auto', schema: { slug: 'string', price: 'integer', at: 'date?' } } as const
+const COUNTERS = { schema: { value: 'integer' } } as const
+const toCents = (row: RowOf<typeof BEFORE>): RowOf<typeof AFTER> => ({
+  ...row,
+  price: Number(row.price) * 100,
+})
+const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
+
+export const MIGRATION_CASES: Cases = {
+  async 'a rebuild keeps IDs, the ID floor, aliases, indexes, constraints and snapshots'({
+    collections,
+    snapshots,
+  }) {
+    const name = 'rebuilt_items'
+    const old = await collections.create(name, {
+      ...BEFORE,
+      unique: ['slug'],
+      indexes: ['at', ['price', 'at']],
+    })
+    const ids = await old.insert(range(300).map((at) => ({ slug: `s${at}`, price: String(at) })))
+    const precise = '2026-01-01T00:00:00.123456Z'
+    await collections.get(name).update(ids, { at: precise })
+    const deleted = Math.max(...ids) + 1
+    await old.upsert([{ id: deleted, slug: 'deleted', price: '0' }])
+    await old.delete([deleted])
+    await collections.setAlias('rebuilt_alias', name)
+    await snapshots.create(name, 'before')
+    const [rows, names, indexes] = [await old.get(ids), await collections.list(), await old.listIndexes()]
+    const progress: number[] = []
+    const items = await collections.rebuild('rebuilt_alias', AFTER, toCents, {
+      onProgress: (one) => progress.push(one.rows / one.total),
+    })
+    await collections.rebuild(name, AFTER, toCents)
+    assert.deepEqual(await items.get(ids), rows.map(toCents))
+    assert(progress.length > 1 && progress.at(-1) === 1)
+    assert.equal((await collections.get(name).get(ids))[0]?.['at'], precise)
+    assert.deepEqual([(await collections.list()).sort(), await items.listIndexes()], [names.sort(), indexes])
+    assert(((await items.insert([{ slug: 'new', price: 1 }]))[0] as number) > deleted)
+    await assert.rejects(items.insert([{ slug: 's1', price: 1 }]), { code: 'uniqueViolation' })
+    await snapshots.restore({ collection: name, snapshot: 'before' }, 'rebuilt_restored')
+    assert.deepEqual(await (await collections.create('rebuilt_restored', BEFORE)).get(ids), rows)
+    await collections.dropAlias('rebuilt_alias')
+    await snapshots.drop(name, 'before')
+  },
+
+  async 'a rebuild changes the analyzer, the hash tag and the type of the IDs'({ collections }) {
+    const old = await collections.create('rebuilt_texts', { analyzer: 'standard', dimension: 2 })
+    await old.insert([{ id: 7, text: 'electing leaders', vector: [1, 0], year: 2014 }])
+    assert.deepEqual(await old.search('elect'), [])
+    const options = {
+      id: 'string',
+      analyzer: 'english',
+      dimension: 2,
+      hashTag: 'app',
+      schema: { year: 'integer' },
+    } as const
+    await collections.rebuild(old.name, options, (row) => ({ id: String(row['id']) }))
+    const texts = await collections.create(old.name, options)
+    assert.deepEqual((await texts.search('elect'))[0]?.row, {
+      id: '7',
+      text: 'electing leaders',
+      vector: [1, 0],
+      year: 2014,
+    })
+  },
+
+  async 'during a rebuild reads continue and writes are refused; a failure leaves the original writable'(db) {
+    const { collections } = db
+    const old = await collections.create('rebuilt_badly', BEFORE)
+    const { name } = old
+    const rows = range(100).map((id) => ({ id, slug: 'same', price: id === 77 ? 'free' : '1', at: null }))
+    await old.upsert(rows)
+    const failure = new Error('the transform failed')
+    const probe = async (): Promise<never> => {
+      assert.equal(await old.count(), 100)
+      assert.equal(await db.transaction((tx) => tx.collection(old).count()), 100)
+      await collections.create(name, BEFORE)
+      const writes = [
+        old.upsert(rows),
+        old.delete([1]),
+        old.update([2], { slug: 'x' }),
+        old.createIndex('slug'),
+        ...range(5).map((id) => db.atomic().deleteRows(old, [id]).commit()),
+        ...range(5).map((id) => db.transaction((tx) => tx.collection(old).delete([10 + id]))),
+      ]
+      const unrelated = db.atomic().set('rebuilt:unrelated', 1).commit()
+      await Promise.all([
+        unrelated,
+        ...writes.map((write) => assert.rejects(write, { code: 'collectionRebuilding' })),
+      ])
+      throw failure
+    }
+    await assert.rejects(collections.rebuild(name, AFTER, probe), failure)
+    await assert.rejects(collections.rebuild(name, AFTER, toCents), /'rebuilt_badly' at ID 77: .*'price'/)
+    await assert.rejects(
+      collections.rebuild(name, { schema: { slug: 'string', at: 'date?' } }),
+      /at ID 0: .*price/,
+    )
+    await assert.rejects(
+      collections.rebuild(name, BEFORE, (row) => ({ ...row, id: 1 })),
+      /keep the ID/,
+    )
+    await assert.rejects(collections.rebuild(name, { ...BEFORE, unique: ['slug'] }), {
+      fields: ['slug'],
+      message: /'rebuilt_badly'/,
+    })
+    await assert.rejects(collections.rebuild(name, { ...BEFORE, indexes: ['slag'] }), /slag/)
+    await assert.rejects(collections.rebuild('rebuilt_absent', BEFORE), { code: 'collectionNotFound' })
+    const stop = new AbortController()
+    await assert.rejects(
+      collections.rebuild(name, BEFORE, undefined, {
+        signal: stop.signal,
+        onProgress: () => stop.abort(failure),
+      }),
+      failure,
+    )
+    assert.deepEqual(await old.query({ limit: 200 }), rows)
+    assert.equal(await old.delete([77]), 1)
+    assert.equal(await (await collections.rebuild(name, AFTER, toCents)).count(), 99)
+  },
+
+  async 'concurrent callers run each step once, and all wait for the last'(db, reopen) {
+    const other = await reopen()
+    const runs: string[] = []
+    const steps = ['first', 'second'].map((name) => ({
+      name,
+      run: () => db.keys.has(name).then(() => runs.push(name)),
+    }))
+    try {
+      const applied = await Promise.all(
+        [db, other, db].map((one) =>
+          one.migrate(steps).finally(() => assert.deepEqual(runs, ['first', 'second'])),
+        ),
+      )
+      assert.deepEqual(applied.flat(), runs)
+      assert.deepEqual(await other.migrate(steps.slice(0, 1)), [])
+      await assert.rejects(db.migrate([...steps, ...steps]), /two steps have the name 'first'/)
+      await assert.rejects(db.migrate([{ name: 'nested', run: () => db.migrate([]) }]), /its own lock/)
+    } finally {
+      await other.close()
+    }
+  },
+
+  async 'a step that is interrupted after a rebuild and within a backfill changes each row once'(db, reopen) {
+    const other = await reopen()
+    const counters = await db.collections.create('migrated_counters', COUNTERS)
+    await counters.insert(range(400).map((id) => ({ id, value: 1 })))
+    const double = ({ value }: { value: number }): { value: number } => ({ value: 2 * value })
+    const failing = new Set([100, 399])
+    const steps: Migration[] = [
+      {
+        name: 'multiply',
+        async run({ backfill }) {
+          await db.collections.rebuild(counters.name, COUNTERS, double)
+          await db.collections.rebuild(counters.name, COUNTERS, double)
+          await backfill(
+            counters,
+            async (row) => {
+              if (failing.delete(row.id)) throw new Error('interrupted')
+              if (row.id === 3 && row.value === 4)
+                await other.collections.get(counters.name).update([3], { value: 50 })
+              return row.id === 1 ? null : double(row)
+            },
+            { where: { id: { ne: 2 } } },
+          )
+        },
+      },
+    ]
+    try {
+      while (failing.size > 0) await assert.rejects(db.migrate(steps), /interrupted/)
+      assert.deepEqual(await db.migrate(steps), ['multiply'])
+      assert.deepEqual(await counters.countBy('value'), [
+        { value: 8, count: 397 },
+        { value: 4, count: 2 },
+        { value: 100, count: 1 },
+      ])
+    } finally {
+      await other.close()
+    }
+  },
+}
