@@ -1,11 +1,14 @@
 /**
  * The model test of the library's rows. In each round, concurrent callers read and write through an alias while one of them adds a
- * field, creates an index or switches the alias. The round must be linearizable (checkers/table-model.ts). It needs only
+ * field, creates an index, rebuilds a collection or switches the alias.
+ * The round must be linearizable (checkers/table-model.ts). It needs only
  * `Database` handles, so it runs on real nodes too.
  */
+
 import assert from 'node:assert/strict'
 import { inspect } from 'node:util'
 import type { Collection, Database } from '../../src/api/api.ts'
+import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import type { FieldType } from '../../src/api/schema-types.ts'
 import type { Where } from '../../src/api/where-types.ts'
 import { type Call, checkLinearizability } from '../checkers/linearizability.ts'
@@ -24,6 +27,7 @@ import type { SimRandom } from '../world/random.ts'
 
 const CALLERS = 6
 const CALLS_PER_CALLER = 3
+const REBUILD_CALLS_MAX = 40
 const ADDED_FIELDS_MAX = 40
 const LONGS = [0n, -1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n, -(2n ** 63n)]
 const DOUBLES = [0, 0.1, -1.5, 2 ** 53, 2 ** 63, 2 ** 64, Number.MIN_VALUE, -Number.MAX_VALUE]
@@ -115,6 +119,17 @@ export class RowRounds {
       this.#schema = schema
       await this.#record(db, { kind: 'upsert', row: { id: hotId ?? this.#drawId(), [field]: 'set' } })
       await this.#record(db, { kind: 'count', chosen: { field, operator: 'eq', value: 'set' } })
+    } else if (random.chance(0.3)) {
+      const options = { id: 'auto', schema: this.#schema } as const
+      const transform = random.chance(0.5) ? (row: object): object => row : undefined
+      const rebuilt = db.collections.rebuild(this.#alias, options, transform, { key: String(this.#time) })
+      const ended = new AbortController()
+      // The other callers may finish before the copy begins.
+      const overlap = async (): Promise<void> => {
+        for (let call = 0; call < REBUILD_CALLS_MAX && !ended.signal.aborted; call++)
+          await this.#record(db, this.#drawCall())
+      }
+      await Promise.all([rebuilt.finally(() => ended.abort()), overlap()])
     } else if (random.chance(0.5))
       await db.collections.get(this.#names[target] as string).createIndex(random.pick(Object.keys(VALUES)))
     else return (await this.#record(db, { kind: 'switch', target: 1 - target })) as number
@@ -164,7 +179,12 @@ export class RowRounds {
 
   async #record(db: Database, input: TableCall): Promise<unknown> {
     const invokedAt = ++this.#time
-    const output = await this.#execute(db, input)
+    const output = await this.#execute(db, input).catch((error: unknown) => {
+      if (error instanceof HoldfastError && error.code === 'collectionRebuilding') return error
+      throw error
+    })
+    // A refused write must have no effect, so the history omits it.
+    if (output instanceof HoldfastError && input.kind !== 'read' && input.kind !== 'count') return undefined
     this.#history.push({ client: String(invokedAt), input, invokedAt, answer: { at: ++this.#time, output } })
     return output
   }

@@ -28,6 +28,7 @@ import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
 import { READ_MUTANTS } from './raft-reads.ts'
 import { REPLICATION_MUTANTS } from './raft-replication.ts'
 import { READINESS_MUTANTS } from './readiness.ts'
+import { REBUILD_MUTANTS } from './rebuilds.ts'
 import { REPLICA_MUTANTS } from './replica.ts'
 import { SECOND_LOSS_MUTANTS } from './second-losses.ts'
 import { SERVER_MUTANTS } from './server.ts'
@@ -58,6 +59,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOST_MUTANTS,
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
+  ...REBUILD_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
 ]

@@ -1,21 +1,15 @@
 /** The application's calls that change a collection's fields in place. */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import type { SchemaChanges } from '../api/alter-types.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { HandleTransport } from './handle-policy.ts'
+import { runningStep } from './migrations/running-step.ts'
 import { toPlainData } from './row-inputs.ts'
 
-const migrating = new AsyncLocalStorage<true>()
-
-/** Inside `step`, `dropIndex` is permanent by default. */
-export function duringMigration<Result>(step: () => Result): Result {
-  return migrating.run(true, step)
-}
-
-/** `options` are those of `dropIndex`. */
+/** `options` are those of `dropIndex`, which is permanent by default in a migration. */
 export function isPermanent(options: unknown): boolean {
-  const permanent = (isPlainObject(options) ? options['permanent'] : null) ?? migrating.getStore() ?? false
+  const permanent =
+    (isPlainObject(options) ? options['permanent'] : null) ?? runningStep.getStore() !== undefined
   if (typeof permanent !== 'boolean') throw invalidArgument('permanent must be a boolean')
   return permanent
 }

@@ -1,4 +1,5 @@
 /** The guards of rebuilds and migrations (docs/internals/design/rebuilds.md), each against the delay or death that needs it. */
+
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
@@ -9,7 +10,8 @@ import { Journal } from '../../../src/library/migrations/journal.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
 import { CommitPlan } from '../../../src/server/collections/service/commit-plan.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
-import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+import { startScenario } from '../../cluster/scenario.ts'
+import { attachApplication, type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 const OPTIONS = { schema: { value: 'integer' } } as const
 const REFUSED = { code: 'collectionRebuilding' }
@@ -142,3 +144,64 @@ test('a process that stalls in a backfill loses the lock, and changes no row aga
     resumed.resolve()
     assert.deepEqual([await first, await values()], [[], [2, 4]])
   }))
+
+test('a job uses no attempt on a write that a rebuild refuses', () =>
+  withTable(async ({ db, table, values, wait }) => {
+    const queue = db.queues.get<number>('deletes')
+    const errors: unknown[] = []
+    queue.work((job) => table.delete([job.data]), { onError: (error) => errors.push(error) })
+    await db.collections.rebuild('rows', OPTIONS, async (row: { id: number }) => {
+      await queue.add(row.id, { maxAttempts: 1 })
+      await wait(1_000)
+      return row
+    })
+    await wait(10_000)
+    assert(errors.length > 2)
+    assert.deepEqual(await values(), [])
+  }))
+
+test('a rebuild refuses a truncation, and its old copy does not keep a database from being dropped', () =>
+  withTable(async ({ cluster, connect }) => {
+    const { host, running } = cluster.nodes[0] ?? assert.fail()
+    const call = async (method: string): Promise<unknown> =>
+      running?.milvus.execute(method, { db_name: 'shop', collection_name: 'rows', properties: [] })
+    await call('CreateDatabase')
+    const { collections } = await connect(`${host}/shop`)
+    await (await collections.create('rows', {})).insert([{ id: 1 }])
+    await collections.rebuild('rows', {}, async (row) => {
+      await assert.rejects(call('TruncateCollection'), { name: 'collectionRebuilding' })
+      return row
+    })
+    await collections.drop('rows')
+    await call('DropDatabase')
+    await assert.rejects(collections.list(), { code: 'databaseNotFound' })
+  }))
+
+test('the old copy is released and then dropped', async () => {
+  const { cluster, settle } = await startScenario({
+    seed: 'old copy',
+    nodes: 1,
+    node: { heartbeatMs: 1_000, electionTimeoutMs: 5_000 },
+  })
+  const db = await settle('the connection', attachApplication(cluster, () => false)())
+  const temporary = async (): Promise<unknown> =>
+    cluster.nodes[0]?.running?.collections.run(
+      'ShowCollections',
+      {},
+      async ({ catalog }) =>
+        catalog.known.collections.flatMap((one) => (one.temporary ? [one.loaded !== null] : [])),
+      {},
+    )
+  await settle(
+    'the rebuild',
+    db.collections.create('rows', {}).then(() => db.collections.rebuild('rows', {})),
+  )
+  for (const [waitMs, loaded] of [
+    [0, [true]],
+    [20_000, [false]],
+    [600_000, []],
+  ] as const) {
+    await cluster.run(waitMs)
+    assert.deepEqual(await temporary(), loaded)
+  }
+})

@@ -13,7 +13,6 @@ import { fenceRevision, REBUILD_ENDED } from '../../collections/catalog/change-r
 import { type Collection, collectionWithId, fieldWithId } from '../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
-import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
 import { DataType, type Field, fieldNamed, primaryKeyOf } from '../../collections/schema.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
@@ -34,7 +33,7 @@ import { shardNumbers } from '../../server/collections/service/mutation.ts'
 import { requireLoaded } from '../../server/collections/service/read-rows.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
-import { type CreateOptions, parseDefinition, schemaOf } from './collection-schema.ts'
+import { type CreateOptions, parseDefinition, propertiesOf, schemaOf } from './collection-schema.ts'
 import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
 import type { ServiceClient } from './service-client.ts'
 import { parseUnique } from './unique-constraints.ts'
@@ -150,7 +149,7 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
   const properties = {
     ...inherited,
     ...(expiry?.type === DataType.timestamptz && { [EXPIRY_FIELD_PROPERTY]: expiry.name }),
-    ...(definition.hashTag !== undefined && { [HASH_TAG_PROPERTY]: definition.hashTag }),
+    ...propertiesOf(definition),
   }
   // No client can create a collection with this name, so a write to an abandoned rebuild fails.
   const staging = `${name}#rebuild-${token}`

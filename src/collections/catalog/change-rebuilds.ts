@@ -2,8 +2,10 @@
  * The catalog's part of a rebuild, which fills a staging collection and gives it the name of its source
  * (docs/internals/design/rebuilds.md). Pure. Every change is idempotent.
  */
+
 import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
 import { type CollectionsChange, type Outcome, put, type Refusal, refuse } from './change.ts'
+import { inheritHistory } from './change-fields.ts'
 import { type Collection, type Collections, collectionWithId } from './collections.ts'
 import { constraintsOf } from './constraints.ts'
 
@@ -119,7 +121,7 @@ function switchTo(
 ): Outcome {
   const { givenKeysEnd: _givenKeysEnd, ...constraints } = constraintsOf(staging)
   const rebuilt: Collection = {
-    ...withoutRebuild(staging),
+    ...inheritHistory(source, withoutRebuild(staging)),
     name: source.name,
     createdMs: source.createdMs,
     updatedMs: timeMs,

@@ -6,9 +6,11 @@ import { hasCode } from './queue-calls.ts'
 
 const SHORTAGE_DELAY_MS_MAX = 30_000
 
-/** A shortage is not the job's fault, so it uses no attempt. An oversized call uses one, because it may never fit. */
+/** A shortage or a rebuild is not the job's fault, so it uses no attempt. An oversized call uses one, because it may never fit. */
 export function isShortage(error: unknown): boolean {
-  return hasCode(error, 'memoryExhausted') ? !error.isTooLarge : hasCode(error, 'diskFull')
+  return hasCode(error, 'memoryExhausted')
+    ? !error.isTooLarge
+    : hasCode(error, 'diskFull') || hasCode(error, 'collectionRebuilding')
 }
 
 /** The attempt number cannot drive this backoff. A job instead waits for as long as the shortage has lasted, which doubles. */

@@ -125,6 +125,34 @@ export const MIGRATION_CASES: Cases = {
     assert.equal(await (await collections.rebuild(name, AFTER, toCents)).count(), 99)
   },
 
+  async 'the previous deployment starts after a rename, a dropped constraint and a rebuild'(db) {
+    const { collections } = db
+    const name = 'migrated_sessions'
+    const first = {
+      schema: { user: 'string', until: 'date?' },
+      unique: ['user'],
+      expiryField: 'until',
+    } as const
+    await (await collections.create(name, first)).insert([{ id: 1, user: 'a' }])
+    const last = {
+      schema: { owner: 'string', until: 'date?', role: 'string' },
+      defaults: { role: 'guest' },
+    } as const
+    await db.migrate([
+      { name: 'allow duplicates', run: () => collections.get(name).dropIndex('user') },
+      { name: 'rename', run: () => collections.renameField(name, 'user', 'owner') },
+      { name: 'add roles', run: () => collections.rebuild(name, last) },
+    ])
+    await (await collections.create(name, first)).insert([
+      { id: 2, user: 'a' },
+      { id: 3, user: 'b', until: new Date(0) },
+    ])
+    assert.deepEqual(
+      await (await collections.create(name, last)).query({ limit: 9 }),
+      [1, 2].map((id) => ({ id, owner: 'a', until: null, role: 'guest' })),
+    )
+  },
+
   async 'concurrent callers run each step once, and all wait for the last'(db, reopen) {
     const other = await reopen()
     const runs: string[] = []
