@@ -22,6 +22,7 @@ const MIB = 1024 * 1024
 const AMPLE_BYTES = 512 * MIB
 const STEP_BYTES = 2 * MIB
 const BATCH_GROWTH = 4
+const STEP_RANGES_MAX = 4
 const STEP_RECORDS_MAX = 1_024
 const EXPECTED_DECAY = 0.9
 const RUNNING_STEPS_MAX = 2
@@ -178,7 +179,7 @@ export class ReadLease {
  */
 export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
   return (engine) => ({
-    ioBatches: { firstReads: 1, bytesMax: STEP_BYTES },
+    ioBatches: { firstReads: 1, bytesMax: STEP_BYTES, rangesMax: STEP_RANGES_MAX },
     async getMany(keys, isPrefix) {
       const values = await engine.getMany(keys, isPrefix)
       onFetched?.(values.reduce((sum, value) => sum + sizeOfValue(value), 0))

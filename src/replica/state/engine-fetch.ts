@@ -15,6 +15,8 @@ export type IoBatchLimits = {
   readonly firstReads: number
   /** A fetch stops once it exceeds this size. The remaining keys may only be prefetches, and can be fetched later. */
   readonly bytesMax: number
+  /** The limit on ranges in one batch. Each may return a whole page, and its iterator holds a block of every level. */
+  readonly rangesMax?: number
 }
 
 /** Wraps the engine for one fetch, to admit its memory. `ioBatches` replaces the limits of the fetch. */
@@ -76,7 +78,10 @@ export async function fetchOnce(
     ),
     fetchFirst(
       ranges,
-      (part) => Promise.all(part.map((range) => fetchRange(engine, range, engineKeys, state))),
+      (part) =>
+        Promise.all(
+          part.slice(0, ioBatches.rangesMax).map((range) => fetchRange(engine, range, engineKeys, state)),
+        ),
       ({ records }) => bytesOf(records),
       ioBatches,
     ),
