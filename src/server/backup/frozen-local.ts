@@ -9,30 +9,43 @@ import { type Clock, sleep } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Failure } from '../../replica/outcome.ts'
 import { toReplicaFault } from '../../replica/replica-fault.ts'
+import { bytesOf } from '../../replica/state/engine-fetch.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
 import type { FrozenState } from './frozen-state.ts'
 
 /** The limit on attempts of the linearizable read, which fails at once while the group has no leader. */
 const READ_ATTEMPTS_MAX = 100
 const READ_PAUSE_MS = 100
+const LARGE_PAGE_BYTES = 1024 * 1024
 
-export async function freezeLocal(group: AnyGroup, clock: Clock): Promise<FrozenState> {
+/** Receives the size of each large page once it is garbage. Minor collections free the smaller ones. */
+type OnRead = (bytes: number) => void
+
+export async function freezeLocal(group: AnyGroup, clock: Clock, onRead?: OnRead): Promise<FrozenState> {
   assertSound(group)
   await readCurrent(group, clock)
   const state = await WholeState.freeze(group.store)
   return {
     encoded: state.encoded,
     digest: state.digest,
-    pages: () => pagesOf(state, group.id),
+    pages: () => pagesOf(state, group.id, onRead),
     assertSound: async () => assertSound(group),
     close: () => state.close(),
   }
 }
 
 /** Yields the state's pages, and converts engine faults to storage errors, because this scan may be the first to detect one. */
-async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<readonly KeyValue[]> {
+async function* pagesOf(
+  state: WholeState,
+  group: GroupId,
+  onRead?: OnRead,
+): AsyncGenerator<readonly KeyValue[]> {
   try {
-    yield* state.pages()
+    for await (const page of state.pages()) {
+      yield page
+      const bytes = bytesOf(page)
+      if (bytes >= LARGE_PAGE_BYTES) onRead?.(bytes)
+    }
   } catch (error) {
     const fault = toReplicaFault(`group ${group} cannot be read for a backup`, error)
     if (fault === null) throw error

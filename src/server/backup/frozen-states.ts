@@ -13,6 +13,8 @@ export type FreezingWorld = RemoteStateWorld & {
   readonly random: Random
   readonly transport: Pick<Transport, 'handle'>
   readonly groupHere: (group: GroupId) => AnyGroup | null
+  /** See `MemoryLeases.charge`. The transport charges the pages that cross nodes. */
+  readonly charge: (bytes: number) => void
 }
 
 export class FrozenStates {
@@ -29,7 +31,9 @@ export class FrozenStates {
 
   freeze(id: GroupId): Promise<FrozenState> {
     const group = this.#world.groupHere(id)
-    return group === null ? freezeRemote(this.#world, id) : freezeLocal(group, this.#world.clock)
+    return group === null
+      ? freezeRemote(this.#world, id)
+      : freezeLocal(group, this.#world.clock, this.#world.charge)
   }
 
   stop(): Promise<void> {

@@ -26,6 +26,7 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
     replicasOf: (group) => node.cluster.replicasOf(group),
     isStopping: () => node.isStopping,
     random: node.world.random,
+    charge: (bytes) => node.workingMemory.charge(bytes),
   })
 }
 
