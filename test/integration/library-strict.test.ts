@@ -149,6 +149,24 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
     }
   },
 
+  async 'a handle keeps working after fields are renamed, or added with a default'(strict, lax, name) {
+    const older = await strict.collections.create(name, OLDER)
+    await older.insert([{ id: 1, email: 'a' }])
+    await lax.collections.renameField(name, 'email', 'address')
+    await lax.collections.addField(name, 'level', 'integer', { default: 5 })
+    await lax.collections.get(name).update([1], { level: 6 })
+    const rows = [
+      { id: 1, email: 'b', token: null },
+      { id: 2, email: 'c', token: null },
+    ]
+    assert.deepEqual(await older.upsert(rows, { returning: true }), rows)
+    assert.deepEqual(await older.getBy({ email: 'b' }), rows[0])
+    assert.deepEqual(await lax.collections.get(name).get([1, 2], { fields: ['level'] }), [
+      { id: 1, level: 6 },
+      { id: 2, level: 5 },
+    ])
+  },
+
   async 'upserts lose no concurrent update of another field'(strict, lax, name) {
     const newer = await lax.collections.create(name, NEWER)
     await newer.insert([{ id: 1, email: 'a', secret: 0 }])

@@ -3,13 +3,14 @@
  * the rows only if the collection has other fields.
  */
 
+import type { Rows } from '../../../collections/column.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
 import { type Field, fieldNamed, storedSchema } from '../../../collections/schema.ts'
 import { spreadRows } from '../../../collections/spread.ts'
 import type { Mutation, Planner } from './mutation.ts'
 import { keyColumnOf, withFields } from './staged-rows.ts'
-import { type RowSource, upsertRows } from './write-rows.ts'
+import { footprintOf, type RowSource, upsertRows } from './write-rows.ts'
 
 /** With `returnsKept`, the rows of the result also have the kept fields. */
 export function upsertDeclared(source: RowSource, names: readonly string[], returnsKept: boolean): Planner {
@@ -25,12 +26,13 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
     const isPartial = !stored.every(isReplaced)
     const planned = upsertRows(isPartial ? replaced : source, { isPartial })(call, collection)
     // A retry must have the same request tag after another handle has added a field.
-    const { rows: given } = planned.content
+    const given = planned.content.rows as Rows
     const mutation = {
       ...planned,
-      content: { parameters: ['UpsertDeclared'], rows: given && withFields(given, fields) },
+      content: { parameters: ['UpsertDeclared'], rows: withFields(given, fields) },
     }
-    if (!isPartial || !returnsKept || given === null) return mutation
+    if (!isPartial) return { ...mutation, footprint: footprintOf(collection, given), plan: guarded(mutation) }
+    if (!returnsKept) return mutation
     const plan: Mutation['plan'] = async (draft) => {
       const { change, effect } = await mutation.plan(draft)
       return { change, effect: { ...effect, rows: change.rows } }
@@ -46,5 +48,13 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
       return { count: given.count, rows: gatherRows(whole, places) }
     }
     return { ...mutation, plan, summarize }
+  }
+}
+
+/** While the write is under way, another handle may add a field and set it. The write then conflicts, and is planned again. */
+function guarded(mutation: Mutation): Mutation['plan'] {
+  return async (draft) => {
+    await draft.begin()
+    return mutation.plan(draft)
   }
 }

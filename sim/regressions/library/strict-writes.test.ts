@@ -1,0 +1,56 @@
+/** Strict upserts and writes with a limit, when a request stalls or its reply is lost. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
+const OLDER = { schema: { email: 'string' } } as const
+const NEWER = { schema: { email: 'string', secret: 'string?' } } as const
+
+test('a stalled strict upsert keeps a field that is added and set meanwhile', ({ mock }) =>
+  runConnected({ seed: 'stalled', nodes: 2, node }, async ({ connect, wait }) => {
+    const [strict, { collections }] = [await connect(undefined, { strict: true }), await connect()]
+    const older = await strict.collections.create('users', OLDER)
+    await older.insert([{ id: 1, email: 'a' }])
+    const resumed = Promise.withResolvers<void>()
+    const stalled = mock.method(ShardDraft.prototype, 'toWrite', async function (this: ShardDraft) {
+      stalled.mock.restore()
+      return (await Promise.all([this.toWrite(), resumed.promise]))[0]
+    })
+    const written = older.upsert([{ id: 1, email: 'b' }])
+    await wait(100)
+    const newer = await collections.create('users', NEWER)
+    await newer.upsert([{ id: 1, email: 'a', secret: 's' }])
+    resumed.resolve()
+    await written
+    assert.deepEqual(await newer.get([1]), [{ id: 1, email: 'b', secret: 's' }])
+  }))
+
+test('a strict upsert and a write with a limit apply once after a lost reply', () =>
+  runConnected({ seed: 'lost', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
+    const [strict, { collections }] = [await connect(undefined, { strict: true }), await connect()]
+    const older = await strict.collections.create('users', OLDER)
+    await older.insert([1, 2, 3].map((id) => ({ id, email: 'a' })))
+    const retried = async (
+      call: () => Promise<unknown>,
+      meanwhile = async (): Promise<unknown> => null,
+    ): Promise<unknown> => {
+      await strict.keys.has('connected')
+      delayNext('reply', 'answered', 1_000_000)
+      const result = call()
+      await wait(300)
+      await meanwhile()
+      for (const { host } of cluster.nodes) cluster.network.reset('application', host)
+      return (await Promise.all([result, wait(1_000)]))[0]
+    }
+    await retried(
+      () => older.upsert([{ id: 1, email: 'b' }]),
+      async () => (await collections.create('users', NEWER)).update([1], { email: 'c' }),
+    )
+    assert.equal(await retried(() => older.delete({ where: { email: 'a' } }, { limit: 1 })), 1)
+    assert.deepEqual(await older.query({ limit: 9 }), [
+      { id: 1, email: 'c' },
+      { id: 3, email: 'a' },
+    ])
+  }))
