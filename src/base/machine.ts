@@ -234,6 +234,8 @@ export interface Machine<Command, Reply> {
   hasDivisibleWrites?(command: Command): boolean
   /** Whether the reply to a query contains none of the values that it reads, so that the host need not admit copies of them. */
   omitsValues?(command: Command): boolean
+  /** Whether a command neither stores nor returns the values that it reads, so that the host may let it read more of them. */
+  onlyDeletes?(command: Command): boolean
   query(
     view: MachineView,
     command: Command,

@@ -1,10 +1,14 @@
 /** The working memory of one call: the copies of its request and of its result (docs/internals/design/memory-admission.md). */
+
 import type { StorageError } from './errors/errors.ts'
+import { UNLEASED_BYTES_MAX } from './memory-plan.ts'
 
 /** The peak memory per byte of a request or result, including garbage. test/faults/memory-limit/calls.ts checks these. */
 export type MemoryCosts = {
   readonly request: number
   readonly result: number
+  /** Replaces `result` for dense vectors, if the protocol passes them on without decoding them. */
+  readonly vectorResult?: number
   /** The work may be part of a call that has a lease of its own. */
   readonly isNested?: true
 }
@@ -12,8 +16,8 @@ export type MemoryCosts = {
 export const MEMORY_COSTS: Readonly<
   Record<'redis' | 'embedded' | 'grpc' | 'rest' | 'peer' | 'keys' | 'keyNames' | 'load', MemoryCosts>
 > = {
-  redis: { request: 12, result: 8 },
-  embedded: { request: 10, result: 12 },
+  redis: { request: 12, result: 8, vectorResult: 5 },
+  embedded: { request: 10, result: 12, vectorResult: 6 },
   grpc: { request: 12, result: 5 },
   rest: { request: 20, result: 36 },
   keys: { request: 0, result: 5, isNested: true },
@@ -22,8 +26,18 @@ export const MEMORY_COSTS: Readonly<
   peer: { request: 0, result: 7, isNested: true },
 }
 
-/** A request or result up to this size needs no lease, so that ordinary calls never wait. The reserve covers them. */
-export const UNLEASED_BYTES_MAX: number = 64 * 1024
+/** The peak memory per byte of the other data that a node copies. */
+export const COPY_COSTS = {
+  /** A log entry or its writes on a replica: the WAL frame, the overlay, the engine's batch and memtable. */
+  entry: 6,
+  /** A stored value: its buffer and its string. */
+  value: 2,
+  /** The arguments of an embedded call: the message, which doubles as it grows, and the objects in the node's thread. */
+  arguments: 3,
+  /** The result of an embedded call: the message, its deserialized form and the decoded text. */
+  delivery: 4,
+} as const
+
 /** The parts of a lease that hold its request: the bytes, the objects of a parsed body, and the decoded values. */
 export const REQUEST_PARTS = ['request', 'parsed', 'values'] as const
 const UNLEASED_VALUES_MAX = 8_192
@@ -33,9 +47,10 @@ export interface MemoryLease {
   readonly costs: MemoryCosts
   /**
    * Sets the memory of one part of the call, which any value identifies. Returns null if it is granted at once. Otherwise the
-   * promise resolves in the call's turn, or rejects with `memoryExhausted`, or with `cancelled` after `release`.
+   * promise resolves in the call's turn, or rejects with `memoryExhausted`, or with `cancelled` after `release`. If `bytes`
+   * do not fit even alone, the part may be granted `bytesMin`.
    */
-  hold(part: unknown, bytes: number): Promise<void> | null
+  hold(part: unknown, bytes: number, bytesMin?: number): Promise<void> | null
   /** Grants a part of unknown size a share of the spare memory, without waiting. Call `hold` once the size is known. */
   offer(part: unknown): number
   /** The memory of all other parts. */
@@ -58,20 +73,18 @@ export interface ReplicationMemory extends Pick<MemoryLeases, 'charge'> {
   entryBytesMax(): number
   /** The memory limit for the commands of a new entry. It includes memory that apply frees before it reaches them. */
   commandBytesMax(): number
+  /** The same for an entry that only deletes keys. */
+  deletionBytesMax(): number
   /** Returns why a write that needs this much cannot be logged even after the running calls, or null. */
   admitEntry(bytes: number): StorageError | null
   /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a short timeout. */
   untilAvailable(bytes: number): Promise<void> | null
 }
 
-/** The peak memory of a replica per byte of a log entry or of its writes: the WAL frame, the overlay, the engine's batch and memtable. */
-export const ENTRY_COST = 6
-/** The reserve covers a command that uses less. */
-export const PACED_BYTES_MIN: number = 1024 * 1024
-
 export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
   entryBytesMax: () => Number.POSITIVE_INFINITY,
   commandBytesMax: () => Number.POSITIVE_INFINITY,
+  deletionBytesMax: () => Number.POSITIVE_INFINITY,
   admitEntry: () => null,
   charge: () => {},
   untilAvailable: () => null,

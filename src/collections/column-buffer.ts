@@ -96,6 +96,12 @@ export class ColumnBuffer {
     }
   }
 
+  /** Allocates the space for this much text in all, so that the appends up to that size leave no garbage. */
+  reserveTextBytes(bytes: number): void {
+    this.#values = withCapacity(this.#values, bytes)
+    this.#column = null
+  }
+
   /** Appends all rows of a column of the same type. */
   append(column: Column): void {
     assert(column.kind === kindOf(this.#type.type), `a column of ${column.kind}`)

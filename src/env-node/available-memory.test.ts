@@ -25,6 +25,16 @@ test('the limit of a parent cgroup applies, and its page cache counts as availab
   assert.deepEqual(measure('0::/slice/unit\n', files), [1_000, 190])
 })
 
+test('memory.high is the limit unless the cgroup can swap', () => {
+  const files = { 'memory.max': '1000\n', 'memory.high': '800\n', 'memory.current': '300\n' }
+  assert.deepEqual(measure('0::/\n', files), [800, 500])
+  assert.deepEqual(measure('0::/\n', { ...files, 'memory.max': 'max\n' }), [800, 500])
+  assert.deepEqual(measure('0::/\n', { ...files, 'memory.high': 'max\n' }), [1_000, 700])
+  const withSwap = { ...files, '/proc/meminfo': 'SwapTotal:  4 kB\n' }
+  assert.deepEqual(measure('0::/\n', withSwap), [1_000, 700])
+  assert.deepEqual(measure('0::/\n', { ...withSwap, 'memory.swap.max': '0\n' }), [800, 500])
+})
+
 test('reclaimable kernel caches count as available', () => {
   const v2 = {
     'memory.max': '512\n',

@@ -1,36 +1,49 @@
 /** Runs a full garbage collection on the calling thread. */
+
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { TRIM_BELOW_BYTES } from '../base/memory-plan.ts'
 import { trimArenas } from './load-addon.js'
 
-/** With less available memory, shrinking a heap is worth a longer pause. */
-const SHRINK_BELOW_BYTES = 96 * 1024 * 1024
 const SHRINK_INTERVAL_MS = 200
+
+type Application = { collect(): Promise<void>; onNodeCollected(): void }
 
 let collect: NodeJS.GCFunction | undefined = globalThis.gc
 let shrunkMs = Number.NEGATIVE_INFINITY
-let listener: (() => void) | undefined
+let application: Application | undefined
 
 /**
  * V8 keeps freed pages in a pool for several seconds. With few `availableBytes`, this returns them, the young generation's spare
  * pages and the allocator's free pages at once, which takes about four times as long.
  */
 export function collectGarbage(availableBytes: number): void {
-  if (collect === undefined) {
-    // The flag affects only new contexts. Another thread may reset it in between; the next call then tries again.
-    setFlagsFromString('--expose-gc')
-    collect = runInNewContext('globalThis.gc') as typeof collect
-    setFlagsFromString('--no-expose-gc')
-  }
-  if (availableBytes < SHRINK_BELOW_BYTES && performance.now() - shrunkMs >= SHRINK_INTERVAL_MS) {
+  collect ??= obtainCollector()
+  if (availableBytes < TRIM_BELOW_BYTES && performance.now() - shrunkMs >= SHRINK_INTERVAL_MS) {
     collect?.({ type: 'major', flavor: 'last-resort' })
     trimArenas()
     shrunkMs = performance.now()
   } else collect?.()
-  listener?.()
+  application?.onNodeCollected()
 }
 
-/** Sets the function that this thread calls after each `collectGarbage`. */
-export function onGarbageCollected(run: () => void): void {
-  listener = run
+/** Call on the thread of an embedded node. */
+export function setApplication(embedding: Application): void {
+  application = embedding
+}
+
+export async function collectApplicationGarbage(): Promise<void> {
+  await application?.collect()
+}
+
+/** Leaves the process-wide `--expose-gc` as it was. The flag affects only new contexts. */
+function obtainCollector(): NodeJS.GCFunction | undefined {
+  const fromNewContext = () => runInNewContext('globalThis.gc') as NodeJS.GCFunction | undefined
+  const exposed = fromNewContext()
+  if (exposed !== undefined) return exposed
+  // Another thread may reset the flag in between; the next collection then tries again.
+  setFlagsFromString('--expose-gc')
+  const collector = fromNewContext()
+  setFlagsFromString('--no-expose-gc')
+  return collector
 }

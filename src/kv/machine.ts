@@ -134,6 +134,7 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
     hasDivisibleWrites: isFromClient,
     omitsValues: (command) =>
       command.kind === 'client' && OMITTING_VALUES.has(withoutSlots(command.args)[0] as ByteString),
+    onlyDeletes,
     query: (view, command, context) => query(view, command, context, limits, shards),
   }
 }
@@ -284,4 +285,10 @@ function reusedOutcome(view: MachineView, command: KvCommand, context: Context):
   if (view.get(VERSION_COUNTER_KEY) !== counter) return null
   const { reply } = command.script
   return { kind: 'done', reply, writes, clearsData, events: context.wantsEvents === true ? events : [] }
+}
+
+function onlyDeletes(command: KvCommand): boolean {
+  const isDeletion = ([name]: readonly ByteString[]): boolean => name === 'del' || name === 'unlink'
+  if (command.kind === 'client') return isDeletion(command.args)
+  return command.kind === 'transaction' && command.commands.length > 0 && command.commands.every(isDeletion)
 }

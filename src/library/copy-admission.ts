@@ -2,14 +2,11 @@
  * Refuses a call whose arguments the application's thread cannot copy. An embedded node shares the application's memory, and admits a
  * call only after those copies are made.
  */
-import { HoldfastError } from '../api/holdfast-error.ts'
-import { MEMORY_COSTS, TOO_LARGE } from '../base/memory-lease.ts'
-import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
 
-/** The node's reserve covers smaller arguments. */
-export const CHECKED_BYTES_MIN: number = 1024 * 1024
-/** The serialized message, which doubles as it grows, and the objects in the node's thread. */
-const COPY_COST = 3
+import { HoldfastError } from '../api/holdfast-error.ts'
+import { COPY_COSTS, MEMORY_COSTS, TOO_LARGE } from '../base/memory-lease.ts'
+import { CHECKED_BYTES_MIN, spareBytesFor } from '../base/memory-plan.ts'
+import { type Memory, memoryAdvice, type ProcessMemory } from '../env/memory.ts'
 
 let processMemory: ProcessMemory | null = null
 let cleanup: NodeJS.Immediate | null = null
@@ -25,7 +22,7 @@ export function admitCopy(bytes: number, pendingBytes = 0): void {
   // The node may have admitted a pending call without having allocated its working memory yet.
   const owedBytes = pendingBytes + MEMORY_COSTS.embedded.request * Math.min(pendingBytes, bytes)
   const fits = (memory: Memory): boolean =>
-    COPY_COST * bytes + owedBytes <= memory.availableBytes - reserveBytesFor('write', memory) / 2
+    COPY_COSTS.arguments * bytes + owedBytes <= spareBytesFor('copy', memory)
   if (fits(processMemory.measure())) return
   processMemory.collectGarbage()
   const memory = processMemory.measure()

@@ -22,7 +22,7 @@ export type FromWorker =
       readonly payload: ByteString
     }
   | { readonly kind: 'log'; readonly entry: LogEntry }
-  /** Memory is short, and the results of earlier calls may be garbage in the application's heap. */
-  | { readonly kind: 'collect'; readonly id?: number }
+  /** The application answers with the operation `acknowledge` once it has received all earlier results, and collected its garbage if asked. */
+  | { readonly kind: 'barrier'; readonly id: number; readonly shouldCollect: boolean }
   /** The node cannot continue. */
   | { readonly kind: 'failed'; readonly error: ErrorFields }

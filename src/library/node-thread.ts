@@ -195,10 +195,9 @@ export class NodeThread implements Transport {
         return this.#subscriptions.get(message.id)?.onMessage(message.channel, message.payload)
       case 'log':
         return this.#onLog(message.entry)
-      case 'collect':
-        releaseMemory()
-        // The node holds the memory of this call's result until the call is cancelled.
-        return message.id === undefined ? undefined : this.#cancel(message.id)
+      case 'barrier':
+        if (message.shouldCollect) releaseMemory()
+        return this.#sender.send({ id: message.id, operation: 'acknowledge', args: [] })
       case 'failed':
         // A node that fails while it stops still answers that request.
         if (!this.#isStopping) this.#rejectPending(message.error)

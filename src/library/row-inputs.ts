@@ -2,15 +2,17 @@
  * Prepares an application's rows and filters for the node. Only plain data reaches the node, and it does not know the types that
  * a handle declares, so `toJSON()` and those types are applied here.
  */
+
 import { isDate, isTypedArray } from 'node:util/types'
 import type { Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { SchemaField } from '../api/field-types.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
+import { CHECKED_BYTES_MIN } from '../base/memory-plan.ts'
 import { DataType } from '../collections/schema.ts'
 import { narrow } from '../collections/values/exact-json.ts'
 import { parseTimestamp } from '../collections/values/timestamps.ts'
-import { admitCopy, CHECKED_BYTES_MIN } from './copy-admission.ts'
+import { admitCopy } from './copy-admission.ts'
 
 /** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field, and may copy it. */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {

@@ -125,7 +125,13 @@ export class Group<Command, Reply> {
     this.#applier = parts.applier
     this.#proposer = parts.proposer
     this.#reader = parts.reader
-    this.#immediateReads = new ImmediateReads(raft, opened.machine, parts.store, world.clock)
+    this.#immediateReads = new ImmediateReads(
+      raft,
+      opened.machine,
+      parts.store,
+      world.clock,
+      parts.reader.copyLimit,
+    )
     this.#admission = parts.admission
     this.#persister = parts.persister
     this.#compactor = parts.compactor

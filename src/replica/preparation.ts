@@ -5,9 +5,11 @@
  * A preparation starts when the whole log is applied, and the proposer appends no other commands until it ends.
  * The prepared entry is therefore applied to exactly the state, time and seeds that the preparation saw.
  */
+
 import type { StorageError } from '../base/errors/errors.ts'
 import type { Context } from '../base/machine.ts'
-import { PACED_BYTES_MIN, type ReplicationMemory } from '../base/memory-lease.ts'
+import type { ReplicationMemory } from '../base/memory-lease.ts'
+import { CHECKED_BYTES_MIN } from '../base/memory-plan.ts'
 import type { Raft } from '../raft/raft.ts'
 import { commandSeed } from './entry-payload.ts'
 import type { StateStore } from './state/state-store.ts'
@@ -75,7 +77,7 @@ export class Preparation<Command> {
     })
     let [garbageBytes, largestBytes] = [0, 0]
     const onEvaluated = (bytes: number): void => {
-      if (bytes < PACED_BYTES_MIN) return
+      if (bytes < CHECKED_BYTES_MIN) return
       garbageBytes += bytes
       largestBytes = Math.max(largestBytes, bytes)
     }

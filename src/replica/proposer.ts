@@ -5,16 +5,13 @@
  * get their replies. If it has another term, or an earlier entry has a later term, the commands did not
  * execute. Losing leadership therefore leaves no outcome unknown while this replica keeps applying.
  */
+
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { LogIndex, LogPosition } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
-import {
-  ENTRY_COST,
-  type ReplicationMemory,
-  UNLEASED_BYTES_MAX,
-  UNLIMITED_LEASES,
-} from '../base/memory-lease.ts'
+import { COPY_COSTS, type ReplicationMemory, UNLIMITED_LEASES } from '../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
@@ -363,16 +360,17 @@ export class Proposer<Command, Reply> {
     const isAlone =
       unappliedBytes <= UNLEASED_BYTES_MAX && nowMs - this.#largeEntryMs >= LARGE_ENTRY_SETTLE_MS
     const spareBytes = this.#memory.entryBytesMax()
-    if (!isAlone && (unappliedBytes + bytes) * ENTRY_COST > spareBytes / 2) return false
-    if (bytes * ENTRY_COST > spareBytes / 8) this.#largeEntryMs = nowMs
+    if (!isAlone && (unappliedBytes + bytes) * COPY_COSTS.entry > spareBytes / 2) return false
+    if (bytes * COPY_COSTS.entry > spareBytes / 8) this.#largeEntryMs = nowMs
     return true
   }
 
   #entryStamp(batch: readonly Pending<Command, Reply>[]): EntryStamp {
-    const spareBytes = this.#memory.commandBytesMax()
+    const onlyDeletes = batch.every(({ command }) => this.#machine.onlyDeletes?.(command) === true)
+    const spareBytes = onlyDeletes ? this.#memory.deletionBytesMax() : this.#memory.commandBytesMax()
     const isLimited = Number.isFinite(spareBytes) && this.#loggedVersion() >= FEATURE_VERSIONS.memoryLimit
     // The commands' own data has been admitted already.
-    const memoryBytesMax = isLimited ? Math.ceil(spareBytes + bytesOf(batch) * ENTRY_COST) : undefined
+    const memoryBytesMax = isLimited ? Math.ceil(spareBytes + bytesOf(batch) * COPY_COSTS.entry) : undefined
     return { timeMs: this.#stamp(), seed: this.#random.u32(), memoryBytesMax }
   }
 

@@ -2,12 +2,8 @@
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
-import {
-  ENTRY_COST,
-  type MemoryLeases,
-  type ReplicationMemory,
-  UNLEASED_BYTES_MAX,
-} from '../base/memory-lease.ts'
+import { COPY_COSTS, type MemoryLeases, type ReplicationMemory } from '../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
 import type { Message } from '../raft/message.ts'
 
 /** Unless a refusal is final, the gateway retries the write. */
@@ -56,7 +52,7 @@ export function spaceFacts(world: SpaceWorld, group: GroupId): SpaceFacts {
     admitMemory: (command, bytes) => {
       if (world.space === undefined) return null
       const error =
-        bytes > UNLEASED_BYTES_MAX ? world.space.workingMemory.admitEntry(bytes * ENTRY_COST) : null
+        bytes > UNLEASED_BYTES_MAX ? world.space.workingMemory.admitEntry(bytes * COPY_COSTS.entry) : null
       // A retry would follow the later writes of its connection.
       return error === null ? world.space.admitRows(command, bytes) : { error, isFinal: true }
     },

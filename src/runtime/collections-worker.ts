@@ -16,7 +16,7 @@ import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import type { ByteString } from '../base/bytes.ts'
-import { UNLEASED_BYTES_MAX } from '../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
 import { STAGING_BYTES } from '../collections/distance/vector-table.ts'
 import { rowsBytes } from '../collections/rows-codec.ts'
 import type { Task } from '../collections/task.ts'
@@ -66,6 +66,7 @@ const DRAINED_MESSAGES_MAX = 64
 /** The time that background tasks get after a write, as a multiple of the write's time, and its limit. */
 const COMPACTION_PACE = 2
 const OWED_MS_MAX = 20
+const CACHE_IDLE_MS = 300_000
 
 type Question = Extract<ToCollectionsThread, number | { readonly call: 'ask' }>
 
@@ -110,6 +111,7 @@ const spillFiles = new SpillFiles(
   STAGING_BYTES,
   undefined,
   () => guard.placeLongValues(Number(Atomics.load(diskAvailable, 0)), Number(Atomics.load(diskAvailable, 1))),
+  guard.columnCache,
 )
 setLanguageLoaders(LANGUAGE_PACKAGES)
 const garbage = new GarbageMeter(nodeMemory)
@@ -125,6 +127,7 @@ host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))
 const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
 const shrinkTimer = setTimeout(() => scheduler.start(shrinkFiles()), POLL_MS).unref()
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
+setInterval(() => guard.columnCache.evictUnused(), CACHE_IDLE_MS).unref()
 setInterval(() => scanThreads.trim(), POLL_MS).unref()
 setInterval(() => indexes.poll(), POLL_MS).unref()
 

@@ -35,7 +35,7 @@ test('scalar indexes yield to rows that exceed the budget, and are rebuilt when 
   host.apply('a', [extractBatch(1, u64Bytes(1n) + encodeRecordBatch({ kind: 'rows', partition: 1, rows }))])
   const rowBytes = host.memory.heldBytes
   const isIndexedWithin = (budgetBytes: number): boolean => {
-    guard.measure(host, { budgetBytes, isShort: true, callBytes: 0 })
+    guard.measure(host, { budgetBytes, shouldCompact: true, callBytes: 0 })
     for (let poll = 0; poll < 2; poll++) finish(host.scalarBuilds.poll())
     // Invalidate the cached estimate.
     host.apply('a', [])
@@ -52,7 +52,22 @@ test('a vector index build may not use the memory of recent calls', () => {
   const guard = new ViewMemoryGuard({ measure, collectGarbage: () => {} }, {} as Logger)
   const host = new ViewHost(null, null, null, guard.hasMemoryFor)
   for (const mib of [80, 0]) {
-    guard.measure(host, { budgetBytes: 160 * MIB, isShort: false, callBytes: mib * MIB })
+    guard.measure(host, { budgetBytes: 160 * MIB, shouldCompact: false, callBytes: mib * MIB })
     assert.equal(guard.measureForBuild().availableBytes, (180 - mib) * MIB)
+  }
+})
+
+test('the column cache yields to a waiting call, to a shortage and to the budget', () => {
+  const measure = () => ({ limitBytes: 512 * MIB, availableBytes: 300 * MIB, isCgroup: true })
+  const relaxed = { budgetBytes: 160 * MIB, shouldCompact: false, callBytes: 0 }
+  for (const pressure of [{ isCallWaiting: true }, { shouldCompact: true }, { budgetBytes: MIB }]) {
+    let collections = 0
+    const guard = new ViewMemoryGuard({ measure, collectGarbage: () => void collections++ }, {} as Logger)
+    const host = new ViewHost(null, null, null, guard.hasMemoryFor)
+    guard.columnCache.reserve({}, makeField(101, 'body', DataType.varChar), 20 * MIB)
+    guard.measure(host, relaxed)
+    assert.deepEqual([guard.columnCache.bytes, collections], [20 * MIB, 0])
+    guard.measure(host, { ...relaxed, ...pressure })
+    assert.deepEqual([guard.columnCache.bytes, collections], [0, 1])
   }
 })

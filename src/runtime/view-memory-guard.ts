@@ -1,19 +1,21 @@
 /** Keeps the search thread within its memory budget, and returns the memory that it frees to the operating system. */
 
+import {
+  CHECKED_BYTES_MIN,
+  columnCacheBytes,
+  GARBAGE_BYTES_MIN,
+  reserveBytesFor,
+  spareBytesFor,
+} from '../base/memory-plan.ts'
 import type { MemoryCheck } from '../collections/scalar-index/scalar-index.ts'
+import { ColumnCache } from '../collections/view/column-cache.ts'
 import type { Logger } from '../env/logger.ts'
-import { type Memory, type ProcessMemory, reserveBytesFor } from '../env/memory.ts'
+import type { Memory, ProcessMemory } from '../env/memory.ts'
 import type { LongValuePlacement } from '../server/collections/view/spill-files.ts'
 import type { ViewHost } from '../server/collections/view/view-host.ts'
 import type { MemoryPressure, ViewMemory } from '../server/collections/view/view-memory.ts'
 
-const MIB = 1024 * 1024
-/** The reserve covers a smaller compaction. */
-const CHECKED_BYTES_MIN = MIB
-/** The next read could rebuild a smaller index without a memory check. */
-const EVICTED_BYTES_MIN = MIB / 2
-const GARBAGE_BYTES_MIN = 8 * MIB
-const SHORT_COLLECTION_INTERVAL_MS = 2_000
+const COLLECTION_INTERVAL_MS = 2_000
 /** A measurement reads several files, which is too slow for every write of a long value. */
 const SAMPLE_MS = 20
 const WARNING_INTERVAL_MS = 600_000
@@ -22,6 +24,10 @@ const KEEP_IN_MEMORY = { margins: 4, freeShare: 1 / 8 }
 const READ_BACK = { margins: 2, freeShare: 1 / 4 }
 
 export class ViewMemoryGuard {
+  /** It does not count against the budget, and uses only the part that the views leave. */
+  readonly columnCache: ColumnCache = new ColumnCache((cachedBytes) =>
+    this.#mayCache ? Math.min(this.#unusedBytes, columnCacheBytes(this.#recentMemory, cachedBytes)) : 0,
+  )
   readonly #memory: ProcessMemory
   readonly #logger: Logger
   /** The part of the budget that the views did not hold at the last measurement. */
@@ -30,6 +36,7 @@ export class ViewMemoryGuard {
   #peakBytes = 0
   #sample: { readonly memory: Memory; readonly atMs: number } | null = null
   #callBytes = 0
+  #mayCache = true
   #hasGarbage = false
   #collectedMs = Number.NEGATIVE_INFINITY
   #warnedMs = Number.NEGATIVE_INFINITY
@@ -44,9 +51,8 @@ export class ViewMemoryGuard {
     if (purpose === 'compaction') return bytes < CHECKED_BYTES_MIN || bytes <= this.#temporaryBytesMax
     const memory = this.#memory.measure()
     // No scan can replace a text index, so it may exceed the budget, as a load may.
-    if (purpose === 'textIndex') return bytes <= memory.availableBytes - reserveBytesFor('index', memory)
-    if (bytes <= Math.min(this.#unusedBytes, memory.availableBytes - reserveBytesFor('index', memory)))
-      return true
+    if (purpose === 'textIndex') return bytes <= spareBytesFor('index', memory)
+    if (bytes <= Math.min(this.#unusedBytes, spareBytesFor('index', memory))) return true
     if (performance.now() - this.#warnedMs >= WARNING_INTERVAL_MS) {
       this.#warnedMs = performance.now()
       this.#logger.warning('a scalar index does not fit into memory; reads scan until it does', { bytes })
@@ -63,10 +69,8 @@ export class ViewMemoryGuard {
   /** `marginBytes` is `SpacePlan.resumeMarginBytes`. The two thresholds differ, so that values do not move back and forth. */
   placeLongValues(diskBytes: number, marginBytes: number): LongValuePlacement {
     if (diskBytes >= KEEP_IN_MEMORY.margins * marginBytes) return 'files'
-    if (this.#sample === null || performance.now() - this.#sample.atMs > SAMPLE_MS)
-      this.#sample = { memory: this.#memory.measure(), atMs: performance.now() }
-    const { memory } = this.#sample
-    const freeBytes = Math.min(this.#unusedBytes, memory.availableBytes - reserveBytesFor('index', memory))
+    const memory = this.#recentMemory
+    const freeBytes = Math.min(this.#unusedBytes, spareBytesFor('index', memory))
     if (freeBytes < KEEP_IN_MEMORY.freeShare * memory.limitBytes) return 'files'
     return diskBytes < READ_BACK.margins * marginBytes && freeBytes >= READ_BACK.freeShare * memory.limitBytes
       ? 'readBack'
@@ -78,21 +82,30 @@ export class ViewMemoryGuard {
     this.#hasGarbage = true
   }
 
-  measure(host: ViewHost, { budgetBytes, isShort, callBytes }: MemoryPressure): ViewMemory {
+  measure(
+    host: ViewHost,
+    { budgetBytes, shouldCompact, isCallWaiting = false, callBytes }: MemoryPressure,
+  ): ViewMemory {
     this.#callBytes = callBytes
-    if (isShort) host.reclaimMemory(this.#temporaryBytesMax)
+    if (shouldCompact) host.reclaimMemory(this.#temporaryBytesMax)
     // Admission stops at the budget, but a load does not. Its rows take precedence over indexes that were built before them.
-    if (isShort && host.memory.heldBytes > budgetBytes + reserveBytesFor('write', this.#memory.measure()))
-      host.evictScalarIndexes(EVICTED_BYTES_MIN)
+    if (
+      shouldCompact &&
+      host.memory.heldBytes > budgetBytes + reserveBytesFor('write', this.#memory.measure())
+    )
+      // The next read could rebuild a smaller index without a memory check.
+      host.evictScalarIndexes(CHECKED_BYTES_MIN / 2)
     const { memory, arenaBytes } = host
     this.#unusedBytes = budgetBytes - memory.heldBytes
-    const bytes = memory.heldBytes + arenaBytes
-    this.#peakBytes = Math.max(this.#peakBytes, bytes)
+    this.#peakBytes = Math.max(this.#peakBytes, memory.heldBytes + arenaBytes + this.columnCache.bytes)
+    this.#mayCache = !shouldCompact && !isCallWaiting
+    this.columnCache.shrink()
+    const bytes = memory.heldBytes + arenaBytes + this.columnCache.bytes
     // V8 does not know the size of a dropped region, and an idle thread never collects.
-    const hasShrunk = this.#peakBytes - bytes >= Math.max(GARBAGE_BYTES_MIN, isShort ? 0 : bytes / 8)
+    const hasShrunk = this.#peakBytes - bytes >= Math.max(GARBAGE_BYTES_MIN, shouldCompact ? 0 : bytes / 8)
     const isDue =
-      isShort && this.#hasGarbage && performance.now() - this.#collectedMs >= SHORT_COLLECTION_INTERVAL_MS
-    if (hasShrunk || isDue) {
+      shouldCompact && this.#hasGarbage && performance.now() - this.#collectedMs >= COLLECTION_INTERVAL_MS
+    if (hasShrunk || isDue || isCallWaiting) {
       this.#memory.collectGarbage()
       this.#peakBytes = bytes
       // A scan thread or a running read may still have held the dropped memory.
@@ -103,7 +116,12 @@ export class ViewMemoryGuard {
   }
 
   get #temporaryBytesMax(): number {
-    const memory = this.#memory.measure()
-    return memory.availableBytes - reserveBytesFor('write', memory) / 2
+    return spareBytesFor('copy', this.#memory.measure())
+  }
+
+  get #recentMemory(): Memory {
+    if (this.#sample === null || performance.now() - this.#sample.atMs > SAMPLE_MS)
+      this.#sample = { memory: this.#memory.measure(), atMs: performance.now() }
+    return this.#sample.memory
   }
 }

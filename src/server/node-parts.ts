@@ -318,6 +318,7 @@ export class NodeParts implements RunningNode {
       space: this.#space.monitor.space,
       shortage: this.#space.shortage,
       rows: this.#space.rows,
+      workingMemory: this.#node.measuredMemory?.usage,
       availableBytes: this.#space.availableBytes,
       scrub: this.#scrubber.status,
       collections: this.#collections.catalog.counts,

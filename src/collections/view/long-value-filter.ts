@@ -1,11 +1,11 @@
 /**
  * Evaluates a filter that reads long values. The rest of the filter runs first, in memory, and only the rows that can still pass are
- * read from the files, in batches.
+ * read from the files, in batches. A scan that needs many of the rows uses the column cache instead, if the columns fit into it.
  */
-import { setBits } from '../bitmap.ts'
+import { countBits, setBits } from '../bitmap.ts'
 import { type Column, hasValue } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
-import { evaluateFilter, type FilterResult } from '../filter/evaluate-filter.ts'
+import { evaluateFilter, evaluateInSteps, type FilterResult } from '../filter/evaluate-filter.ts'
 import type { Condition, Filter, Source } from '../filter/plan.ts'
 import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
 import type { Task } from '../task.ts'
@@ -13,6 +13,9 @@ import type { IndexedRows } from '../text/inverted-index.ts'
 import { batchesOf, type SegmentColumn } from './segment-column.ts'
 
 type Columns = ReadonlyMap<number, SegmentColumn>
+
+/** A scan that reads a smaller share of a column's rows does not justify caching all of them. */
+const CACHED_SHARE_MIN = 1 / 16
 
 export class LongValueFilter {
   readonly #filter: Filter
@@ -44,6 +47,8 @@ export class LongValueFilter {
     earlier: FilterResult | undefined,
   ): Task<Uint8Array> {
     const { count } = this.#short
+    const cached = yield* this.#cachedRows(earlier?.count ?? 0)
+    if (cached !== null) return yield* evaluateInSteps(this.#filter, cached, earlier)
     const bitmap = new Uint8Array(Math.ceil(count / 8))
     if (earlier !== undefined) bitmap.set(earlier.bitmap)
     for (let start = earlier?.count ?? 0; start < count; start += BLOCK_ROWS) {
@@ -66,6 +71,23 @@ export class LongValueFilter {
       yield
     }
     return candidates.subarray(0, count)
+  }
+
+  /** The filter's columns with their long values. Null if a scan from the row `first` should read the files. */
+  *#cachedRows(first: number): Task<IndexedRows | null> {
+    const { count } = this.#short
+    if (![...this.#long.values()].every(({ isCached }) => isCached)) {
+      if (count - first < count * CACHED_SHARE_MIN) return null
+      const candidates = yield* evaluateInSteps(this.#relaxed, this.#short, undefined)
+      if (countBits(candidates, count) < count * CACHED_SHARE_MIN) return null
+    }
+    const columns = new Map(this.#short.columns)
+    for (const [id, column] of this.#long) {
+      const cached = yield* column.cached(count)
+      if (cached === null) return null
+      columns.set(id, cached)
+    }
+    return { ...this.#short, columns }
   }
 
   #passing(filter: Filter, rows: Uint32Array, long: Columns | null): Uint32Array {

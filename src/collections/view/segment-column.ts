@@ -6,9 +6,10 @@
 import type { Column } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
-import { gatherColumn } from '../gather-rows.ts'
+import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
 import { backfilled } from '../missing-values.ts'
 import { DataType, type Field } from '../schema.ts'
+import type { Task } from '../task.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { LongValues } from './long-values.ts'
 
@@ -16,6 +17,8 @@ import { LongValues } from './long-values.ts'
 const LONG_VALUE_BYTES_MIN = 512
 const BATCH_ROWS_MAX = 2_048
 const BATCH_BYTES = 1024 * 1024
+/** A scan of a cached column yields after a fixed number of rows, so larger values would stall other reads. */
+const CACHED_ROW_BYTES_MAX = 64 * 1024
 const LONG_TYPES: readonly DataType[] = [DataType.varChar, DataType.text, DataType.json, DataType.bytes]
 
 export function mayHaveLongValues({ type, isPrimaryKey }: Field): boolean {
@@ -32,11 +35,13 @@ export function longBytesIn(column: TextColumn): number {
 
 export class SegmentColumn {
   #short: ColumnBuffer
+  readonly #field: Field
   /** Null if all values stay in memory. */
   readonly #storage: VectorStorage | null
   #long: LongValues | null = null
 
   constructor(field: Field, storage: VectorStorage | null) {
+    this.#field = field
     this.#short = new ColumnBuffer(field)
     this.#storage = mayHaveLongValues(field) ? storage : null
   }
@@ -71,6 +76,10 @@ export class SegmentColumn {
   /** The column with empty placeholders for its long values. */
   get shortValues(): Column {
     return this.#short.column
+  }
+
+  get isCached(): boolean {
+    return this.#storage?.columnCache?.get(this) !== undefined
   }
 
   /** The size of a row's value and offset. Reads no file. */
@@ -111,8 +120,27 @@ export class SegmentColumn {
     this.#short.appendNulls(count)
   }
 
+  /** Copies the first `count` rows to the column cache, and returns them. Null if they do not fit. */
+  *cached(count: number): Task<Column | null> {
+    if (this.longBytes > this.length * CACHED_ROW_BYTES_MAX) return null
+    for (;;) {
+      // Between steps, the copy may be evicted, or extended by another read.
+      const copy = this.#storage?.columnCache?.reserve(this, this.#field, this.sizeBytes) ?? null
+      if (copy === null) return null
+      if (copy.length >= count) return firstRows(copy.column as TextColumn, count)
+      const [batch] = batchesOf(
+        [this],
+        consecutiveRows(copy.length, Math.min(BATCH_ROWS_MAX, count - copy.length)),
+      )
+      copy.append(this.gather(batch as Uint32Array))
+      yield
+    }
+  }
+
   /** Throws a corruption error if the file is corrupt. */
   gather(rows: Uint32Array): Column {
+    const cached = this.#long === null ? undefined : this.#storage?.columnCache?.get(this)
+    if (cached !== undefined && rows.every((row) => row < cached.length)) return gatherColumn(cached, rows)
     const short = gatherColumn(this.#short.column, rows)
     const long = this.#long
     if (long === null || short.kind !== 'texts' || rows.every((row) => long.bytesAt(row) === 0)) return short
@@ -132,6 +160,7 @@ export class SegmentColumn {
   }
 
   free(): void {
+    this.#storage?.columnCache?.evict(this)
     this.#long?.free()
     this.#long = null
   }
@@ -146,6 +175,11 @@ export function* batchesOf(columns: readonly SegmentColumn[], rows: Uint32Array)
       for (const column of variable) bytes += column.bytesAt(rows[to] as number)
     yield rows.subarray(from, to)
   }
+}
+
+function firstRows(column: TextColumn, length: number): TextColumn {
+  const validity = column.validity?.subarray(0, Math.ceil(length / 8)) ?? null
+  return { ...column, length, validity, offsets: column.offsets.subarray(0, length + 1) }
 }
 
 function lengthAt({ offsets }: TextColumn, row: number): number {

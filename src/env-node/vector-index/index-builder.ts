@@ -10,8 +10,9 @@
 import { statSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
+import { reserveBytesFor } from '../../base/memory-plan.ts'
 import { indexBuildBytes, indexFileBytes } from '../../env/index-size.ts'
-import { type Memory, memoryAdvice, reserveBytesFor, UNLIMITED_MEMORY } from '../../env/memory.ts'
+import { type Memory, memoryAdvice, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import type {
   BuildReport,
   GraphSettings,

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { parentPort } from 'node:worker_threads'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
 import { fieldsOf } from '../../api/operations/error-fields.ts'
@@ -12,7 +11,14 @@ import { createRequestWindow } from '../../api/operations/request-window.ts'
 import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { holdRequest, MEMORY_COSTS, type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import {
+  COPY_COSTS,
+  holdRequest,
+  MEMORY_COSTS,
+  type MemoryLease,
+  UNLIMITED_LEASES,
+} from '../../base/memory-lease.ts'
+import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
 import { Queue } from '../../base/queue.ts'
 import { redact } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
@@ -20,7 +26,7 @@ import { ReplyParser } from '../../client/resp-parser.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
 import { nodeMemory } from '../../env-node/available-memory.ts'
-import { onGarbageCollected } from '../../env-node/collect-garbage.ts'
+import { setApplication } from '../../env-node/collect-garbage.ts'
 import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
@@ -28,19 +34,13 @@ import { hideFromGit } from '../../runtime/data-directory.ts'
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
 import { AttachedProcesses } from '../../runtime/sharing/attached-processes.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
-import { CHECKED_BYTES_MIN } from '../copy-admission.ts'
 import type { FromWorker, ToWorker } from '../messages.ts'
 import { comparable, type NodeOptions } from '../open-options.ts'
 import { MessageSender, receiveMessages } from '../thread-channel.ts'
 import { isUnordered, messageOf } from '../transport.ts'
+import { ApplicationMemory } from './application-memory.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
 
-/** With more available memory, the node does not pause the application for a garbage collection. */
-const SHORTAGE_BYTES = 128 * 1024 * 1024
-/** The copies of a result: the message, its deserialized form and the decoded text. */
-const DELIVERY_COST = 4
-const DECODING_MS = 20
-const COLLECTION_TIMEOUT_MS = 1_000
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
@@ -54,9 +54,8 @@ let executor: Executor = () => assert.fail('the node has not started')
 /** Has a key session of its own, in which no ordered call waits. */
 let unorderedExecutor = executor
 
-onGarbageCollected(() => {
-  if (nodeMemory.measure().availableBytes < SHORTAGE_BYTES) post({ kind: 'collect' })
-})
+const application = new ApplicationMemory(() => nodeMemory.measure(), post)
+setApplication(application)
 
 const lifecycle = {
   async start(options: NodeOptions): Promise<Endpoints> {
@@ -121,6 +120,8 @@ let started: 'none' | 'concurrent' | 'alone' = 'none'
 receiveMessages(port, receive, setImmediate)
 
 function receive(request: ToWorker): void {
+  // The call at the head of the queue may be waiting for this acknowledgement.
+  if (request.operation === 'acknowledge') return application.onAcknowledged(request.id)
   delayed.push(request)
   resume()
 }
@@ -156,16 +157,19 @@ async function execute(request: ToWorker): Promise<void> {
   }
   const lease = (runtime?.node.collections.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.embedded)
   try {
-    const wait = holdRequest(lease, sizeOf(request.args))
+    // The memory limit of a key write would count the copies of the previous result as used.
+    const wait =
+      holdRequest(lease, sizeOf(request.args)) ??
+      (operation === 'command' || operation === 'transaction' ? application.untilDelivered() : null)
     if (wait !== null) {
       isPaused = true
       await wait.finally(() => setImmediate(unpause))
     }
     const value = await run(request, lease)
     const readBytes = largeKeyReadBytes(request, value)
-    if (readBytes > 0) await lease.hold('delivery', readBytes * DELIVERY_COST)
+    if (readBytes > 0) await lease.hold('delivery', readBytes * COPY_COSTS.delivery)
     const bytes = postResult(id, value)
-    if (bytes >= CHECKED_BYTES_MIN) await awaitDelivery(id, lease, bytes * DELIVERY_COST)
+    if (bytes >= CHECKED_BYTES_MIN) await application.awaitDelivery(lease, bytes)
   } catch (error) {
     post({ kind: 'error', id, error: fieldsOf(error) })
   } finally {
@@ -189,19 +193,6 @@ function postResult(id: number, value: unknown): number {
     bytes = sizeOf(value)
   })
   return bytes
-}
-
-/** While memory is short, delays other large calls until the application has decoded a result and collected its copies. */
-async function awaitDelivery(id: number, lease: MemoryLease, bytes: number): Promise<void> {
-  if (nodeMemory.measure().availableBytes - bytes >= SHORTAGE_BYTES) return
-  // The result has been sent, so a refusal has no effect. A waiting lease delays later calls too.
-  void Promise.allSettled([lease.hold('delivery', bytes)])
-  await sleep(DECODING_MS)
-  const collected = new AbortController()
-  cancellable.set(id, collected)
-  post({ kind: 'collect', id })
-  await Promise.allSettled([sleep(COLLECTION_TIMEOUT_MS, null, { signal: collected.signal })])
-  cancellable.delete(id)
 }
 
 function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {

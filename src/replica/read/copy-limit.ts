@@ -1,15 +1,15 @@
 /** Limits the cached values that one execution of a query copies, because no lease covers them. Further lookups miss. */
-import { PACED_BYTES_MIN } from '../../base/memory-lease.ts'
+import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
+import type { ReadMemory } from './read-memory.ts'
 
 export class CopyLimit {
   bytes = 0
   hasRefused = false
-  readonly #measure: () => number
+  readonly #memory: ReadMemory
   #bytesMax: number | null = null
 
-  /** `measure` returns the limit. Only a large read calls it. */
-  constructor(measure: () => number) {
-    this.#measure = measure
+  constructor(memory: ReadMemory) {
+    this.#memory = memory
   }
 
   reset(): void {
@@ -18,10 +18,15 @@ export class CopyLimit {
     this.#bytesMax = null
   }
 
+  /** Call after an execution. Reports its copies as garbage. */
+  charge(): void {
+    this.#memory.onCopied(this.bytes)
+  }
+
   /** Call before a lookup. */
   refuses(): boolean {
-    if (this.bytes < PACED_BYTES_MIN) return false
-    this.#bytesMax ??= this.#measure()
+    if (this.bytes < CHECKED_BYTES_MIN) return false
+    this.#bytesMax ??= this.#memory.copiedBytesMax()
     this.hasRefused = this.bytes > this.#bytesMax
     return this.hasRefused
   }

@@ -5,16 +5,32 @@ import { fakeRaft } from '../../../test/support/fake-raft.ts'
 import { emptyStore, ManualClock } from '../../../test/support/replica-helpers.ts'
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { CopyLimit } from './copy-limit.ts'
 import { ImmediateReads } from './immediate-reads.ts'
+import { ReadMemory } from './read-memory.ts'
 
-async function makeWorld() {
+async function makeWorld(value = 'v', leases: MemoryLeases = UNLIMITED_LEASES) {
   const world = { granted: makeLogIndex(1) as LogIndex | null, clock: new ManualClock() }
   const store = emptyStore(await createMemoryEngineStore().open('e'))
   const fetched = await store.fetch(['a'], [])
-  store.write([{ partition: partitionOf('a'), key: 'a', value: 'v' }], false, fetched, 1)
+  store.write([{ partition: partitionOf('a'), key: 'a', value }], false, fetched, 1)
   store.finishEntry({ term: makeTerm(1), index: makeLogIndex(1) }, 1, 1, Uint8Array.of(1))
   const raft = fakeRaft({ soleReadIndex: () => world.granted })
-  const reads = new ImmediateReads<TinyCommand, string>(raft, createTinyMachine(), store, world.clock)
+  const tiny = createTinyMachine()
+  // The copy limit applies from the second lookup of a read on.
+  const query: typeof tiny.query = (view, command, context) => {
+    tiny.query(view, command, context)
+    return tiny.query(view, command, context)
+  }
+  const copyLimit = new CopyLimit(new ReadMemory(leases))
+  const reads = new ImmediateReads<TinyCommand, string>(
+    raft,
+    { ...tiny, query },
+    store,
+    world.clock,
+    copyLimit,
+  )
   return Object.assign(world, { reads })
 }
 
@@ -67,4 +83,20 @@ test('cheap reads do not use up the time slice, but expensive reads after them d
   for (let read = 0; read < 2_000; read++) assert.equal(reads.read(GET), 'v')
   clock.stepMs = 3
   for (let answered = 0; reads.read(GET) !== undefined; answered++) assert(answered < 200)
+})
+
+test('answers a read of several MiB and reports its copies, unless it exceeds the copy limit', async () => {
+  const value = 'v'.repeat(2 ** 21)
+  let [offeredBytes, chargedBytes] = [2 ** 25, 0]
+  const { reads } = await makeWorld(value, {
+    open: (costs) => ({ ...UNLIMITED_LEASES.open(costs), offer: () => offeredBytes }),
+    charge: (bytes) => {
+      chargedBytes += bytes
+    },
+  })
+  assert(reads.begin())
+  assert.equal(reads.read(GET)?.length, value.length)
+  assert(chargedBytes >= 2 * value.length)
+  offeredBytes = 0
+  assert.equal(reads.read(GET), undefined)
 })

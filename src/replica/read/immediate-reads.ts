@@ -5,15 +5,15 @@
  * without a heartbeat round (Raft thesis §6.4), and only has to be applied. One read index and one clock
  * reading serve all reads until the caller returns to the event loop, since nothing can change meanwhile.
  *
- * A long or large read, or one that needs data from disk, takes the normal path (reader.ts). Once immediate reads have used
- * their time slice of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
+ * A read that is long, exceeds the copy limit or needs data from disk takes the normal path (reader.ts). Once immediate reads have
+ * used their time slice of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Raft } from '../../raft/raft.ts'
 import { ExecutionView } from '../execution.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { CopyLimit } from './copy-limit.ts'
+import type { CopyLimit } from './copy-limit.ts'
 import { nextSeed } from './read-seed.ts'
 
 /** The time that immediate reads may use in one event loop turn. */
@@ -31,7 +31,7 @@ export class ImmediateReads<Command, Reply> {
   readonly #store: StateStore
   readonly #clock: Clock
   readonly #view: ExecutionView
-  readonly #copyLimit = new CopyLimit(() => 0)
+  readonly #copyLimit: CopyLimit
   #context = { timeMs: 0, seed: 0, machineVersion: 0, scope: '', clockMs: 0 } satisfies QueryContext
   #untilClockRead = READS_PER_CLOCK_READ
   /** Null until this turn has served enough reads to check the clock. */
@@ -42,13 +42,20 @@ export class ImmediateReads<Command, Reply> {
     this.#isSliceOver = false
   }
 
-  constructor(raft: Raft, machine: Machine<Command, Reply>, store: StateStore, clock: Clock) {
+  constructor(
+    raft: Raft,
+    machine: Machine<Command, Reply>,
+    store: StateStore,
+    clock: Clock,
+    copyLimit: CopyLimit,
+  ) {
     this.#raft = raft
     this.#machine = machine
     this.#store = store
     this.#clock = clock
     this.#view = new ExecutionView(store)
-    this.#view.copyLimit = this.#copyLimit
+    this.#copyLimit = copyLimit
+    this.#view.copyLimit = copyLimit
   }
 
   /** Returns whether `read` may be called. The result holds until the caller returns to the event loop. */
@@ -72,6 +79,7 @@ export class ImmediateReads<Command, Reply> {
     this.#copyLimit.reset()
     try {
       const outcome = this.#machine.query(this.#view, command, this.#context)
+      this.#copyLimit.charge()
       return outcome.kind === 'done' ? outcome.reply : undefined
     } catch {
       // Fall back to `Reader`, where the read throws again and the error is reported.

@@ -1,33 +1,24 @@
 /**
  * Admits the memory of key reads (docs/internals/design/memory-admission.md). The engine reports the size of a value only by
- * reading it. So when memory is short, a read fetches in steps whose batches start with one record, and few steps run at a time.
+ * reading it. So unless memory is ample, a read fetches in steps whose batches start with one record, and few steps run at a time.
  *
  * Failure model: a fetch rejects with `memoryExhausted` if its read does not fit.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
-import {
-  MEMORY_COSTS,
-  type MemoryLease,
-  type MemoryLeases,
-  PACED_BYTES_MIN,
-  UNLEASED_BYTES_MAX,
-} from '../../base/memory-lease.ts'
+import { COPY_COSTS, MEMORY_COSTS, type MemoryLease, type MemoryLeases } from '../../base/memory-lease.ts'
+import { AMPLE_OFFER_BYTES, CHECKED_BYTES_MIN, UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
 import { Queue } from '../../base/queue.ts'
 import type { BatchSize, EngineReader } from '../../env/engine.ts'
 import { bytesOf, type Guard, isExhausted } from '../state/engine-fetch.ts'
 
-const MIB = 1024 * 1024
-/** With a larger offer, even a batch of the largest values fits into the spare memory. */
-const AMPLE_BYTES = 512 * MIB
-const STEP_BYTES = 2 * MIB
+const STEP_BYTES = 2 * 1024 * 1024
 const BATCH_GROWTH = 4
 const STEP_RANGES_MAX = 4
 const STEP_RECORDS_MAX = 1_024
 const EXPECTED_DECAY = 0.9
 const RUNNING_STEPS_MAX = 2
-/** The memory per byte of a reply that a long read collects. */
-const COLLECTED_COST = 2
 
 /** Opens the leases of one replica's reads, and limits their concurrent steps. */
 export class ReadMemory {
@@ -51,11 +42,11 @@ export class ReadMemory {
     const lease = this.#leases.open(MEMORY_COSTS.keys)
     const bytes = peekOffer(lease)
     lease.release()
-    return bytes >= AMPLE_BYTES ? Number.POSITIVE_INFINITY : bytes / COLLECTED_COST
+    return bytes >= AMPLE_OFFER_BYTES ? Number.POSITIVE_INFINITY : bytes / COPY_COSTS.value
   }
 
   onCopied(bytes: number): void {
-    if (bytes >= PACED_BYTES_MIN) this.#leases.charge(bytes * COLLECTED_COST)
+    if (bytes >= CHECKED_BYTES_MIN) this.#leases.charge(bytes * COPY_COSTS.value)
   }
 
   async inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
@@ -95,7 +86,7 @@ export class ReadLease {
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
   readonly guard = (engine: EngineReader): EngineReader => {
-    if (peekOffer(this.#lease) >= AMPLE_BYTES) return engine
+    if (peekOffer(this.#lease) >= AMPLE_OFFER_BYTES) return engine
     return { getMany: (keys) => this.#getMany(engine, keys), range: (range) => this.#range(engine, range) }
   }
 
@@ -103,7 +94,7 @@ export class ReadLease {
   keep(bytes: number): Promise<void> | null {
     for (const part of this.#parts) this.#lease.free(part)
     this.#parts.clear()
-    return bytes > UNLEASED_BYTES_MAX ? this.#lease.hold(this.#parts, bytes * COLLECTED_COST) : null
+    return bytes > UNLEASED_BYTES_MAX ? this.#lease.hold(this.#parts, bytes * COPY_COSTS.value) : null
   }
 
   release(): void {

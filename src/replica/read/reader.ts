@@ -107,7 +107,8 @@ export class Reader<Command, Reply> {
   /** The view that all reads served from memory share. Sharing is safe because this view never fetches from the engine. */
   readonly #memoryView: ExecutionView
   readonly #memory: ReadMemory
-  readonly #copyLimit = new CopyLimit(() => this.#memory.copiedBytesMax())
+  /** Shared with the immediate reads of the group. */
+  readonly copyLimit: CopyLimit
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
   readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
@@ -150,6 +151,7 @@ export class Reader<Command, Reply> {
     this.#lastSeed = world.random.u32()
     this.#memoryView = new ExecutionView(store)
     this.#memory = new ReadMemory(world.space?.workingMemory ?? UNLIMITED_LEASES)
+    this.copyLimit = new CopyLimit(this.#memory)
     this.#ioBatches = new ReadBatcher(store, world.clock, this.#memory, {
       onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
       // Each read of a batch that does not fit may fit alone.
@@ -421,13 +423,13 @@ export class Reader<Command, Reply> {
   /** Returns null if the machine threw. The read has then been failed. */
   #query(read: PendingRead<Command, Reply>, view: ExecutionView, now: ReadContext) {
     const context = { ...now, seed: read.seed }
-    view.copyLimit = this.#copyLimit
-    this.#copyLimit.reset()
+    view.copyLimit = this.copyLimit
+    this.copyLimit.reset()
     try {
       const outcome = this.#machine.query(view, read.command, read.isPeek ? atReaderClock(context) : context)
-      this.#memory.onCopied(this.#copyLimit.bytes)
+      this.copyLimit.charge()
       // A long read bypasses the cache, so its lease covers every value.
-      return this.#copyLimit.hasRefused ? ({ kind: 'walk' } as const) : outcome
+      return this.copyLimit.hasRefused ? ({ kind: 'walk' } as const) : outcome
     } catch (error) {
       this.#failRead(read, error)
       return null

@@ -13,9 +13,11 @@
  *
  * Failure model: any value may be evicted at any time. A hit always returns the last value that was set.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
+import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
 import { hashOf, LocationIndex, NO_LOCATION } from './location-index.ts'
 
 /**
@@ -42,7 +44,6 @@ const KEPT_DIVISOR = 4
 const RELEASE_BYTES_MAX = 2 * SEGMENT_BYTES_MAX
 /** A segment is reused once this share of it is dead. Its live records then fit into the half that recycling keeps. */
 const DEAD_SHARE_MIN = 5 / 8
-const LARGE_BYTES_MIN = 1024 * 1024
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
 const LENGTH_MASK = 0x7fff_ffff
@@ -150,7 +151,7 @@ export class ValueCache {
   /** Frees the values whose memory the next garbage collection returns to the operating system. */
   evictLarge(): void {
     for (const segment of this.#order)
-      if (segment.kind === 'long' && segment.bytes >= LARGE_BYTES_MIN) this.delete(segment.key)
+      if (segment.kind === 'long' && segment.bytes >= CHECKED_BYTES_MIN) this.delete(segment.key)
   }
 
   clear(): void {

@@ -1,7 +1,9 @@
 /** The thread that translates REST requests. The RPCs themselves run on the node's event loop (rest-thread.ts). */
+
 import assert from 'node:assert/strict'
 import { parentPort } from 'node:worker_threads'
-import { MEMORY_COSTS, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
+import { MEMORY_COSTS } from '../../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
 import { nodeMemory } from '../../env-node/available-memory.ts'
 import { RestError, type RestFailure } from '../../milvus/rest/rest-error.ts'
 import type { SchemaCache } from '../../milvus/rest/route.ts'

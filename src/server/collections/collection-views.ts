@@ -52,8 +52,8 @@ export function createLocalViews(
     change: (shard, definition) => host.change(shard, definition),
     apply: (shard, batches) => host.apply(shard, batches),
     survey: async (shard, batches) => host.survey(shard, batches),
-    measureMemory: async ({ isShort }) => {
-      if (isShort) host.reclaimMemory(Number.POSITIVE_INFINITY)
+    measureMemory: async ({ shouldCompact }) => {
+      if (shouldCompact) host.reclaimMemory(Number.POSITIVE_INFINITY)
       return host.memory
     },
     finishLoad: (shard) => host.finishLoad(shard),

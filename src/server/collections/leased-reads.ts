@@ -4,7 +4,8 @@
  */
 
 import { storageError } from '../../base/errors/errors.ts'
-import { type MemoryLease, TOO_LARGE, UNLEASED_BYTES_MAX } from '../../base/memory-lease.ts'
+import { type MemoryLease, TOO_LARGE } from '../../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
 import { decodedBytes } from '../../collections/view/result-size.ts'
 import { aggregateBytes } from './view/aggregate-rows.ts'
 import { GROUP_BYTES } from './view/count-groups.ts'
@@ -22,17 +23,21 @@ export async function readLeased(
   ask: (request: ViewRequest) => Promise<ViewReply | null>,
 ): Promise<ViewReply | null> {
   if (!SIZED.has(request.kind)) return ask(request)
-  const { result: cost } = lease.costs
+  const { result: cost, vectorResult: vectorCost = cost } = lease.costs
   const { resultBytesMax: outerMax = Number.MAX_SAFE_INTEGER } = request
   let allowedBytes = Math.max(UNLEASED_BYTES_MAX, lease.offer(part) / cost)
-  let usedBytes = 0
+  let [usedBytes, vectorBytes] = [0, 0]
   try {
     for (;;) {
       const resultBytesMax = Math.floor(Math.min(allowedBytes, outerMax))
       const reply = await ask(Object.assign({}, request, { resultBytesMax }))
       if (reply?.kind === 'refused' && reply.message.includes(TOO_LARGE))
         throw storageError('memoryExhausted', { message: reply.message })
-      if (reply?.kind === 'rows' || reply?.kind === 'hits') usedBytes = decodedBytes(reply.rows)
+      if (reply?.kind === 'rows' || reply?.kind === 'hits') {
+        usedBytes = decodedBytes(reply.rows)
+        for (const column of reply.rows.columns.values())
+          if (column.kind === 'vectors') vectorBytes += column.values.length
+      }
       if (reply?.kind === 'aggregates') usedBytes = aggregateBytes(reply.groups)
       if (reply?.kind === 'groups')
         for (const [value] of reply.groups)
@@ -40,9 +45,11 @@ export async function readLeased(
       if (reply?.kind !== 'needsMemory' || reply.bytes > outerMax) return reply
       allowedBytes = Math.max(allowedBytes, reply.bytes) * GROWTH
       await lease.hold(part, 0)
-      await lease.hold(part, allowedBytes * cost)
+      // The lower cost covers gathering any rows. Unless they are mostly vectors, they may then be refused before they are decoded.
+      await lease.hold(part, allowedBytes * cost, allowedBytes * ('fields' in request ? vectorCost : cost))
     }
   } finally {
-    await lease.hold(part, usedBytes > UNLEASED_BYTES_MAX ? usedBytes * cost : 0)
+    const bytes = (usedBytes - vectorBytes) * cost + vectorBytes * vectorCost
+    await lease.hold(part, usedBytes > UNLEASED_BYTES_MAX ? bytes : 0)
   }
 }

@@ -4,12 +4,14 @@
  *
  * Failure model: concurrent allocations are not tracked; the reserve covers them.
  */
+
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { reserveBytesFor, spareBytesFor } from '../../base/memory-plan.ts'
 import { decodeStoredBatch, plainBatches } from '../../collections/record-batch.ts'
 import { isDenseVector, vectorBytes } from '../../collections/schema.ts'
 import { longBytesIn, mayHaveLongValues } from '../../collections/view/segment-column.ts'
 import type { Clock } from '../../env/clock.ts'
-import { type Memory, memoryAdvice, reserveBytesFor } from '../../env/memory.ts'
+import { type Memory, memoryAdvice } from '../../env/memory.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
 /** The pause after a failed load is its duration times the number of earlier failures, up to this. */
@@ -36,8 +38,7 @@ export class LoadBudget {
 
   /** The memory that loads may still allocate. */
   get spareBytes(): number {
-    const memory = this.#memory()
-    return memory.availableBytes - reserveBytesFor('load', memory)
+    return spareBytesFor('load', this.#memory())
   }
 
   begin(): void {

@@ -15,6 +15,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { StorageError } from '../../base/errors/errors.ts'
 import type { Write } from '../../base/machine.ts'
 import { holdRequest, MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { reserveBytesFor } from '../../base/memory-plan.ts'
 import { encodeRecordBatch, extractBatch, isInsertion } from '../../collections/record-batch.ts'
 import {
   batchKey,
@@ -32,7 +33,7 @@ import { PINS_KEY, pinnedBelow } from '../../collections/shard/snapshot-steps.ts
 import { rowsWrittenBetween } from '../../collections/shard/written-keys.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import { type Memory, reserveBytesFor } from '../../env/memory.ts'
+import type { Memory } from '../../env/memory.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'

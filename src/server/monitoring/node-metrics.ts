@@ -278,13 +278,8 @@ function lags(groups: readonly GroupStatus[]): readonly Sample[] {
   )
 }
 
-function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
+function memoryMetrics(storage: NodeStatus['storage']): readonly Metric[] {
   return [
-    gauge(
-      'holdfast_storage_state',
-      '1 for the current storage state',
-      STORAGE_STATES.map((state) => ({ labels: { state }, value: bit(state === storage.state) })),
-    ),
     single(
       'gauge',
       'holdfast_collection_memory_bytes',
@@ -297,6 +292,35 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       'Collection memory at which new rows are rejected',
       storage.collectionMemory?.budgetBytes ?? 0,
     ),
+    single(
+      'gauge',
+      'holdfast_working_memory_leased_bytes',
+      'Working memory that running calls hold',
+      storage.workingMemory?.leasedBytes ?? 0,
+    ),
+    single(
+      'gauge',
+      'holdfast_working_memory_waiting_bytes',
+      'Working memory that waiting calls have asked for',
+      storage.workingMemory?.waitingBytes ?? 0,
+    ),
+    single(
+      'gauge',
+      'holdfast_working_memory_limit_bytes',
+      'Working memory at which further large calls wait',
+      storage.workingMemory?.limitBytes ?? 0,
+    ),
+  ]
+}
+
+function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
+  return [
+    gauge(
+      'holdfast_storage_state',
+      '1 for the current storage state',
+      STORAGE_STATES.map((state) => ({ labels: { state }, value: bit(state === storage.state) })),
+    ),
+    ...memoryMetrics(storage),
     single('gauge', 'holdfast_storage_log_bytes', 'Size of the write-ahead log', storage.logBytes),
     single('gauge', 'holdfast_storage_free_bytes', 'Free space of the data directory', storage.freeBytes),
     single(

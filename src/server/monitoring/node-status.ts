@@ -222,6 +222,12 @@ export type StorageStatus = {
   readonly troubles: readonly StorageFault[]
   /** Loaded collections and the reserve for their indexes. Inserts are refused at the budget. */
   readonly collectionMemory?: { readonly usedBytes: number; readonly budgetBytes: number }
+  /** The memory that running calls hold, that waiting calls have asked for, and that calls may hold together. */
+  readonly workingMemory?: {
+    readonly leasedBytes: number
+    readonly waitingBytes: number
+    readonly limitBytes: number
+  }
   readonly logBytes: number
   readonly freeBytes: number
   /** Free space beyond the space budget; zero while the disk is full. Absent on nodes of the first release. */

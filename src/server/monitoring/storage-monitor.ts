@@ -6,9 +6,10 @@
  */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { reserveBytesFor } from '../../base/memory-plan.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { FreeSpace } from '../../env/disk.ts'
-import { type Memory, memoryAdvice, reserveBytesFor } from '../../env/memory.ts'
+import { type Memory, memoryAdvice } from '../../env/memory.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { StorageProbe } from '../../storage/probe.ts'
 import { LowWatermark } from '../../storage/space/low-watermark.ts'

@@ -24,12 +24,13 @@ export type StorageSources = {
   readonly space: FreeSpace | null
   readonly shortage: StorageError | null
   readonly rows?: Pick<RowAdmission, 'shortages' | 'usedBytes' | 'budgetBytes'> | null
+  readonly workingMemory?: StorageStatus['workingMemory']
   readonly availableBytes: number
   readonly scrub: ScrubStatus
 }
 
 export function storageStatus(sources: StorageSources): StorageStatus {
-  const { log, space, rows } = sources
+  const { log, space, rows, workingMemory } = sources
   const troubles = findFaults(sources)
   const worst = troubles.find((fault) => !fault.healsByItself) ?? troubles[0] ?? null
   return {
@@ -45,6 +46,7 @@ export function storageStatus(sources: StorageSources): StorageStatus {
     ...(rows && {
       collectionMemory: { usedBytes: Math.ceil(rows.usedBytes), budgetBytes: Math.floor(rows.budgetBytes) },
     }),
+    ...(workingMemory && { workingMemory }),
     syncs: log.syncs,
     syncLatency: sources.syncLatency,
     scrub: sources.scrub,

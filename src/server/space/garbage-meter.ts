@@ -1,9 +1,6 @@
-/** Collects a thread's garbage when memory is short. V8 does not know the limit of the process, and an idle thread never collects. */
+/** Collects a thread's garbage before it fills the memory. V8 does not know the limit of the process, and an idle thread never collects. */
+import { GARBAGE_BYTES_MIN, garbageBytesMax } from '../../base/memory-plan.ts'
 import type { ProcessMemory } from '../../env/memory.ts'
-
-const MEASURED_BYTES_MIN = 4 * 1024 * 1024
-/** The share of the available memory that garbage may reach. */
-const GARBAGE_SHARE_MAX = 1 / 4
 
 export class GarbageMeter {
   readonly #memory: ProcessMemory
@@ -17,9 +14,9 @@ export class GarbageMeter {
   /** Call once the buffers of a call are unreachable. Returns whether it collected. */
   add(bytes: number): boolean {
     this.#bytes += bytes
-    if (this.#bytes - this.#measuredAtBytes < MEASURED_BYTES_MIN) return false
+    if (this.#bytes - this.#measuredAtBytes < GARBAGE_BYTES_MIN / 2) return false
     this.#measuredAtBytes = this.#bytes
-    const isDue = this.#bytes > this.#memory.measure().availableBytes * GARBAGE_SHARE_MAX
+    const isDue = this.#bytes > garbageBytesMax(this.#memory.measure())
     if (isDue) this.collect()
     return isDue
   }

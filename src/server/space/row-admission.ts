@@ -3,32 +3,31 @@
  *
  * Failure model: if the views cannot be measured, the previous measurement stays in effect, less the rows admitted since.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { TOO_LARGE } from '../../base/memory-lease.ts'
+import {
+  keyCacheBytes,
+  LOW_BYTES,
+  plannedCollectionBytes,
+  reserveBytesFor,
+  spareBytesFor,
+  UNLEASED_BYTES_MAX,
+} from '../../base/memory-plan.ts'
 import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import { type Memory, memoryAdvice, type ProcessMemory, reserveBytesFor } from '../../env/memory.ts'
+import { type Memory, memoryAdvice, type ProcessMemory } from '../../env/memory.ts'
 import type { Refusal } from '../../replica/space-gate.ts'
 import type { CollectionViews } from '../collections/collection-views.ts'
 import type { ShardFeed } from '../collections/shard-feed.ts'
 import { NO_VIEW_MEMORY, type ViewMemory } from '../collections/view/view-memory.ts'
 import { formatMib } from './disk-budget.ts'
 
-const MIB = 1024 * 1024
-/** Node.js, RocksDB, the log tail and the index builder's thread, under load. */
-const PROCESS_BYTES = 256 * MIB
-/** The share of `max-memory` that the value cache and the write buffers use. */
-const CACHE_SHARE = 1 / 2
-/** Bounds, as shares of the limit, for a `max-memory` that exceeds the host and for a very small container. */
-const CACHE_SHARE_MAX = 1 / 4
-const BUDGET_SHARE_MIN = 1 / 8
 /** The assumed memory per byte of a record, indexes included, until the views are measured again. */
 const UNMEASURED_FACTOR = 3
 const UNLOADED_FACTOR = 1.5
-/** A write up to this size, such as an update of a few rows, needs only free memory and no room in the budget. */
-const SMALL_WRITE_BYTES = 64 * 1024
 /** Small writes may add this share of a reserve after the spare memory has run out, because garbage and caches often hold it. */
 const OVERDRAFT_SHARE = 1 / 4
 /** A shortage ends once this share of the budget is free. */
@@ -73,6 +72,7 @@ export class RowAdmission {
   #compactingMs = Number.NEGATIVE_INFINITY
   #shortage: StorageError | null = null
   #loadShortage: StorageError | null = null
+  #isCallWaiting = false
   #updating: Promise<void> | null = null
 
   constructor(sources: RowAdmissionSources) {
@@ -91,17 +91,12 @@ export class RowAdmission {
 
   /** The planned share of the limit, or more while that memory is free and leaves room for the caches to fill. */
   get budgetBytes(): number {
-    return Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes - this.#cacheBytes)
+    const cacheBytes = keyCacheBytes(this.#memory, this.#sources.maxMemoryBytes)
+    return Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes - cacheBytes)
   }
 
   get #plannedBytes(): number {
-    const { limitBytes } = this.#memory
-    const otherBytes = PROCESS_BYTES + this.#cacheBytes + reserveBytesFor('write', this.#memory)
-    return Math.max(limitBytes * BUDGET_SHARE_MIN, limitBytes - otherBytes)
-  }
-
-  get #cacheBytes(): number {
-    return Math.min(this.#sources.maxMemoryBytes * CACHE_SHARE, this.#memory.limitBytes * CACHE_SHARE_MAX)
+    return plannedCollectionBytes(this.#memory, this.#sources.maxMemoryBytes)
   }
 
   /** Charges a write of `bytes` that adds rows to these shards. Released collections use no memory. */
@@ -111,8 +106,8 @@ export class RowAdmission {
     for (const { shard, shortage } of feeds)
       if (shortage !== null) return { error: shortage, isFinal: !this.#sources.transferLeadership(shard) }
     // The last write may exceed the budget a little, so that a refusal coincides with a reported shortage.
-    const excessBytes = Math.max(0, UNLOADED_FACTOR * bytes - reserveBytesFor('write', this.#memory) / 2)
-    const isSmall = bytes <= SMALL_WRITE_BYTES
+    const excessBytes = Math.max(0, UNLOADED_FACTOR * bytes - reserveBytesFor('copy', this.#memory))
+    const isSmall = bytes <= UNLEASED_BYTES_MAX
     const spareBytes = isSmall ? Math.max(this.#spareBytes, this.#overdraftBytes) : this.#spareBytes
     const isExempt = isSmall && spareBytes > 0
     const unusedBytes = isExempt ? spareBytes : this.budgetBytes - this.usedBytes
@@ -135,6 +130,14 @@ export class RowAdmission {
     return { error: isLarge ? this.#oversized(bytes) : this.#error(message), isFinal: false }
   }
 
+  /** Makes the views free their caches and garbage for a call that does not fit. Never rejects. */
+  async reclaim(): Promise<void> {
+    await this.#updating
+    this.#isCallWaiting = true
+    await this.update()
+    this.#isCallWaiting = false
+  }
+
   /** Call periodically. Never rejects. */
   update(): Promise<void> {
     this.#updating ??= this.#measure()
@@ -150,19 +153,14 @@ export class RowAdmission {
   /** The available memory beyond all reserves. Unlike the budget, it reflects other processes and a host application. */
   get #spareBytes(): number {
     const { reservedBytes, buildingBytes } = this.#views
-    return (
-      this.#memory.availableBytes -
-      reserveBytesFor('insert', this.#memory) -
-      reservedBytes +
-      (buildingBytes ?? 0)
-    )
+    return spareBytesFor('insert', this.#memory) - reservedBytes + (buildingBytes ?? 0)
   }
 
   get #overdraftBytes(): number {
     const grownBytes = this.usedBytes - (this.#exhaustedAtBytes ?? this.usedBytes)
     return Math.min(
       OVERDRAFT_SHARE * reserveBytesFor('write', this.#memory) - grownBytes,
-      this.#memory.availableBytes - reserveBytesFor('insert', this.#memory),
+      spareBytesFor('insert', this.#memory),
     )
   }
 
@@ -178,13 +176,18 @@ export class RowAdmission {
         hint: shortage.hint,
       })
     const appliedBytes = this.#unmeasuredBytes === 0 ? 0 : Math.max(0, this.#unmeasuredBytes - backlogBytes())
-    const isShort = this.shortages.length > 0 || this.#spareBytes <= UNLOADED_FACTOR * unloadedBytes
+    const shouldCompact = this.shortages.length > 0 || this.#spareBytes <= UNLOADED_FACTOR * unloadedBytes
     const budgetBytes = Math.max(this.#plannedBytes, this.usedBytes + this.#spareBytes)
-    this.#views = await views.measureMemory({ budgetBytes, isShort, callBytes: this.#sources.callBytes() })
+    this.#views = await views.measureMemory({
+      budgetBytes,
+      shouldCompact,
+      isCallWaiting: this.#isCallWaiting,
+      callBytes: this.#sources.callBytes(),
+    })
     this.#unmeasuredBytes -= appliedBytes
     this.#unloadedBytes = Math.min(unloadedBytes, storedBytes())
     this.#memory = memory.measure()
-    if (this.#spareBytes > 0 || unloadedBytes > SMALL_WRITE_BYTES) this.#exhaustedAtBytes = null
+    if (this.#spareBytes > 0 || unloadedBytes > UNLEASED_BYTES_MAX) this.#exhaustedAtBytes = null
     else this.#exhaustedAtBytes ??= this.usedBytes
     this.#decide()
   }
@@ -205,6 +208,7 @@ export class RowAdmission {
     ) {
       this.#collectedMs = nowMs
       memory.collectGarbage()
+      if (this.#memory.availableBytes < LOW_BYTES) void memory.collectApplicationGarbage?.()
     }
     const mayRecover = !isOverBudget && this.#views.buildingBytes !== null
     const graceMs = mayRecover && this.#shortage === null ? BUILD_GRACE_MS : LOW_MEMORY_GRACE_MS

@@ -79,7 +79,9 @@ export class SpaceService implements SpaceGate, DiskPressure {
   /** Call before `start`. */
   watchCollections({ clock, logger, views, feeds, catalog, reader }: CollectionService): void {
     const { memory, maxMemoryBytes } = this.#node.options
-    if (memory === undefined) return
+    const { measuredMemory } = this.#node
+    if (memory === undefined || measuredMemory === null) return
+    measuredMemory.reclaimViews = async () => this.#rows?.reclaim()
     const leader = new UnloadedLeader({ clock, logger, feeds, reader })
     this.#rows = new RowAdmission({
       clock,
@@ -88,7 +90,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
       maxMemoryBytes,
       views,
       feeds,
-      callBytes: () => this.#node.recentCallBytes,
+      callBytes: () => measuredMemory.recentCallBytes,
       transferLeadership: (shard) => leader.transfer(shard),
       collectionName: (id) => collectionWithId(catalog.known, id)?.name ?? String(id),
       backlogBytes: () =>

@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { createSimRandom } from '../../../sim/world/random.ts'
 import { holdRequest, holdValues, MEMORY_COSTS } from '../../base/memory-lease.ts'
 import type { Timer } from '../../env/clock.ts'
 import { WorkingMemory } from './working-memory.ts'
 
 const MIB = 2 ** 20
 
-/** Sizes are in MiB. Calls may use 100. */
+/** Sizes are in MiB. Calls may use 100 together, and one alone 120. */
 function createWorld() {
-  const now = { ms: 0, available: 164, garbage: 0, cached: 0, cachedSmall: 0 }
+  const now = { ms: 0, available: 164, garbage: 0, cached: 0, cachedSmall: 0, heap: 0, heapGarbage: 0 }
   const timers = new Set<() => void>()
   const setTimer = (_: number, run: () => void): Timer => {
     timers.add(run)
@@ -27,7 +28,8 @@ function createWorld() {
         availableBytes: (now.available - now.garbage - now.cached - now.cachedSmall) * MIB,
         isCgroup: true,
       }),
-      collectGarbage: () => Object.assign(now, { garbage: 0 }),
+      collectGarbage: () => Object.assign(now, { garbage: 0, heapGarbage: 0 }),
+      measureHeap: () => ({ limitBytes: 250 * MIB, usedBytes: (now.heap + now.heapGarbage) * MIB }),
     },
   })
   const start = (mib: number, lease = leases.open(MEMORY_COSTS.grpc)) => {
@@ -41,8 +43,8 @@ function createWorld() {
       const [run] = timers
       timers.clear()
       run?.()
+      await setImmediate()
     }
-    await setImmediate()
   }
   return { now, leases, start, pass }
 }
@@ -63,9 +65,9 @@ test('calls that do not fit together run in the order of their arrival', async (
 test('a call is refused only if it does not fit alone and after a garbage collection', async () => {
   const { now, start, pass } = createWorld()
   now.garbage = 80
-  const [large, fitting] = [start(101), start(100)]
+  const [large, fitting] = [start(121), start(120)]
   await pass()
-  assert.match(large.state, /memoryExhausted: the call is too large.*101 MiB.*100 MiB/)
+  assert.match(large.state, /memoryExhausted: the call is too large.*121 MiB.*120 MiB/)
   assert.equal(fitting.state, 'running')
 })
 
@@ -196,4 +198,56 @@ test('the largest call of the last ten seconds is reported, up to 80 MiB', async
     assert.equal(leases.recentCallBytes, mib * MIB)
     await pass(6_000)
   }
+})
+
+test('a call that does not fit alone is granted its minimum, after the views have freed their caches', async () => {
+  const { now, leases, pass } = createWorld()
+  now.available = 100
+  leases.reclaimViews = async () => {
+    for (let turn = 0; turn < 4; turn++) await setImmediate()
+    now.available = 164
+  }
+  await Promise.all([leases.open(MEMORY_COSTS.embedded).hold('part', 220 * MIB, 110 * MIB), pass()])
+  assert.equal(leases.usage.leasedBytes, 110 * MIB)
+})
+
+test('a small heap makes calls take turns, and only a full heap refuses them', async () => {
+  const { now, start, pass } = createWorld()
+  Object.assign(now, { heap: 190, heapGarbage: 30 })
+  const [first, second] = [start(40), start(40)]
+  await pass()
+  assert.deepEqual([first.state, second.state], ['running', 'waiting'])
+  now.heap = 210
+  first.lease.release()
+  await pass()
+  assert.match(second.state, /at present: the JavaScript heap holds 210 of at most 250 MiB/)
+})
+
+test('reports leased and waiting bytes', () => {
+  const { leases, start } = createWorld()
+  for (const mib of [60, 50, 20]) start(mib)
+  assert.deepEqual(leases.usage, { leasedBytes: 60 * MIB, waitingBytes: 70 * MIB, limitBytes: 100 * MIB })
+})
+
+test('random calls keep the accounts balanced and leave nothing leased (seed 1)', async () => {
+  const { leases, pass } = createWorld()
+  const random = createSimRandom(1)
+  const open = () => leases.open(random.pick([MEMORY_COSTS.grpc, MEMORY_COSTS.keys]))
+  const calls = Array.from({ length: 5 }, open)
+  const waits: unknown[] = []
+  for (let step = 0; step < 2_000; step++) {
+    const [lease, part] = [random.pick(calls), random.below(3)]
+    if (random.chance(0.5)) waits.push(Promise.allSettled([lease.hold(part, random.below(200 * MIB) / 3)]))
+    else if (random.chance(0.3)) lease.offer(part)
+    else if (random.chance(0.5)) lease.free(part)
+    else calls.splice(calls.indexOf(lease), 1, open())[0]?.release()
+    await pass(100)
+    assert.equal(
+      leases.usage.leasedBytes,
+      calls.reduce((sum, call) => sum + call.heldBeside(null), 0),
+    )
+  }
+  for (const call of calls) call.release()
+  await Promise.all(waits)
+  assert.deepEqual([leases.usage.leasedBytes, leases.usage.waitingBytes], [0, 0])
 })

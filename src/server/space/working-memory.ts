@@ -1,11 +1,13 @@
 /**
  * Admits the working memory of a node's calls (docs/internals/design/memory-admission.md). A call runs if it fits into the
- * measured available memory beside the leases of the running calls. Otherwise it waits, oldest call first, and is refused only if
- * it does not fit while no other call runs.
+ * available memory and the JavaScript heap beside the leases of the running calls. Otherwise it waits, oldest call first, and is
+ * refused only if it does not fit while no other call runs.
  *
  * Failure model: a lease stops counting while its call waits here or makes no progress, because the measurement covers what the
  * call has allocated. So neither calls that wait for each other nor a stalled client can block the queue.
  */
+
+import assert from 'node:assert/strict'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import {
   type MemoryCosts,
@@ -15,15 +17,20 @@ import {
   type ReplicationMemory,
   TOO_LARGE,
 } from '../../base/memory-lease.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
 import {
-  type Memory,
-  memoryAdvice,
-  type ProcessMemory,
+  AMPLE_BYTES,
+  deletionLimitBytes,
+  GARBAGE_BYTES_MIN,
+  type HeapSizes,
+  heapWorkingBytes,
+  LOW_BYTES,
+  loneCallBytes,
+  MODERATE_BYTES_MAX,
   reserveBytesFor,
-  UNLIMITED_MEMORY,
-} from '../../env/memory.ts'
-import { formatMib } from './disk-budget.ts'
+  workingBytes,
+} from '../../base/memory-plan.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import { type Memory, memoryAdvice, type ProcessMemory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import { GarbageMeter } from './garbage-meter.ts'
 
 const MIB = 1024 * 1024
@@ -33,26 +40,25 @@ const POLL_MS = 100
 const STALLED_MS = 10_000
 /** After a call has ended, this long may pass until its reply is sent, its write is flushed and other threads have collected. */
 const SETTLE_MS = 1_000
-/** The share of the room that all offers may take, so that reads that wait for a load cannot starve it. Each takes half of what is left. */
-const OFFERED_SHARE = 1 / 2
-/** Calls may use this share of the available memory even within the reserve, so that reads and deletes continue. */
-const ROOM_SHARE_MIN = 1 / 2
-const MODERATE_BYTES_MAX = 80 * MIB
-/** With this much room, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
-const AMPLE_BYTES = 640 * MIB
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
 const APPLY_WAIT_MS_MAX = 600
 const APPLY_POLL_MS = 20
 /** A large call is expected to recur within this time. */
 const RECENT_MS = 10_000
-/** The least garbage between two collections within one turn. */
-const CHARGED_BYTES_MIN = 8 * MIB
 
 export type WorkingMemorySources = {
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
   readonly memory: ProcessMemory
   /** Evicts cached values, so that they do not cause the refusal of a call. */
   readonly shrinkCaches?: (which: 'large' | 'all') => void
+}
+
+export type WorkingMemoryUsage = {
+  readonly leasedBytes: number
+  /** The further memory that waiting calls and apply have asked for. */
+  readonly waitingBytes: number
+  /** The memory that concurrent calls may lease at present. */
+  readonly limitBytes: number
 }
 
 type Account = {
@@ -71,24 +77,31 @@ type Wait = PromiseWithResolvers<void> & {
   readonly account: Account
   readonly part: unknown
   readonly bytes: number
+  readonly bytesMin: number
   readonly sinceMs: number
   /** Garbage was collected for this wait after the last call had settled. */
   hasCollected?: boolean
 }
 
 export class WorkingMemory implements MemoryLeases, ReplicationMemory {
+  /** Frees the caches and garbage of the search thread. Must not reject. */
+  reclaimViews: (() => Promise<void>) | null = null
   readonly #sources: WorkingMemorySources
   readonly #garbage: GarbageMeter
   readonly #accounts = new Set<Account>()
   /** Ordered by the age of the calls. */
   #waits: Wait[] = []
   #lastNumber = 0
+  /** The sum of all accounts. */
   #heldBytes = 0
   /** The memory that apply is waiting for. */
   #awaitedBytes = 0
   #sample: Memory = UNLIMITED_MEMORY
+  #heap: HeapSizes = { limitBytes: Number.POSITIVE_INFINITY, usedBytes: 0 }
+  /** `workingBytes` of the sample. */
+  #workingBytes = Number.MAX_SAFE_INTEGER
   #sampledMs = Number.NEGATIVE_INFINITY
-  /** The most room that was measured since shortly before the current series of large commands. */
+  /** The most working memory that was measured since shortly before the current series of large commands. */
   #settledBytes = 0
   /** The leases released since the sample, whose memory may still be allocated. */
   #unsampledBytes = 0
@@ -96,6 +109,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #releasedMs = Number.NEGATIVE_INFINITY
   #chargedMs = Number.NEGATIVE_INFINITY
   #collectedMs = Number.NEGATIVE_INFINITY
+  #heapCollectedMs = Number.NEGATIVE_INFINITY
+  /** Other threads are freeing memory for a waiting call, which is not refused before this time. */
+  #reclaimingUntilMs = Number.NEGATIVE_INFINITY
   /** When a call last asked for memory, by its size in whole MiB. */
   readonly #askedMs = new Map<number, number>()
   #timer: Timer | null = null
@@ -106,7 +122,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#garbage = new GarbageMeter({
       measure: () => sources.memory.measure(),
       collectGarbage: () => {
-        if (roomOf(this.#sample) < AMPLE_BYTES) sources.shrinkCaches?.('large')
+        if (this.#workingBytes < AMPLE_BYTES) sources.shrinkCaches?.('large')
         sources.memory.collectGarbage()
       },
     })
@@ -125,9 +141,11 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     }
     return {
       costs,
-      hold: (part, bytes) => this.#hold(account, part, bytes),
+      hold: (part, bytes, bytesMin = bytes) =>
+        this.#hold(account, part, Math.ceil(bytes), Math.ceil(bytesMin)),
       offer: (part) => {
-        const unofferedBytes = this.#spareBytes() - roomOf(this.#sample) * (1 - OFFERED_SHARE)
+        // All offers together take half of the memory, so that reads that wait for a load cannot starve it.
+        const unofferedBytes = this.#spareBytes() - this.#sharedBytes / 2
         const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
         this.#set(account, part, bytes)
         return bytes
@@ -144,11 +162,22 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   /** Call periodically, so that `entryBytesMax` need not measure while memory is ample. */
   measure(): Memory {
     this.#sample = this.#sources.memory.measure()
+    this.#heap = this.#sources.memory.measureHeap?.() ?? this.#heap
+    this.#workingBytes = workingBytes(this.#sample)
     this.#sampledMs = this.#sources.clock.monotonicMs()
     this.#unsampledBytes = 0
     const isApplying = this.#sampledMs - this.#chargedMs < SETTLE_MS
-    this.#settledBytes = Math.max(roomOf(this.#sample), isApplying ? this.#settledBytes : 0)
+    this.#settledBytes = Math.max(this.#workingBytes, isApplying ? this.#settledBytes : 0)
     return this.#sample
+  }
+
+  get usage(): WorkingMemoryUsage {
+    this.#assertAccounts()
+    const waitingBytes = this.#waits.reduce(
+      (sum, { account, part, bytes }) => sum + Math.max(0, bytes - (account.parts.get(part) ?? 0)),
+      this.#awaitedBytes,
+    )
+    return { leasedBytes: this.#heldBytes, waitingBytes, limitBytes: Math.floor(this.#sharedBytes) }
   }
 
   /** The memory that the largest recent call asked for, up to that of a moderate one. */
@@ -159,10 +188,10 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   entryBytesMax(): number {
     const isOld =
-      roomOf(this.#sample) < AMPLE_BYTES && this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
-    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 16) this.measure()
+      this.#workingBytes < AMPLE_BYTES && this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
+    if (isOld || this.#unsampledBytes > this.#workingBytes / 16) this.measure()
     // The measurement covers the allocated part of the leases, which is taken to be half.
-    const bytes = roomOf(this.#sample) - this.#heldBytes / 2
+    const bytes = this.#workingBytes - this.#heldBytes / 2
     if (bytes >= AMPLE_BYTES) return Number.POSITIVE_INFINITY
     return Math.floor(Math.max(bytes, reserveBytesFor('write', this.#sample)))
   }
@@ -173,6 +202,11 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     return Math.max(bytes, Math.floor(Math.min(settledBytes, 2 * reserveBytesFor('write', this.#sample))))
   }
 
+  deletionBytesMax(): number {
+    const bytes = this.commandBytesMax()
+    return Math.max(bytes, Math.floor(deletionLimitBytes(this.#sample, this.#heap) - 2 * this.#heldBytes))
+  }
+
   admitEntry(bytes: number): StorageError | null {
     const fits = (memory: Memory): boolean => bytes <= memory.availableBytes + this.#heldBytes
     if (fits(this.#sample) || fits(this.#collect())) return null
@@ -180,27 +214,28 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   charge(bytes: number): void {
-    if (roomOf(this.#sample) - bytes >= AMPLE_BYTES) return
-    if (bytes > roomOf(this.#sample) / 16) this.#chargedMs = this.#sources.clock.monotonicMs()
+    if (this.#workingBytes - bytes >= AMPLE_BYTES) return
+    if (bytes > this.#workingBytes / 16) this.#chargedMs = this.#sources.clock.monotonicMs()
     this.#addGarbage(bytes)
     // One turn of the event loop can copy several large entries, so the scheduled collection may come too late.
-    if (this.#unsampledBytes < Math.max(CHARGED_BYTES_MIN, roomOf(this.#sample) / 8)) return
-    if (this.#garbageBytes > roomOf(this.measure()) / 4) this.#collect()
+    if (this.#unsampledBytes < Math.max(GARBAGE_BYTES_MIN, this.#workingBytes / 8)) return
+    if (this.#garbageBytes > workingBytes(this.measure()) / 4) this.#collect()
   }
 
   untilAvailable(bytes: number): Promise<void> | null {
-    if (bytes <= this.#spareBytes() || bytes <= roomOf(this.measure())) return null
+    if (bytes <= this.#spareBytes() || bytes <= workingBytes(this.measure())) return null
     const { clock } = this.#sources
     const endMs = clock.monotonicMs() + APPLY_WAIT_MS_MAX
     const { promise, resolve } = Promise.withResolvers<void>()
     const poll = (delayMs: number): void =>
       void clock.setTimer(delayMs, () => {
-        const isAvailable = bytes <= roomOf(this.measure()) || bytes <= roomOf(this.#collect())
+        const isAvailable = bytes <= workingBytes(this.measure()) || bytes <= workingBytes(this.#collect())
         if (!isAvailable && clock.monotonicMs() + 2 * delayMs < endMs) return poll(2 * delayMs)
-        this.#awaitedBytes -= bytes
+        this.#awaitedBytes -= Math.ceil(bytes)
         resolve()
       })
-    this.#awaitedBytes += bytes
+    this.#awaitedBytes += Math.ceil(bytes)
+    if (this.#sample.availableBytes < LOW_BYTES) void this.#sources.memory.collectApplicationGarbage?.()
     poll(APPLY_POLL_MS)
     return promise
   }
@@ -210,8 +245,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     return this.measure()
   }
 
-  #hold(account: Account, part: unknown, wanted: number): Promise<void> | null {
-    const bytes = Math.ceil(wanted)
+  #hold(account: Account, part: unknown, bytes: number, bytesMin: number): Promise<void> | null {
+    assert(bytesMin >= 0 && bytesMin <= bytes, 'the size of a lease is invalid')
     const growth = bytes - (account.parts.get(part) ?? 0)
     if (growth > 0 && account.isReleased) return Promise.reject(storageError('cancelled'))
     if (bytes >= MIB) {
@@ -223,7 +258,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       return null
     }
     const sinceMs = this.#sources.clock.monotonicMs()
-    const wait = { account, part, bytes, sinceMs, ...Promise.withResolvers<void>() }
+    const wait = { account, part, bytes, bytesMin, sinceMs, ...Promise.withResolvers<void>() }
     account.waitCount += 1
     this.#waits.splice(this.#waits.findLastIndex((one) => one.account.number <= account.number) + 1, 0, wait)
     this.#schedule(0)
@@ -250,10 +285,14 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     for (const wait of this.#waits) if (wait.account === account) wait.reject(storageError('cancelled'))
     this.#waits = this.#waits.filter((wait) => wait.account !== account)
     this.#heldBytes -= account.bytes
+    assert(
+      this.#accounts.size > 0 ? this.#heldBytes >= 0 : this.#heldBytes === 0,
+      'leased memory has no owner',
+    )
     // A refused call leaves only garbage, so the next one need not wait for it to settle.
     if (account.wasRefused) this.#collectedMs = Number.NEGATIVE_INFINITY
     // Ignore small calls, or steady traffic would postpone every refusal.
-    else if (account.bytes > roomOf(this.#sample) / 16) this.#releasedMs = this.#sources.clock.monotonicMs()
+    else if (account.bytes > this.#workingBytes / 16) this.#releasedMs = this.#sources.clock.monotonicMs()
     this.#addGarbage(account.bytes)
   }
 
@@ -263,11 +302,34 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#schedule(0)
   }
 
+  /** Takes time in proportion to the open leases, so it does not run for every call. */
+  #assertAccounts(): void {
+    let heldBytes = 0
+    for (const { parts, bytes, isReleased } of this.#accounts) {
+      assert(!isReleased, 'a released lease holds memory')
+      assert.equal(
+        [...parts.values()].reduce((sum, part) => sum + part, 0),
+        bytes,
+        'a lease differs from the sum of its parts',
+      )
+      heldBytes += bytes
+    }
+    assert.equal(heldBytes, this.#heldBytes, 'the leased memory differs from the sum of the leases')
+    assert(this.#awaitedBytes >= 0, 'apply ended a wait twice')
+    for (const [account, waits] of Map.groupBy(this.#waits, (wait) => wait.account))
+      assert(!account.isReleased && account.waitCount === waits.length, 'a lease has miscounted its waits')
+  }
+
+  /** The memory of concurrent calls. Only these are limited by the heap, because a call may keep all of its data outside it. */
+  get #sharedBytes(): number {
+    return Math.min(this.#workingBytes, heapWorkingBytes(this.#heap))
+  }
+
   /** A cheap lower bound on the memory that can be granted. */
   #spareBytes(): number {
     const isOld = this.#sources.clock.monotonicMs() - this.#sampledMs >= SAMPLE_MS
-    if (isOld || this.#unsampledBytes > roomOf(this.#sample) / 4) this.measure()
-    return roomOf(this.#sample) - this.#unsampledBytes - this.#heldBytes - this.#awaitedBytes
+    if (isOld || this.#unsampledBytes > this.#sharedBytes / 4) this.measure()
+    return this.#sharedBytes - this.#unsampledBytes - this.#heldBytes - this.#awaitedBytes
   }
 
   /** Uses a later turn, in which the buffers of an ended call are unreachable. */
@@ -284,7 +346,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
         this.#waits.splice(this.#waits.indexOf(wait), 1)
         wait.account.waitCount -= 1
       }
-      if (this.#waits.length > 0) this.#schedule(POLL_MS)
+      if (this.#waits.length === 0) return
+      this.#assertAccounts()
+      this.#schedule(POLL_MS)
     })
   }
 
@@ -302,63 +366,100 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     return idleMs >= SETTLE_MS && idleMs < STALLED_MS
   }
 
-  /** Grants or refuses the wait. Returns false if it continues. */
-  #decide(wait: Wait): boolean {
-    const { account, part, bytes } = wait
+  /** The leases beside a wait: those that may still allocate, and those of waiting or stalled calls. */
+  #othersOf(wait: Wait): { readonly runningBytes: number; readonly stoppedBytes: number } {
     const nowMs = this.#sources.clock.monotonicMs()
-    const neededBytes = account.bytes - (account.parts.get(part) ?? 0) + bytes
     let [runningBytes, stoppedBytes] = [this.#awaitedBytes, 0]
     for (const other of this.#accounts) {
-      if (other === account) continue
+      if (other === wait.account) continue
       if (other.waitCount === 0 && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
       else stoppedBytes += other.bytes
       if (this.#mayAwait(other, wait))
         for (const name of REQUEST_PARTS) runningBytes -= other.parts.get(name) ?? 0
     }
-    if (neededBytes + runningBytes <= roomOf(this.#sample)) {
-      this.#set(account, part, bytes)
-      wait.resolve()
-      return true
+    return { runningBytes, stoppedBytes }
+  }
+
+  /** Grants or refuses the wait. Returns false if it continues. */
+  #decide(wait: Wait): boolean {
+    const { account, part, bytes, bytesMin } = wait
+    const nowMs = this.#sources.clock.monotonicMs()
+    if (heapWorkingBytes(this.#heap) === 0 && this.#heapCollectedMs < wait.sinceMs) {
+      // Only a collection shows whether the heap is full, but V8 aborts if those of a full heap follow each other closely.
+      if (nowMs - this.#heapCollectedMs < SETTLE_MS / 2) return false
+      this.#heapCollectedMs = nowMs
+      this.#collect()
     }
-    const canFit = neededBytes < this.#sample.limitBytes
-    const mayFitLater = neededBytes <= roomOf(this.#sample) + runningBytes + stoppedBytes
-    if (canFit && mayFitLater && runningBytes > 0) return false
-    // The writes of other gateways have no lease here, but they end too.
-    const isReplicating = nowMs - this.#chargedMs < SETTLE_MS && nowMs - wait.sinceMs < STALLED_MS
-    const isSettled =
-      nowMs - this.#releasedMs >= SETTLE_MS && !(isReplicating && neededBytes <= MODERATE_BYTES_MAX)
-    if (canFit && !wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
-      if (neededBytes <= MODERATE_BYTES_MAX) this.#sources.shrinkCaches?.('all')
-      this.#garbage.collect()
-      this.#collectedMs = this.#sources.clock.monotonicMs()
-      wait.hasCollected = isSettled
-      return false
+    const { runningBytes, stoppedBytes } = this.#othersOf(wait)
+    const ownBytes = account.bytes - (account.parts.get(part) ?? 0)
+    const isHeapFull = heapWorkingBytes(this.#heap) === 0
+    const isAlone = runningBytes === 0 && !isHeapFull
+    if (ownBytes + bytes + runningBytes <= (isAlone ? this.#workingBytes : this.#sharedBytes))
+      return this.#grant(wait, bytes)
+
+    const neededBytes = ownBytes + bytesMin
+    if (neededBytes < this.#sample.limitBytes) {
+      const loneBytes = loneCallBytes(this.#sample)
+      if (runningBytes > 0 && neededBytes <= loneBytes + runningBytes + stoppedBytes) return false
+      // The writes of other gateways have no lease here, but they end too.
+      const isReplicating = nowMs - this.#chargedMs < SETTLE_MS && nowMs - wait.sinceMs < STALLED_MS
+      const mayFit = neededBytes <= Math.max(MODERATE_BYTES_MAX, this.#sample.availableBytes)
+      const isSettled = nowMs - this.#releasedMs >= SETTLE_MS && !(isReplicating && mayFit)
+      if (!wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
+        if (mayFit || isHeapFull) this.#sources.shrinkCaches?.('all')
+        this.#reclaim(wait, isSettled)
+        return false
+      }
+      if (!isSettled || nowMs < this.#reclaimingUntilMs) return false
+      if (isAlone && neededBytes <= loneBytes) return this.#grant(wait, bytesMin)
     }
-    if (canFit && !isSettled) return false
     account.wasRefused = true
-    wait.reject(refusal(neededBytes, stoppedBytes, this.#sample))
+    wait.reject(
+      isHeapFull ? heapRefusal(ownBytes, this.#heap) : refusal(neededBytes, stoppedBytes, this.#sample),
+    )
     return true
+  }
+
+  #grant(wait: Wait, bytes: number): true {
+    this.#set(wait.account, wait.part, bytes)
+    wait.resolve()
+    return true
+  }
+
+  /** Collects the garbage of this thread, the search thread and the application, for a call that does not fit alone. */
+  #reclaim(wait: Wait, isSettled: boolean): void {
+    const { clock, memory } = this.#sources
+    this.#garbage.collect()
+    this.#collectedMs = clock.monotonicMs()
+    wait.hasCollected = isSettled
+    const untilMs = this.#collectedMs + SETTLE_MS
+    this.#reclaimingUntilMs = untilMs
+    void Promise.all([this.reclaimViews?.(), memory.collectApplicationGarbage?.()]).then(() => {
+      if (this.#reclaimingUntilMs === untilMs) this.#reclaimingUntilMs = Number.NEGATIVE_INFINITY
+    })
   }
 }
 
-function roomOf(memory: Memory): number {
-  const { availableBytes } = memory
-  const reserveBytes = reserveBytesFor('write', memory)
-  // Large calls leave a second reserve, because they also make the shrunken heaps of all threads grow again.
-  const moderateBytes = Math.min(availableBytes - reserveBytes, MODERATE_BYTES_MAX)
-  const bytes = Math.max(availableBytes - 2 * reserveBytes, moderateBytes, availableBytes * ROOM_SHARE_MIN)
-  return Math.min(bytes, Number.MAX_SAFE_INTEGER)
+/** The size of the call is the cause if what it has read so far may fill the heap. */
+function heapRefusal(heldBytes: number, { limitBytes, usedBytes }: HeapSizes): StorageError {
+  const sizes = `the JavaScript heap holds ${Math.round(usedBytes / MIB)} of at most ${Math.round(limitBytes / MIB)} MiB`
+  return exhausted(heldBytes > limitBytes / 2, sizes, 'raise --max-old-space-size in NODE_OPTIONS')
 }
 
-/** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage has room for it. */
+/** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage could run it. */
 function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): StorageError {
   const healthyBytes = reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
+  const loneBytes = loneCallBytes(memory)
   const isTooLarge =
-    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, roomOf(memory) + stoppedBytes))
-  const sizes = `it needs at least ${formatMib(neededBytes)} MiB of working memory, and ${formatMib(roomOf(memory))} MiB are available`
+    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, loneBytes + stoppedBytes))
+  const sizes = `it needs at least ${Math.ceil(neededBytes / MIB)} MiB of working memory, and ${Math.floor(loneBytes / MIB)} MiB are available`
+  return exhausted(isTooLarge, sizes, memoryAdvice(memory))
+}
+
+function exhausted(isTooLarge: boolean, sizes: string, advice: string): StorageError {
   return storageError('memoryExhausted', {
     message: `${isTooLarge ? `the call is ${TOO_LARGE}` : 'no memory for the call at present'}: ${sizes}`,
-    hint: `${isTooLarge ? 'Read' : 'Retry, read'} or write fewer rows, fields or keys at a time, or ${memoryAdvice(memory)}.`,
+    hint: `${isTooLarge ? 'Read' : 'Retry, read'} or write fewer rows, fields or keys at a time, or ${advice}.`,
     healsByItself: !isTooLarge,
   })
 }

@@ -45,6 +45,8 @@ export class NodeContext {
   readonly log: SharedLog
   readonly machines: Machines
   readonly workingMemory: MemoryLeases & ReplicationMemory
+  /** The same object as `workingMemory`; null if the environment does not report its memory. */
+  readonly measuredMemory: WorkingMemory | null
   readonly transport: Transport
   readonly upgrade: UpgradeService
   readonly access: AccessService
@@ -80,10 +82,9 @@ export class NodeContext {
     const shrinkCaches = (which: 'large' | 'all'): void => {
       for (const { store } of this.host?.groups.values() ?? []) store.evictValues(which)
     }
-    this.workingMemory =
-      memory === undefined
-        ? UNLIMITED_LEASES
-        : new WorkingMemory({ clock: world.clock, memory, shrinkCaches })
+    this.measuredMemory =
+      memory === undefined ? null : new WorkingMemory({ clock: world.clock, memory, shrinkCaches })
+    this.workingMemory = this.measuredMemory ?? UNLIMITED_LEASES
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()
     this.machines = (world.makeMachines ?? makeMachines)(
@@ -172,11 +173,7 @@ export class NodeContext {
 
   /** Unlimited when the environment does not report it. */
   measureMemory(): Memory {
-    return this.workingMemory instanceof WorkingMemory ? this.workingMemory.measure() : UNLIMITED_MEMORY
-  }
-
-  get recentCallBytes(): number {
-    return this.workingMemory instanceof WorkingMemory ? this.workingMemory.recentCallBytes : 0
+    return this.measuredMemory?.measure() ?? UNLIMITED_MEMORY
   }
 
   transportIdentity(address: Address): TransportIdentity {

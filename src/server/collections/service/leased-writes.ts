@@ -1,6 +1,8 @@
 /** Admits the memory of rows that a write generates: an update's values for every match, defaults, and the space of null vectors. */
+
 import type { ByteString } from '../../../base/bytes.ts'
-import { MEMORY_COSTS, type MemoryLease, UNLEASED_BYTES_MAX } from '../../../base/memory-lease.ts'
+import { MEMORY_COSTS, type MemoryLease } from '../../../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 
 const written = new WeakMap<MemoryLease, Map<ByteString, number>>()
 

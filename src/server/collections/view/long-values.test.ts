@@ -20,6 +20,7 @@ import {
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { finish } from '../../../collections/task.ts'
+import { ColumnCache } from '../../../collections/view/column-cache.ts'
 import type { ViewRequest } from '../view-messages.ts'
 import { type LongValuePlacement, SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
@@ -53,10 +54,15 @@ function onDisk(
   fault: SpillFileFault,
   longValueBytesMin?: number,
   placement?: () => LongValuePlacement,
+  cache?: ColumnCache,
 ) {
   const files: MemorySpillFile[] = []
   const create = (): MemorySpillFile => files[files.push(new MemorySpillFile(fault)) - 1] as MemorySpillFile
-  const host = new ViewHost(null, null, new SpillFiles(create, logger, 100, longValueBytesMin, placement))
+  const host = new ViewHost(
+    null,
+    null,
+    new SpillFiles(create, logger, 100, longValueBytesMin, placement, cache),
+  )
   return { shard: new HostedShard(definitionOf({ fields: FIELDS }, indexes), host), files }
 }
 
@@ -130,6 +136,60 @@ for (const seed of [1, 2, 3, 4, 5, 6])
     // A read-back can take the injected faults before any query does.
     assert(reloads > 0 || (seed > 4 && disk.shard.host.status('corrupt').length > 0))
   })
+
+test('filters give the same rows while the column cache fills, grows and is evicted (seed 7)', () => {
+  const random = createSimRandom(7)
+  const text = (): string => Array.from({ length: random.below(9) }, () => `w${random.below(6)}`).join(' ')
+  const cache = new ColumnCache(() => (random.chance(0.1) ? 0 : 2 ** 30))
+  const memory = new HostedShard(definitionOf({ fields: FIELDS }, []))
+  const { shard } = onDisk([], () => null, 12, undefined, cache)
+  for (let step = 0; step < 150; step++) {
+    const batch = insertion(
+      Array.from({ length: random.between(1, 40) }, () => random.below(60)),
+      text,
+    )
+    for (const one of [memory, shard]) one.apply(batch)
+    cache.shrink()
+    const request = query(random.pick(FILTERS))
+    const [found, expected] = [shard.ask(request), memory.ask(request)]
+    assert(found.kind === 'rows' && expected.kind === 'rows')
+    assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), request.choice.expression)
+  }
+  shard.host.close(SHARD)
+  assert.equal(cache.bytes, 0)
+})
+
+test('while memory is free, only the first scan of a column reads its file', () => {
+  let [bytesMax, reads] = [2 ** 30, 0]
+  const cache = new ColumnCache(() => bytesMax)
+  const countReads: SpillFileFault = (operation) => {
+    if (operation === 'read') reads += 1
+    return null
+  }
+  const { shard } = onDisk([], countReads, undefined, undefined, cache)
+  shard.apply(insertion([...Array(3_000).keys()], () => 'w'.padEnd(1_000)))
+  const readsFile = (filter: string): boolean => {
+    reads = 0
+    assert.equal(shard.ask(query(filter, [])).kind, 'rows')
+    return reads > 0
+  }
+  assert(readsFile('body == "a" and id % 100 == 1'))
+  assert.equal(cache.bytes, 0, 'a selective filter caches nothing')
+  assert.deepEqual(['body == "a"', 'body == "b"', 'meta["n"] == 8', 'meta["n"] == 9'].map(readsFile), [
+    true,
+    false,
+    true,
+    false,
+  ])
+  cache.evictUnused()
+  assert(!readsFile('body == "c"'))
+  cache.evictUnused()
+  assert.deepEqual(['body == "d"', 'meta["n"] == 7'].map(readsFile), [false, true])
+  bytesMax = 0
+  cache.shrink()
+  assert(readsFile('body == "e"'))
+  assert.equal(cache.bytes, 0)
+})
 
 test('long values leave memory when the disk has space, and no read or index brings them back', () => {
   let [isFull, reads] = [true, 0]

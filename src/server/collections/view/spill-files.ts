@@ -4,8 +4,10 @@
  * Failure model: after a failed write, new vectors and values stay in memory until `resume`. A corrupt file marks the view as corrupt,
  * and shard-feeds.ts reloads it.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import type { SpillFile, VectorStorage } from '../../../collections/distance/vector-storage.ts'
+import type { ColumnCache } from '../../../collections/view/column-cache.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { formatSpillFile } from './index-file-name.ts'
 
@@ -21,6 +23,7 @@ export class SpillFiles {
   readonly #residentBytesMax: number
   readonly #longValueBytesMin: number | undefined
   readonly #placement: () => LongValuePlacement
+  readonly #columnCache: ColumnCache | undefined
   #serial = 0
   /** The placement has kept values in memory since the last `resume`. */
   #hasDeferred = false
@@ -34,7 +37,9 @@ export class SpillFiles {
     residentBytesMax = 0,
     longValueBytesMin?: number,
     placement: () => LongValuePlacement = () => 'files',
+    columnCache?: ColumnCache,
   ) {
+    this.#columnCache = columnCache
     this.#placement = placement
     this.#longValueBytesMin = longValueBytesMin
     this.#residentBytesMax = residentBytesMax
@@ -57,6 +62,7 @@ export class SpillFiles {
       fields,
       residentBytesMax: this.#residentBytesMax,
       longValueBytesMin: this.#longValueBytesMin,
+      columnCache: this.#columnCache,
       get isWritable() {
         return isWritable()
       },

@@ -31,8 +31,10 @@ export const NO_VIEW_MEMORY: ViewMemory = {
 export type MemoryPressure = {
   /** The memory that all views may use. */
   readonly budgetBytes: number
-  /** The views should free what they can. */
-  readonly isShort: boolean
+  /** Rows or loads do not fit, so the views should free what they can. */
+  readonly shouldCompact: boolean
+  /** A call is about to be refused, so the views should free their caches and garbage. */
+  readonly isCallWaiting?: boolean
   /** The working memory of recent calls, which a vector index build must leave available. */
   readonly callBytes: number
 }
