@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { type KeyValue, partOf } from '../../base/machine.ts'
-import { type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { MEMORY_COSTS, type MemoryLease, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { EngineReader } from '../../env/engine.ts'
 import { createRocksEngineStore } from '../../env-node/engine/rocksdb-store.ts'
 import { inSmallSteps, ReadMemory } from './read-memory.ts'
@@ -124,4 +124,28 @@ test('the batch size does not change the result of a range read', async (t) => {
       const range = { from: '1', to: 'a', limit: 200, ...bound }
       for (const reader of readers) assert.deepEqual(await reader.range(range), await engine.range(range))
     }
+})
+
+test('a fetch that is repeated after a flush is charged once', async () => {
+  const { engine, keys } = createWorld(Array<string>(60).fill('v'.repeat(100_000)))
+  const parts = new Map<unknown, number>()
+  const { guard } = new ReadMemory({
+    ...UNLIMITED_LEASES,
+    open: (costs) => ({
+      ...UNLIMITED_LEASES.open(costs),
+      offer: () => 0,
+      hold: (part, bytes) => {
+        parts.set(part, bytes)
+        return null
+      },
+      free: (part) => void parts.delete(part),
+    }),
+  }).open()
+  for (const flushCount of [1, 2]) {
+    await guard(engine, flushCount).getMany(keys)
+    assert.equal(
+      [...parts.values()].reduce((sum, bytes) => sum + bytes),
+      60 * 100_000 * MEMORY_COSTS.keys.result,
+    )
+  }
 })

@@ -77,6 +77,7 @@ export class ReadLease {
   /** The first key of each charged step. A repeated fetch thus replaces its charge. */
   readonly #parts = new Set<ByteString>()
   readonly #batchSize: GrowingBatchSize
+  #flushCount = 0
 
   constructor(lease: MemoryLease, memory: ReadMemory) {
     this.#lease = lease
@@ -85,7 +86,10 @@ export class ReadLease {
   }
 
   /** The steps of one call see one state only on a snapshot, or if no flush intervenes. */
-  readonly guard = (engine: EngineReader): EngineReader => {
+  readonly guard = (engine: EngineReader, flushCount = 0): EngineReader => {
+    // A flush invalidates the earlier fetches, and the read repeats them in different steps.
+    if (flushCount !== this.#flushCount) void this.keep(0)
+    this.#flushCount = flushCount
     if (peekOffer(this.#lease) >= AMPLE_OFFER_BYTES) return engine
     return { getMany: (keys) => this.#getMany(engine, keys), range: (range) => this.#range(engine, range) }
   }

@@ -20,7 +20,10 @@ export type IoBatchLimits = {
 }
 
 /** Wraps the engine for one fetch, to admit its memory. `ioBatches` replaces the limits of the fetch. */
-export type Guard = (engine: EngineReader) => EngineReader & { readonly ioBatches?: IoBatchLimits }
+export type Guard = (
+  engine: EngineReader,
+  flushCount?: number,
+) => EngineReader & { readonly ioBatches?: IoBatchLimits }
 
 export const IO_BATCH_LIMITS: IoBatchLimits = { firstReads: 16, bytesMax: 32 * 1024 * 1024 }
 /** Extra records read beyond a range's limit, so that a few unflushed deletions do not cost a second read. */

@@ -238,7 +238,7 @@ export class StateStore {
 
   async #fetchOnce(...[keys, ranges, guard]: Parameters<StateStore['fetch']>): Promise<Fetched> {
     const { firstReads, bytesMax } = this.#limits.ioBatches ?? IO_BATCH_LIMITS
-    const engine: ReturnType<Guard> = guard?.(this.#engine) ?? this.#engine
+    const engine: ReturnType<Guard> = guard?.(this.#engine, this.#flushCount) ?? this.#engine
     const ioBatches = engine.ioBatches ?? { firstReads: this.#firstReads, bytesMax }
     const fetched = await fetchOnce(engine, this.#memory, this.#flushCount, keys, ranges, ioBatches)
     // Large values tend to be read together, so after an oversized fetch, start the next one with a single read.

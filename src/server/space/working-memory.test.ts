@@ -220,6 +220,8 @@ test('a small heap makes calls take turns, and only a full heap refuses them', a
   now.heap = 210
   first.lease.release()
   await pass()
+  assert.equal(second.state, 'waiting')
+  await pass(10_000)
   assert.match(second.state, /at present: the JavaScript heap holds 210 of at most 250 MiB/)
 })
 

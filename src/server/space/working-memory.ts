@@ -109,7 +109,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #releasedMs = Number.NEGATIVE_INFINITY
   #chargedMs = Number.NEGATIVE_INFINITY
   #collectedMs = Number.NEGATIVE_INFINITY
-  #heapCollectedMs = Number.NEGATIVE_INFINITY
+  #heapFullMs = Number.NEGATIVE_INFINITY
   /** Other threads are freeing memory for a waiting call, which is not refused before this time. */
   #reclaimingUntilMs = Number.NEGATIVE_INFINITY
   /** When a call last asked for memory, by its size in whole MiB. */
@@ -384,16 +384,15 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #decide(wait: Wait): boolean {
     const { account, part, bytes, bytesMin } = wait
     const nowMs = this.#sources.clock.monotonicMs()
-    if (heapWorkingBytes(this.#heap) === 0 && this.#heapCollectedMs < wait.sinceMs) {
-      // Only a collection shows whether the heap is full, but V8 aborts if those of a full heap follow each other closely.
-      if (nowMs - this.#heapCollectedMs < SETTLE_MS / 2) return false
-      this.#heapCollectedMs = nowMs
-      this.#collect()
-    }
     const { runningBytes, stoppedBytes } = this.#othersOf(wait)
     const ownBytes = account.bytes - (account.parts.get(part) ?? 0)
-    const isHeapFull = heapWorkingBytes(this.#heap) === 0
-    const isAlone = runningBytes === 0 && !isHeapFull
+    if (this.#isHeapFull()) {
+      // What the call has read may fill the heap itself. Otherwise running calls, unsent replies and unflushed writes may free it.
+      const isTooLarge = ownBytes > this.#heap.limitBytes && runningBytes + stoppedBytes === 0
+      if (nowMs - wait.sinceMs < (isTooLarge ? SETTLE_MS : STALLED_MS)) return false
+      return this.#refuse(wait, heapRefusal(isTooLarge, this.#heap))
+    }
+    const isAlone = runningBytes === 0
     if (ownBytes + bytes + runningBytes <= (isAlone ? this.#workingBytes : this.#sharedBytes))
       return this.#grant(wait, bytes)
 
@@ -406,17 +405,31 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       const mayFit = neededBytes <= Math.max(MODERATE_BYTES_MAX, this.#sample.availableBytes)
       const isSettled = nowMs - this.#releasedMs >= SETTLE_MS && !(isReplicating && mayFit)
       if (!wait.hasCollected && nowMs - this.#collectedMs >= SETTLE_MS / 2) {
-        if (mayFit || isHeapFull) this.#sources.shrinkCaches?.('all')
+        if (mayFit) this.#sources.shrinkCaches?.('all')
         this.#reclaim(wait, isSettled)
         return false
       }
       if (!isSettled || nowMs < this.#reclaimingUntilMs) return false
       if (isAlone && neededBytes <= loneBytes) return this.#grant(wait, bytesMin)
     }
-    account.wasRefused = true
-    wait.reject(
-      isHeapFull ? heapRefusal(ownBytes, this.#heap) : refusal(neededBytes, stoppedBytes, this.#sample),
-    )
+    return this.#refuse(wait, refusal(neededBytes, stoppedBytes, this.#sample))
+  }
+
+  /** Collects garbage to find out. V8 aborts if collections of a full heap follow each other closely, so that result is reused. */
+  #isHeapFull(): boolean {
+    if (heapWorkingBytes(this.#heap) > 0) return false
+    const { clock, shrinkCaches } = this.#sources
+    if (clock.monotonicMs() - this.#heapFullMs < SETTLE_MS / 2) return true
+    this.#collect()
+    if (heapWorkingBytes(this.#heap) > 0) return false
+    shrinkCaches?.('all')
+    this.#heapFullMs = clock.monotonicMs()
+    return true
+  }
+
+  #refuse(wait: Wait, error: StorageError): true {
+    wait.account.wasRefused = true
+    wait.reject(error)
     return true
   }
 
@@ -440,10 +453,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 }
 
-/** The size of the call is the cause if what it has read so far may fill the heap. */
-function heapRefusal(heldBytes: number, { limitBytes, usedBytes }: HeapSizes): StorageError {
+function heapRefusal(isTooLarge: boolean, { limitBytes, usedBytes }: HeapSizes): StorageError {
   const sizes = `the JavaScript heap holds ${Math.round(usedBytes / MIB)} of at most ${Math.round(limitBytes / MIB)} MiB`
-  return exhausted(heldBytes > limitBytes / 2, sizes, 'raise --max-old-space-size in NODE_OPTIONS')
+  return exhausted(isTooLarge, sizes, 'raise --max-old-space-size in NODE_OPTIONS')
 }
 
 /** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage could run it. */
