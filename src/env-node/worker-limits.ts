@@ -1,3 +1,4 @@
+/** The V8 heap sizes of a node's threads. */
 import type { ResourceLimits } from 'node:worker_threads'
 
 export const YOUNG_GENERATION_MIB = 24

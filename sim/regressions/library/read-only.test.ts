@@ -135,8 +135,8 @@ test('a snapshot frees its replaced rows when memory is short', () =>
     const rows = await db.collections.create('first', { schema: { body: 'string' } })
     const write = () => rows.upsert(Array.from({ length: 2_000 }, (_, id) => ({ id, body: 'x'.repeat(700) })))
     const { views } = cluster.nodes[0] ?? assert.fail()
-    const held = async (isShort: boolean) =>
-      (await views.measureMemory({ isShort, budgetBytes: 0, callBytes: 0 })).heldBytes
+    const held = async (shouldCompact: boolean) =>
+      (await views.measureMemory({ shouldCompact, budgetBytes: 0, callBytes: 0 })).heldBytes
     await write()
     assert.equal(await countAfter(db, 'first', () => held(true)), 2_000)
     const replace = () =>

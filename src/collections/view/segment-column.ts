@@ -112,6 +112,7 @@ export class SegmentColumn {
   backfill(field: Field, revisions: ArrayLike<number>): void {
     const filled = backfilled(field, this.#short.column, revisions)
     if (filled === this.#short.column) return
+    this.#storage?.columnCache?.evict(this)
     this.#short = new ColumnBuffer(field)
     this.#short.append(filled)
   }
@@ -123,8 +124,8 @@ export class SegmentColumn {
   /** Copies the first `count` rows to the column cache, and returns them. Null if they do not fit. */
   *cached(count: number): Task<Column | null> {
     if (this.longBytes > this.length * CACHED_ROW_BYTES_MAX) return null
-    for (;;) {
-      // Between steps, the copy may be evicted, or extended by another read.
+    // Between steps, the column may be dropped, and its copy evicted or extended by another read.
+    while (this.#long !== null) {
       const copy = this.#storage?.columnCache?.reserve(this, this.#field, this.sizeBytes) ?? null
       if (copy === null) return null
       if (copy.length >= count) return firstRows(copy.column as TextColumn, count)
@@ -135,6 +136,7 @@ export class SegmentColumn {
       copy.append(this.gather(batch as Uint32Array))
       yield
     }
+    return null
   }
 
   /** Throws a corruption error if the file is corrupt. */

@@ -241,7 +241,7 @@ test('random calls keep the accounts balanced and leave nothing leased (seed 1)'
     const [lease, part] = [random.pick(calls), random.below(3)]
     if (random.chance(0.5)) waits.push(Promise.allSettled([lease.hold(part, random.below(200 * MIB) / 3)]))
     else if (random.chance(0.3)) lease.offer(part)
-    else if (random.chance(0.5)) lease.free(part)
+    else if (random.chance(0.4)) lease.free(part)
     else calls.splice(calls.indexOf(lease), 1, open())[0]?.release()
     await pass(100)
     assert.equal(

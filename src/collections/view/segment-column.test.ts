@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
+import { rowsOf } from '../../../test/support/collections/hosted-shard.ts'
+import { hasValue } from '../column.ts'
+import type { VectorStorage } from '../distance/vector-storage.ts'
+import { DataType } from '../schema.ts'
+import { finish } from '../task.ts'
+import { ColumnCache } from './column-cache.ts'
+import { SegmentColumn } from './segment-column.ts'
+
+test('a backfill replaces the nulls of a cached column', () => {
+  const field = makeField(101, 'body', DataType.varChar, { isNullable: true })
+  const storage = { isWritable: false, columnCache: new ColumnCache(() => 2 ** 20) } as VectorStorage
+  const column = new SegmentColumn(field, storage)
+  column.append(
+    rowsOf([field], [{ body: 'b'.repeat(600) }, { body: null }]).columns.get(101) ?? assert.fail(),
+  )
+  const isFilled = (): boolean => hasValue((finish(column.cached(2)) ?? assert.fail()).validity, 1)
+  assert(!isFilled())
+  column.backfill({ ...field, backfill: { value: 'none', revision: 1 } }, [])
+  assert(isFilled())
+})
