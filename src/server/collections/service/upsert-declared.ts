@@ -14,6 +14,24 @@ import { footprintOf, type RowSource, upsertRows } from './write-rows.ts'
 
 /** With `returnsKept`, the rows of the result also have the kept fields. */
 export function upsertDeclared(source: RowSource, names: readonly string[], returnsKept: boolean): Planner {
+  const planner = forKnownFields(source, names, returnsKept)
+  return (call, collection) => {
+    const first = planner(call, collection)
+    let latest = first
+    // While the write is under way, another handle may add a field and set it. The write then conflicts, and keeps that field too.
+    const plan: Mutation['plan'] = async (draft) => {
+      await draft.begin()
+      latest =
+        draft.collection.nextFieldId === collection.nextFieldId ? first : planner(call, draft.collection)
+      return latest.plan(draft)
+    }
+    const summarize: Mutation['summarize'] = (effects) =>
+      (effects.every(({ rows }) => rows !== undefined) ? latest : first).summarize(effects)
+    return { ...first, plan, summarize, footprint: footprintOf(collection, first.content.rows as Rows) }
+  }
+}
+
+function forKnownFields(source: RowSource, names: readonly string[], returnsKept: boolean): Planner {
   return (call, collection) => {
     const { schema } = collection
     const declared = new Set(names.map((name) => fieldNamed(schema, name)?.id))
@@ -31,8 +49,7 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
       ...planned,
       content: { parameters: ['UpsertDeclared'], rows: withFields(given, fields) },
     }
-    if (!isPartial) return { ...mutation, footprint: footprintOf(collection, given), plan: guarded(mutation) }
-    if (!returnsKept) return mutation
+    if (!isPartial || !returnsKept) return mutation
     const plan: Mutation['plan'] = async (draft) => {
       const { change, effect } = await mutation.plan(draft)
       return { change, effect: { ...effect, rows: change.rows } }
@@ -48,13 +65,5 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
       return { count: given.count, rows: gatherRows(whole, places) }
     }
     return { ...mutation, plan, summarize }
-  }
-}
-
-/** While the write is under way, another handle may add a field and set it. The write then conflicts, and is planned again. */
-function guarded(mutation: Mutation): Mutation['plan'] {
-  return async (draft) => {
-    await draft.begin()
-    return mutation.plan(draft)
   }
 }
