@@ -53,6 +53,12 @@ export const AGGREGATE_CASES: Cases = {
     assert.deepEqual(await sales.aggregate({ where: { isPaid: false }, groupBy: 'at' }), [
       { group: { at: day(2) }, count: 1, ...NONE },
     ])
+    await db.collections.addField(sales.name, 'fee', 'integer', { default: 2 })
+    await db.collections.addField(sales.name, 'tip', 'integer?')
+    assert.deepEqual((await db.collections.get(sales.name).aggregate({ sum: ['fee', 'tip'] })).sum, {
+      fee: 8,
+      tip: 0,
+    })
     // @ts-expect-error -- a string has no sum
     await assert.rejects(sales.aggregate({ sum: 'shop' }), /name a numeric field/)
     // @ts-expect-error -- an unknown field
@@ -76,6 +82,7 @@ export const AGGREGATE_CASES: Cases = {
       [sum.wide, min.wide],
       [rows.reduce((total, { wide }) => total + wide, 0n), 1n - 2n ** 63n],
     )
+    assert.deepEqual((await ledger.aggregate({ groupBy: 'safe', sum: 'wide' }))[0]?.sum, sum)
     await assert.rejects(ledger.aggregate({ sum: 'safe' }), { code: 'schemaMismatch', hint: /bigint/ })
     const untyped = await db.collections.get(ledger.name).aggregate({ sum: 'safe' })
     assert.equal(untyped.sum.safe, 5_000n * BigInt(Number.MAX_SAFE_INTEGER))

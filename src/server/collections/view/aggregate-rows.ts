@@ -1,9 +1,11 @@
 /** Aggregates the chosen rows of a shard, and merges the results of shards. Its memory is proportional to the groups. */
+
 import { toWideJson } from '../../../base/wide-json.ts'
 import { type Column, hasValue } from '../../../collections/column.ts'
 import { compilePath } from '../../../collections/filter/compile-operands.ts'
 import type { Field, ScalarValue } from '../../../collections/schema.ts'
 import type { Task } from '../../../collections/task.ts'
+import type { Segment } from '../../../collections/view/segment.ts'
 import type { ShardRead } from '../../../collections/view/shard-read.ts'
 import type { AggregateGroup, Aggregation, Measure, Operand, Subtotal, ViewReply } from '../view-messages.ts'
 import { GROUP_BYTES, GROUPS_MAX, rowsIn, VALUE_CHARS_MAX, valuesOf } from './count-groups.ts'
@@ -11,9 +13,12 @@ import { GROUP_BYTES, GROUPS_MAX, rowsIn, VALUE_CHARS_MAX, valuesOf } from './co
 type Value = ScalarValue | null
 type Group = { readonly values: readonly Value[]; count: number; readonly totals: readonly Total[] }
 
+const NO_ROWS = new Uint32Array(0)
 const WORD = 2 ** 32
-/** A double holds the exact sum of this many 32-bit words. */
-const CARRY_ROWS = 2 ** 20
+/** A double adds a batch of 32-bit words exactly to a sum below this. */
+const CARRY_MIN = 2 ** 52
+/** The batch size for fixed-width columns. */
+const BATCH_ROWS = 8_192
 /** Values of different types occur under a JSON path. Null sorts last. */
 const TYPE_RANKS: Readonly<Record<string, number>> = {
   boolean: 0,
@@ -42,10 +47,34 @@ class Total {
     return [this.#count, this.#integer, String(this.#float), this.#extreme]
   }
 
-  addWords(high: number, low: number): void {
+  /** Sums a numeric column in place, which takes a fraction of the time of decoding it. False for any other column. */
+  addRows(column: Column, rows: Uint32Array): boolean {
+    const { validity } = column
+    let count = 0
+    let high = 0
+    let low = 0
+    if (column.kind === 'longs') {
+      const words = wordsOf(column.values)
+      for (let at = 0; at < rows.length; at++) {
+        const row = rows[at] as number
+        if (!hasValue(validity, row)) continue
+        count += 1
+        high += words[2 * row + 1] as number
+        low += (words[2 * row] as number) >>> 0
+      }
+    } else if (column.kind === 'numbers' && isFloating(column)) {
+      for (let at = 0; at < rows.length; at++)
+        if (hasValue(validity, rows[at] as number)) this.addFloat(column.values[rows[at] as number] as number)
+    } else return false
+    this.#addWords(high, low, count)
+    return true
+  }
+
+  #addWords(high: number, low: number, count = 1): void {
+    this.#count += count
     this.#high += high
     this.#low += low
-    if (++this.#count % CARRY_ROWS === 0) this.#carry()
+    if (this.#low + Math.abs(this.#high) >= CARRY_MIN) this.#carry()
   }
 
   addFloat(value: number): void {
@@ -64,9 +93,9 @@ class Total {
     }
     if (typeof value === 'bigint') {
       this.#integer += value
-      this.addWords(0, 0)
+      this.#addWords(0, 0)
     } else if (Number.isSafeInteger(value))
-      this.addWords(Math.floor((value as number) / WORD), (value as number) >>> 0)
+      this.#addWords(Math.floor((value as number) / WORD), (value as number) >>> 0)
     else if (typeof value === 'number') this.addFloat(value)
     return 0
   }
@@ -106,6 +135,38 @@ export class GroupTable {
     return group
   }
 
+  /** Counts rows with these columns of keys. Returns the group of each row, or one for all; null if a key is not a scalar. */
+  addRows(keys: readonly (readonly unknown[])[], count: number): Group[] | null {
+    const only = keys.length === 1 ? keys[0] : undefined
+    const [length, share] = keys.length === 0 ? [1, count] : [count, 1]
+    const groups: Group[] = []
+    for (let row = 0; row < length; row++) {
+      let group = only && this.groups.get(only[row] as Value)
+      if (group === undefined) {
+        const values = keys.map((column) => column[row])
+        if (values.some((value) => typeof value === 'object' && value !== null)) return null
+        group = this.groupOf(values as Value[])
+      }
+      group.count += share
+      groups.push(group)
+    }
+    return groups
+  }
+
+  /** `groups` come from `addRows`. */
+  addValues(
+    groups: readonly Group[],
+    measure: number,
+    values: readonly unknown[],
+    isFloatSum: boolean,
+  ): void {
+    for (let row = 0; row < values.length; row++) {
+      const total = (groups[groups.length === 1 ? 0 : row] as Group).totals[measure] as Total
+      if (isFloatSum && values[row] !== null) total.addFloat(values[row] as number)
+      else this.chars += total.add(values[row])
+    }
+  }
+
   list(): AggregateGroup[] {
     return Array.from(this.groups.values(), ({ values, count, totals }) => [
       values,
@@ -122,26 +183,25 @@ export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): 
   if (!ids.every((id) => fields.has(id)))
     return refusal('names a field that was just added or dropped; retry')
   const table = new GroupTable(measures)
-  const decode = ({ field, path }: Operand, column: Column): unknown[] =>
-    valuesOf(fields.get(field) as Field, compilePath(path), column)
   const lookup = yield* read.selectiveLookup()
   for (const [number, { segment, count }] of read.snapshots.entries()) {
     const rows =
       lookup === null ? rowsIn(yield* read.scan(number), count) : yield* read.listRows(lookup, number)
-    for (const batch of segment.batchesOf(ids, rows)) {
-      const gather = ({ field }: Operand): Column => segment.gather(fields.get(field) as Field, batch)
-      const keys = by.map((operand) => decode(operand, gather(operand)))
-      if (keys.some((values) => values.some((value) => typeof value === 'object' && value !== null)))
-        return refusal('cannot group by a JSON object or list; name one of its keys')
-      const groups = keys[0]?.map((_, row) => table.groupOf(keys.map((values) => values[row] as Value))) ?? [
-        table.groupOf([]),
-      ]
-      for (const group of groups) group.count += batch.length / groups.length
+    const inPlace = (id: number): Column => fixedColumnOf(segment, fields.get(id) as Field)
+    const isFixedWidth = ids.every((id) => inPlace(id).kind !== 'texts')
+    for (const batch of isFixedWidth ? slicesOf(rows) : segment.batchesOf(ids, rows)) {
+      const decode = ({ field: id, path }: Operand): unknown[] => {
+        const [field, column] = [fields.get(id) as Field, inPlace(id)]
+        return column.kind === 'longs'
+          ? integersOf(column, batch)
+          : valuesOf(field, compilePath(path), segment.gather(field, batch))
+      }
+      const groups = table.addRows(by.map(decode), batch.length)
+      if (groups === null) return refusal('cannot group by a JSON object or list; name one of its keys')
       for (const [at, measure] of measures.entries()) {
-        const [column, totals] = [gather(measure), groups.map((group) => group.totals[at] as Total)]
-        if (measure.kind === 'sum' && addNumbers(column, totals)) continue
-        for (const [row, value] of decode(measure, column).entries())
-          table.chars += totalAt(totals, row).add(value)
+        const [column, isSum] = [inPlace(measure.field), measure.kind === 'sum']
+        if (!(isSum && groups.length === 1 && groups[0]?.totals[at]?.addRows(column, batch)))
+          table.addValues(groups, at, decode(measure), isSum && isFloating(column))
       }
       if (table.groups.size > GROUPS_MAX || table.chars > VALUE_CHARS_MAX)
         return refusal(
@@ -165,25 +225,38 @@ export function aggregateBytes(groups: readonly AggregateGroup[]): number {
   return bytes
 }
 
-/** Sums a column of 64-bit numbers without decoding it. False for any other column. */
-function addNumbers(column: Column, totals: readonly Total[]): boolean {
-  const { length, validity } = column
-  if (column.kind === 'longs') {
-    const words = new Int32Array(column.values.buffer, column.values.byteOffset, 2 * length)
-    for (let row = 0; row < length; row++)
-      if (hasValue(validity, row))
-        totalAt(totals, row).addWords(words[2 * row + 1] as number, (words[2 * row] as number) >>> 0)
-    return true
-  }
-  if (column.kind !== 'numbers' || !(column.values instanceof Float64Array)) return false
-  for (let row = 0; row < length; row++)
-    if (hasValue(validity, row)) totalAt(totals, row).addFloat(column.values[row] as number)
-  return true
+/** A fixed-width column without a copy, valid until the next yield. A text column is returned empty. */
+function fixedColumnOf(segment: Segment, field: Field): Column {
+  // Gathering also builds the column of a new field.
+  const empty = segment.gather(field, NO_ROWS)
+  return empty.kind === 'texts' ? empty : segment.columnOf(field.id)
 }
 
-/** `totals` has one entry for each row, or one for all. */
-function totalAt(totals: readonly Total[], row: number): Total {
-  return totals[totals.length === 1 ? 0 : row] as Total
+function* slicesOf(rows: Uint32Array): Generator<Uint32Array> {
+  for (let from = 0; from < rows.length; from += BATCH_ROWS) yield rows.subarray(from, from + BATCH_ROWS)
+}
+
+/** Allocates a bigint only beyond 2^53. */
+function integersOf({ values, validity }: Column & { readonly kind: 'longs' }, rows: Uint32Array): unknown[] {
+  const [words, integers] = [wordsOf(values), [] as unknown[]]
+  for (let at = 0; at < rows.length; at++) {
+    const row = rows[at] as number
+    const value = (words[2 * row + 1] as number) * WORD + ((words[2 * row] as number) >>> 0)
+    if (!hasValue(validity, row)) integers.push(null)
+    else integers.push(Math.abs(value) <= Number.MAX_SAFE_INTEGER ? value : values[row])
+  }
+  return integers
+}
+
+function wordsOf({ buffer, byteOffset, length }: BigInt64Array): Int32Array {
+  return new Int32Array(buffer, byteOffset, 2 * length)
+}
+
+function isFloating(column: Column): boolean {
+  return (
+    column.kind === 'numbers' &&
+    (column.values instanceof Float64Array || column.values instanceof Float32Array)
+  )
 }
 
 /** Strings are ordered by code point, as in `orderBy`. */
