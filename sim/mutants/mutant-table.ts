@@ -16,6 +16,7 @@ import { ATOMIC_MUTANTS } from './atomic.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
+import { FIELD_MUTANTS } from './fields.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
 import { HOST_MUTANTS } from './hosts.ts'
@@ -60,6 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
   ...REBUILD_MUTANTS,
+  ...FIELD_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
 ]

@@ -19,6 +19,8 @@ type PackedField = readonly [
   type: DataType,
   elementType: DataType | null,
   isDynamic: boolean,
+  /** Repeats a field under a former name, for clients of release 0.6. Later ones skip it, and map the names themselves. */
+  isFormerName?: true,
 ]
 export type PackedRows = {
   readonly fields: readonly PackedField[]
@@ -36,23 +38,29 @@ export function packRows(
   const { fields, dynamicKeys, time } = output
   // The dynamic field may be much larger than the selected keys.
   const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
-  const isWanted = mayPack === 'always' || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
+  const hasFormerNames = mayPack === true && fields.some(({ formerNames }) => formerNames)
+  const isWanted =
+    mayPack === 'always' || hasFormerNames || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
   if (!isWanted || picksKeys) return objectsFromRows(rows, output)
   assert(
     fields.every(({ id }) => rows.columns.has(id)),
     'the rows lack an output field',
   )
   return {
-    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [
-      id,
-      name,
-      type,
-      elementType,
-      isDynamic,
-    ]),
+    fields: packedFields(output, hasFormerNames),
     zone: time?.zone,
     bytes: rows instanceof EncodedRows ? rows.bytes : encodeOutput(rows, output),
   }
+}
+
+function packedFields({ fields }: OutputFields, hasFormerNames: boolean): PackedField[] {
+  const packed: PackedField[] = []
+  for (const { id, name, type, elementType, isDynamic, formerNames } of fields) {
+    packed.push([id, name, type, elementType, isDynamic])
+    if (hasFormerNames && formerNames?.includes(name) === false)
+      for (const former of formerNames) packed.push([id, former, type, elementType, isDynamic, true])
+  }
+  return packed
 }
 
 /** Omits the columns that only served to order the rows. */
@@ -66,13 +74,15 @@ function encodeOutput({ count, columns }: Rows, { fields }: OutputFields): Uint8
 export function unpackRows(rows: ResultRows): Row[] {
   if (Array.isArray(rows)) return rows
   return objectsFromRows(decodeRows(rows.bytes), {
-    fields: rows.fields.map(([id, name, type, elementType, isDynamic]) => ({
-      id,
-      name,
-      type,
-      elementType,
-      isDynamic,
-    })),
+    fields: rows.fields
+      .filter(([, , , , , isFormerName]) => !isFormerName)
+      .map(([id, name, type, elementType, isDynamic]) => ({
+        id,
+        name,
+        type,
+        elementType,
+        isDynamic,
+      })),
     dynamicKeys: null,
     time: { zone: rows.zone },
   })

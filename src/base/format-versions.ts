@@ -51,8 +51,8 @@ export const FORMAT_VERSIONS = {
   logArchive: 1,
   /** A node's local record of its last backup. */
   lastBackup: 1,
-  /** The description file of `holdfast export`. */
-  export: 1,
+  /** The description file of `holdfast export`. 2 adds the defaults of the library, and is written only with one. */
+  export: 2,
   /** DUMP and RESTORE payloads; Redis assigns this number. Accepting a newer one needs a cluster version. */
   redisDump: 10,
 } as const

@@ -66,7 +66,7 @@ export type Field = {
   readonly backfill?: { readonly value: ScalarValue | null; readonly revision: number }
   /** How the field encoded an absent value before that first changed. Request tags keep using it. */
   readonly original?: Pick<Field, 'defaultValue' | 'isNullable' | 'backfill'>
-  /** Names that still refer to the field after a rename. */
+  /** Names that still refer to the field after a rename, newest first. */
   readonly formerNames?: readonly string[]
   readonly hasChangedNullability?: true
   /** Set while a nullable field is being made required: the constraint revision from which writes refuse nulls. */

@@ -1,6 +1,7 @@
 /** The log archive as an operator uses it, with real processes and a directory as the object store. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, globSync } from 'node:fs'
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
@@ -448,3 +449,54 @@ test('restores from before and during a rebuild have the old schema and values',
     assert.equal(await items.count(), 0)
   }
 })
+
+test(
+  'dropped values leave the engine, and a restore returns the earlier schema and values',
+  OPTIONS,
+  async (t) => {
+    const { path, data, store, flags } = await prepare(t)
+    const first = await startNodeProcess(t, data, flags)
+    // Random text survives the engine's compression.
+    const secretOf = (name: string): string => hash('sha512', name, 'base64')
+    const names = ['loaded', 'released']
+    const isStored = async (name: string): Promise<boolean> => {
+      const files = globSync(join(data, 'engines', '**', '*.{sst,blob,log}'))
+      const reads = await Promise.allSettled(files.map((file) => readFile(file)))
+      // A compaction has replaced a file that is gone, so the caller must look again.
+      return reads.some(
+        (read) => read.status === 'rejected' || read.value.includes(secretOf(name).slice(8, 40)),
+      )
+    }
+    const url = async (): Promise<string> =>
+      `holdfast://127.0.0.1:${(await readEndpointsJson(data)).redis.port}`
+    for (const name of names) {
+      await using db = await connect(await url())
+      const rows = await db.collections.create(name, {
+        schema: { secret: 'string', a: 'integer', b: 'integer?' },
+      })
+      await rows.insert([{ id: 1, secret: secretOf(name), a: 1 }])
+      if (name === 'released') await rows.release()
+    }
+    first.kill('SIGTERM')
+    await first.exited
+    for (const name of names) assert(await isStored(name))
+    await startNodeProcess(t, data, flags)
+    await untilArchived(data)
+    await using db = await connect(await url())
+    for (const name of names) await db.collections.dropField(name, 'secret')
+    await db.collections.renameField('loaded', 'a', 'c')
+    await db.collections.alterField('loaded', 'b', { default: 2, optional: false })
+    for (const name of names) while (await isStored(name)) await sleep(100, null, { signal: t.signal })
+    await db.collections.get('released').load()
+    assert.deepEqual(await db.collections.get('released').get([1]), [{ id: 1, a: 1, b: null }])
+    await untilArchived(data)
+
+    const history = await holdfast(t, 'backup', 'history', '--from', store)
+    const at = /drop a field of default.loaded +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
+    await holdfast(t, 'backup', 'restore', '--from', store, '--data-dir', path('restored'), '--at', at)
+    await using restored = await open({ dataDir: path('restored') })
+    assert.deepEqual(await restored.collections.get('loaded').get([1]), [
+      { id: 1, secret: secretOf('loaded'), a: 1, b: null },
+    ])
+  },
+)

@@ -329,3 +329,33 @@ test('a change of the embedding model loses no concurrent write or delete, and f
       )
     },
   ))
+
+test('a retry after a lost reply applies once, even if a field has changed', () =>
+  runConnected({ seed: 'fields', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
+    const [{ collections }, db] = [await connect(), await connect()]
+    const options = {
+      id: 'auto',
+      schema: { a: 'integer?', b: 'integer?', c: 'integer?', d: 'integer?' },
+    } as const
+    const rows = await db.collections.create('rows', options)
+    const ids: number[] = []
+    for (const change of [
+      () => collections.alterField('rows', 'a', { default: 1 }),
+      () => collections.alterField('rows', 'a', { default: 2, optional: false }),
+      () => collections.renameField('rows', 'b', 'e'),
+      () => collections.dropField('rows', 'c'),
+      () => collections.dropField('rows', 'd'),
+    ]) {
+      await db.keys.has('connected')
+      delayNext('reply', 'answered', 1_000_000)
+      const inserted = rows.insert([{ b: 1, d: 1 }])
+      await wait(300)
+      await change()
+      for (const { host } of cluster.nodes) cluster.network.reset('application', host)
+      ids.push(...(await Promise.all([inserted, wait(1_000)]))[0])
+      assert.deepEqual(
+        (await rows.query({ limit: 9 })).map(({ id }) => id),
+        ids.toSorted((left, right) => left - right),
+      )
+    }
+  }))

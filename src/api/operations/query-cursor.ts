@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto'
 import { isString, listOf } from '../../base/json-shape.ts'
 import { type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
 import type { Rows } from '../../collections/column.ts'
-import { type Field, primaryKeyOf } from '../../collections/schema.ts'
+import { type Field, namesOf, primaryKeyOf } from '../../collections/schema.ts'
 import { encodePosition, isOrderValueOf } from '../../collections/view/order-position.ts'
 import { type OrderKey, withKeyOrder } from '../../collections/view/row-order.ts'
 import { invalidArgument } from '../arguments.ts'
@@ -55,10 +55,10 @@ function decode(cursor: string): string[] {
   }
 }
 
-/** Uses names instead of field IDs, so that a cursor also fits a copy of the collection. */
+/** Uses the first name of each field instead of its ID, so that a cursor survives a rename and fits a copy of the collection. */
 function hashOf(collection: Collection, order: readonly OrderKey[]): string {
   const keys = order.map(({ field, path, isDescending }) => [
-    fieldWithId(collection, field)?.name,
+    namesOf(fieldWithId(collection, field) as Field).at(-1),
     path,
     isDescending,
   ])

@@ -135,6 +135,15 @@ function requireValues(rows: readonly Row[], name: string, isPartial: boolean): 
     )
 }
 
+/** The rows of an open transaction hold the stored values of every field, including one that has been dropped since. */
+export function withoutDropped(schema: Schema, rows: readonly Row[]): readonly Row[] {
+  if (schema.dropped === undefined || dynamicFieldOf(schema) !== null || !rows.every(isPlainObject))
+    return rows
+  return rows.map((row) =>
+    Object.fromEntries(Object.entries(row).filter(([name]) => !isDropped(schema, name))),
+  )
+}
+
 /** The values of each row that belong in the dynamic field. */
 function extraFields(schema: Schema, rows: readonly Row[]): Row[] {
   const declared = new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).flatMap(namesOf))

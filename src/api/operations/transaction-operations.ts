@@ -34,6 +34,7 @@ import { encodeValue } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
+import { withoutDropped } from './row-encoding.ts'
 import { rowOperations } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
 import { areKeys, layoutOf, StagedRun } from './staged-statements.ts'
@@ -229,8 +230,6 @@ function preview(
   const request = statementRequest(caller, statement, drawn)
   const name = request.collection_name
   if (![rows, deleted].every(Array.isArray)) throw invalidArgument('the earlier changes must be arrays')
-  const earlier: RowChange[] = rows.length > 0 ? [['Upsert', name, rows]] : []
-  if (deleted.length > 0) earlier.push(['Delete', name, deleted])
   const action: Action<OfCollection, Preview> = async (call, target) => {
     requireTransactions(call, 'a transaction')
     const catalog = await call.catalog.read()
@@ -239,6 +238,9 @@ function preview(
     const isGuarded = isUpgraded && request.read !== undefined
     const key = primaryKeyOf(collection.schema)
     const plan = new CommitPlan(isPartial || isGuarded)
+    const earlier: RowChange[] =
+      rows.length > 0 ? [['Upsert', name, withoutDropped(collection.schema, rows)]] : []
+    if (deleted.length > 0) earlier.push(['Delete', name, deleted])
     for (const change of earlier)
       await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
@@ -271,7 +273,8 @@ function preview(
   }
   return caller.run(request.method, name, request.revealsRows ? authorized('Query', action) : action, [
     statement,
-    earlier,
+    rows,
+    deleted,
   ])
 }
 
@@ -293,7 +296,9 @@ function statementRequest(caller: ServiceClient, statement: Statement, drawn: Dr
     const operations = rowOperations({
       read: (_method, _name, action) => action({ ...call, random }, collection),
     })
-    return operations[operation](name, args[0], args[1])
+    // Only packed rows can carry former names. `get` takes the flag as its third argument, and `query` as its second.
+    const mayPack = args[2] === true && collection.schema.fields.some(({ formerNames }) => formerNames)
+    return operations[operation](name, args[0], args[1], mayPack)
   }
   const keyRead = operation === 'get' ? (collection: Collection) => keyReadOf(collection, args) : undefined
   return { method, read, keyRead, ...caller.targetOf(method, name) }

@@ -38,7 +38,6 @@ export type ExportFlags = OpenNodeFlags & {
   readonly spreadsheet?: boolean
 }
 
-const FORMAT = FORMAT_VERSIONS.export
 const FILE_BYTES = 64 * 1024 * 1024
 const NOT_LOADED = 1
 
@@ -154,7 +153,7 @@ export async function writeExport(
     files.push(await writeRows(path.join(to, name), await encoder(), first, pages, FILE_BYTES))
   }
   const manifest: ExportManifest = {
-    format: FORMAT,
+    format: schema.fields.some(({ backfill }) => backfill) ? FORMAT_VERSIONS.export : 1,
     database,
     collection,
     rowCount: files.reduce((sum, file) => sum + file.rowCount, 0),

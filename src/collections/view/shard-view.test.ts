@@ -11,9 +11,11 @@ import {
 import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
+import { storedRows } from '../missing-values.ts'
 import type { RecordBatch } from '../record-batch.ts'
 import { DataType, type Field, type Schema } from '../schema.ts'
 import { finish } from '../task.ts'
+import { storedValues } from '../values/stored-values.ts'
 import { ShardView } from './shard-view.ts'
 
 const NUMBER = makeField(101, 'number', DataType.int32)
@@ -266,4 +268,30 @@ test('an oversized result is rejected before it is built', () => {
   assert.throws(() => finish(view.search({ ...search, fields })), tooLarge)
   assert.equal(finish(view.search({ ...search, fields: [key] })).rows.count, 2_050)
   view.free()
+})
+
+test('a default replaces only older nulls, whether rows arrive before or after the schema', () => {
+  const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+  const [before, gone] = [{ ...NUMBER, isNullable: true }, makeField(103, 'gone', DataType.int32)]
+  const after = { ...before, defaultValue: 7, backfill: { value: 7, revision: 1 } }
+  const [older, newer] = [{ fields: [key, before] }, { fields: [key, after], revision: 2, dropped: [gone] }]
+  for (let changedAt = 0; changedAt < 3; changedAt++) {
+    const view = new ShardView(older, new VectorArena())
+    for (const [at, writer] of [older, newer, older].entries()) {
+      if (at === changedAt) view.changeSchema(newer)
+      const columns = new Map([
+        [key.id, makeColumn(key, [BigInt(2 * at), BigInt(2 * at + 1)])],
+        [before.id, makeColumn(before, [1, null])],
+        [gone.id, makeColumn(gone, [0, 0])],
+      ])
+      view.apply({
+        sequence: at + 1,
+        time: 0n,
+        batch: { kind: 'rows', partition: 1, rows: storedRows(writer, { count: 2, columns }) },
+      })
+    }
+    const { columns } = finish(view.query({ ...EVERYWHERE, fields: [key, after], limit: 9 }))
+    assert.deepEqual(storedValues(after, columns.get(after.id) ?? assert.fail()), [1, 7, 1, null, 1, 7])
+    assert.deepEqual([view.segments[0]?.isKnown, view.droppedValueCount], [true, 6])
+  }
 })

@@ -47,8 +47,15 @@ type Held = {
 
 /** The parts of a collection's definition that decide which rows a read finds. */
 export function fingerprintOf(collection: Collection): string {
-  const { id, loaded, properties, nextFieldId } = collection
-  return JSON.stringify([id, loaded, nextFieldId, lifeSecondsOf(properties), expiryFieldOf(collection)?.id])
+  const { id, loaded, properties, nextFieldId, schema } = collection
+  return JSON.stringify([
+    id,
+    loaded,
+    nextFieldId,
+    schema.revision,
+    lifeSecondsOf(properties),
+    expiryFieldOf(collection)?.id,
+  ])
 }
 
 export class ReadSnapshots {

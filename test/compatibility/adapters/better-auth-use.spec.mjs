@@ -98,6 +98,8 @@ test('plugins extend existing collections, and deleting a user deletes the rows 
   ])
   const { adapter: extended, tables } = await auth.$context
   for (const model of Object.keys(tables)) await extended.count({ model })
+  const existing = await extended.findOne({ model: 'user', where: [{ field: 'id', value: user.id }] })
+  expect(existing).toMatchObject({ banned: false, twoFactorEnabled: false, banReason: null })
   const signedIn = await auth.api.signInEmail(request(user.email))
   const headers = { cookie: signedIn.headers.get('set-cookie').split(';')[0] }
   await auth.api.createOrganization({ headers, body: { name: 'Support', slug: 'support' } })

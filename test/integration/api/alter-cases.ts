@@ -183,6 +183,28 @@ export const ALTER_CASES: Cases = {
     assert.deepEqual(await collections.get(old.name).get([1]), [{ id: 1, email: 'a', fax: null }])
   },
 
+  async 'a transaction and a cursor continue across changes to fields'(db) {
+    const rows = await db.collections.create('al_open', { schema: { n: 'integer', unused: 'string?' } })
+    await rows.insert([1, 2].map((id) => ({ id, n: id, unused: 'x' })))
+    const order = { orderBy: { n: 'asc' }, limit: 1, fields: ['n'] } as const
+    const { next } = await rows.page(order)
+    let onUpdated = (): void => {}
+    const migrated = new Promise<void>((resolve) => {
+      onUpdated = resolve
+    }).then(async () => {
+      await db.collections.dropField(rows.name, 'unused')
+      await db.collections.renameField(rows.name, 'n', 'm')
+    })
+    const count = await db.transaction(async (tx) => {
+      await tx.collection(rows).update([2], { n: 3 })
+      onUpdated()
+      await migrated
+      return tx.collection(rows).count({ where: { n: 3 } })
+    })
+    assert.equal(count, 1)
+    assert.deepEqual((await rows.page({ ...order, after: next })).rows, [{ id: 2, n: 3 }])
+  },
+
   async 'rows expire by a date field, also after its rename'({ collections }) {
     const options = { schema: { until: 'date?' }, expiryField: 'until' } as const
     const sessions = await collections.create('al_expiry', options)

@@ -1,0 +1,30 @@
+/** Bugs in the changes to fields, which the `fields` simulation must find. */
+import { edit, type Mutant } from './mutant.ts'
+
+function bug(name: `fields-${string}`, source: string, ...change: Parameters<typeof edit>): Mutant {
+  return { name, source, edits: [edit(...change)], extra: 'library' }
+}
+
+export const FIELD_MUTANTS: readonly Mutant[] = [
+  bug(
+    'fields-null-unmarked',
+    'a null that is written after a default stays null',
+    'src/collections/missing-values.ts',
+    '.fill(revision)',
+    '',
+  ),
+  bug(
+    'fields-view-not-backfilled',
+    'the loaded rows read the first default',
+    'src/collections/view/shard-view.ts',
+    'segment.changeSchema(schema, backfills)',
+    'segment.changeSchema(schema, [])',
+  ),
+  bug(
+    'fields-required-unvalidated',
+    'a field becomes required only if no row has a null',
+    'src/server/collections/service/alter-fields.ts',
+    'return counts.reduce((sum, count) => sum + count)',
+    'return 0',
+  ),
+]
