@@ -7,3 +7,7 @@ test('every connect() workload makes progress under faults, and the seed determi
   for (const [name, count] of Object.entries(first.counts)) assert(count > 0, `${name} checked no result`)
   assert.deepEqual(await runLibrary(1), first)
 })
+
+test('fields change under faults, beside writers with earlier schemas', async () => {
+  for (const seed of [1, 2, 3]) assert(((await runLibrary(seed, 'fields')).counts['fields'] ?? 0) > 0)
+})

@@ -37,7 +37,12 @@ test('a Milvus client and an export follow the changes to a sharded collection',
     await collections.alterField(collection_name, 'c', { default: 6 })
     await collections.addField(collection_name, 'tags', 'string[]', { default: ['new'] })
     await collections.dropField(collection_name, 'd')
-    await succeeded(milvus.insert({ collection_name, data: [{ id: 2, v, renamed: 2, c: null }] }))
+  })
+  // The SDK caches the schema, and checks the names of a row against it.
+  await withClients(data, async (_, milvus) => {
+    await succeeded(
+      milvus.insert({ collection_name, data: [{ id: 2, v, renamed: 2, c: null, tags: ['new'] }] }),
+    )
     const found = await succeeded(
       milvus.query({ collection_name, filter: 'a == 2', output_fields: ['a', 'b'], consistency_level: 0 }),
     )
