@@ -124,7 +124,8 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   assert.deepEqual(
     await allowedOperations(app, 'secret', 'mine'),
     operationsWhere((privilege) => privilege !== 'admin' && privilege.commands === undefined).filter(
-      (name) => name !== 'drop' && name !== 'rename',
+      // These need a privilege on the database.
+      (name) => !/^(drop|rename|(alter|drop|rename)Field|setExpiry|rebuild\..*)$/.test(name),
     ),
   )
   const reader = await user('reader', '+@read ~*', [['CollectionReadOnly', 'default', 'mine']])

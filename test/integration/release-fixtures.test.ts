@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
-import { withClients, withRedis } from '../compatibility/fixtures/clients.ts'
+import { withClients, withDatabase, withRedis } from '../compatibility/fixtures/clients.ts'
 import { ARCHIVES, environmentOf, FIXTURES } from '../compatibility/fixtures/contents.ts'
 import {
   ARTICLES_AT_END,
@@ -20,6 +20,7 @@ import {
   readNotes,
   STATE_TAIL_MARKER,
 } from '../compatibility/fixtures/state-3.ts'
+import { checkAltered } from '../compatibility/fixtures/state-7.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 import { succeeded } from './milvus-client.ts'
 
@@ -102,6 +103,19 @@ for (const fixture of ['format-4', 'format-5', 'format-6'])
       assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
     })
   })
+
+test('state-7: the export is imported with its defaults and nulls', async (t) => {
+  const data = await temporaryDirectory(t)
+  await startNodeProcess(t, data)
+  const { code, err } = await runHoldfast(t, [
+    'import',
+    await extract(t, 'state-7', 'export'),
+    '--data-dir',
+    data,
+  ])
+  assert.equal(code, 0, err)
+  await withRedis(data, {}, (redis) => withDatabase(redis, (db) => checkAltered(db, 'altered')))
+})
 
 test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {
   const data = await extract(t, 'state-3', 'data')
