@@ -123,6 +123,11 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       ['credits', 'debits'].map((name) => db.collections.create(name, { schema: { n: 'integer' } })),
     )
     for (const table of tables) await table.insert(Array.from({ length: 2_000 }, (_, id) => ({ id, n: 0 })))
+    await db.collections
+      .create('renamed', { schema: { a: 'string', b: 'string' } })
+      .then((table) => table.insert([{ id: 1, a: 'a', b: 'b' }]))
+    await db.collections.dropField('renamed', 'a')
+    await db.collections.renameField('renamed', 'b', 'c')
     const [path, done] = [join(node.directory, 'live.db'), new AbortController()]
     const exporting = succeed(node, 'export', 'sqlite', path).finally(() => done.abort())
     while (!done.signal.aborted)
@@ -139,6 +144,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
         .all().length,
       1,
     )
+    assert.deepEqual({ ...file.prepare('SELECT * FROM renamed').get() }, { id: 1, c: 'b' })
     assert.match((await node.run(['export', 'sqlite', path])).err, /exists/)
   },
 }

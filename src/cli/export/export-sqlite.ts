@@ -221,7 +221,7 @@ function snapshotPages(
       (field) =>
         packed.fields.find(([, name, type]) => name === field.name && type === field.type)?.[0] ?? [],
     )
-    if (ids.length !== fields.length || ids.length !== packed.fields.length)
+    if (ids.length !== fields.length || ids.length !== new Set(packed.fields.map(([id]) => id)).size)
       throw new HoldfastError({
         code: 'schemaMismatch',
         message: `the fields of ${collection} changed during the export`,

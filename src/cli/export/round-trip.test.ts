@@ -4,6 +4,7 @@ import { Buffer } from 'node:buffer'
 import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { after, test } from 'node:test'
 import fc from 'fast-check'
 import { makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
@@ -14,9 +15,13 @@ import { DataType, type Field } from '../../collections/schema.ts'
 import { ColumnBuilder } from '../../milvus/json/column-builder.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import { decodeSchema, encodeSchema } from '../../milvus/schema-codec.ts'
+import { planTable } from '../import/sql/plan-table.ts'
+import { openSqlite } from '../import/sql/sqlite-database.ts'
+import { tableSource } from '../import/sql/table-source.ts'
 import { formatOf } from './encoders.ts'
 import { writeExport } from './export-collection.ts'
 import type { Page } from './remote-collection.ts'
+import { SqliteTables } from './sqlite-tables.ts'
 
 const SEED = Number(process.env['SEED'] ?? 20_260_131)
 const directory = await mkdtemp(join(tmpdir(), 'holdfast-export-'))
@@ -123,6 +128,35 @@ for (const name of ['rows.parquet', 'rows.jsonl', 'rows.csv', 'spreadsheet.csv',
     )
     await fc.assert(property, { seed: SEED, numRuns: Number(process.env['RUNS'] ?? 25) })
   })
+
+test(`an export as SQLite imports as the same rows (seed ${SEED})`, async () => {
+  const doubleAt = schema.fields.findIndex(({ type }) => type === DataType.double)
+  // A REAL column of SQLite stores -0 as 0.
+  const values = fc
+    .sample(row, { seed: SEED, numRuns: 300 })
+    .map((one, at) =>
+      one.map((value, column) =>
+        column === 0 ? `${at}:${value as string}` : Object.is(value, -0) && column <= doubleAt ? 0 : value,
+      ),
+    )
+  const path = join(directory, 'rows.db')
+  using file = new DatabaseSync(path)
+  const tables = new SqliteTables(file)
+  tables.add({ collection: 'c', definition, fields: schema.fields }).insert(rowsOf(values))
+  tables.finish(() => {})
+  const database = await openSqlite(path)
+  const plan = await planTable(database, await database.describe('c'), 'c', { rename: new Map(), ignore: [] })
+  const imported: Rows[] = []
+  for await (const { columns, count } of tableSource(database, plan, '').batches(
+    { ...definition, exists: false },
+    { part: 0, offset: null, badRows: 0 },
+  ))
+    imported.push(
+      decodeRows(schema, { fields_data: columns, num_rows: count }, { autoId: 'required', isPartial: false }),
+    )
+  await database.close()
+  assert.deepEqual(imported.map(tableOf), [tableOf(rowsOf(values))])
+})
 
 test('a CSV export for spreadsheets escapes every formula, and can be imported after it is edited', async () => {
   const keys = ['=1+1', '+1', '-1', '@SUM(A1)', '\t=1', ' =1', "'x"]
