@@ -1,8 +1,10 @@
 /** Reads pages of rows whose sizes are not known in advance. */
+
+import { RequestError } from '../collections/request/request-error.ts'
 import { isResultSizeError } from '../collections/view/result-size.ts'
 import { HoldfastError } from './holdfast-error.ts'
 
-/** Calls `read` with `limit`, and again with smaller limits while the result is too large. */
+/** Calls `read` with `limit`, and again with smaller limits while the result is too large to return or to decode. */
 export async function readFittingPage<Page>(
   limit: number,
   read: (limit: number) => Promise<Page>,
@@ -11,7 +13,9 @@ export async function readFittingPage<Page>(
     return await read(limit)
   } catch (error) {
     const isTooLarge =
-      isResultSizeError(error) || (error instanceof HoldfastError && error.code === 'memoryExhausted')
+      isResultSizeError(error) ||
+      (error instanceof HoldfastError && error.code === 'memoryExhausted') ||
+      (error instanceof RequestError && error.kind === 'parameterTooLarge')
     if (!isTooLarge || limit <= 1) throw error
     return readFittingPage(Math.ceil(limit / 4), read)
   }

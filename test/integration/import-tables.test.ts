@@ -144,10 +144,14 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   async 'a duplicate unique value is a bad row'({ db, load }) {
     const users = await db.collections.create('users', {
       id: 'auto',
-      schema: { email: 'string' },
+      schema: { email: 'string?' },
       unique: ['email'],
     })
     await users.insert([{ email: 'old' }])
+    assert.match(
+      (await load('users.jsonl', '{"email":null}\n{"email":"old"}\n{"email":"z"}\n')).err,
+      /line 2: .*must be unique/,
+    )
     const csv = 'email\na\nold\nb\na\nemail\n'
     const failed = await load('users.csv', csv)
     assert.equal(failed.code, 1)

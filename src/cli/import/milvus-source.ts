@@ -38,6 +38,8 @@ export type MilvusImportFlags = ImportFlags & {
 
 const FIRST_PAGE_ROWS = 4
 const PAGE_GROWTH_MAX = 16
+/** A larger page is read again with fewer rows, because one part of it could exceed the size of a write. */
+const PAGE_BYTES_MAX = 48 * 1024 * 1024
 const STRONG = 0
 /** The query parameters that Milvus' own iterators send. They end a page before any segment could hold an unread smaller key. */
 const ITERATOR_PARAMETERS = ['iterator', 'reduce_stop_for_best'].map((key) => ({ key, value: 'True' }))
@@ -203,6 +205,8 @@ async function readPage(
     query_params: [{ key: 'limit', value: String(limit) }, ...ITERATOR_PARAMETERS],
     consistency_level: STRONG,
   })
+  if (limit > 1 && bytesIn(fields_data) > PAGE_BYTES_MAX)
+    throw new RequestError('parameterTooLarge', 'the page is too large')
   const { long_data, string_data } =
     fields_data.find(({ field_name }) => field_name === key.name)?.scalars ?? {}
   const texts = string_data?.data ?? []

@@ -304,7 +304,11 @@ export async function open(
     checkpoint,
     checkpointPath: path,
     exists: collection === flags.collection,
-    hasUnique: properties.some((property) => property.key === UNIQUE_PROPERTY),
+    unique:
+      properties
+        .find((property) => property.key === UNIQUE_PROPERTY)
+        ?.value.split(';')
+        .map((names) => names.split(',')) ?? [],
     maxBadRows: flags.maxBadRows ?? 0,
     warn: reporter.warn,
   }

@@ -6,7 +6,9 @@
  */
 import { Buffer } from 'node:buffer'
 import { DataType, type Field } from '../../collections/schema.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
+import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
 import { AUTO_ID_MIN_LIMIT, RESERVED_KEYS_HEADER } from '../../server/collections/service/auto-ids.ts'
 import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
@@ -23,7 +25,8 @@ export type Destination = {
   readonly collection: string
   readonly key: Field
   readonly checkpointPath: string
-  readonly hasUnique: boolean
+  /** The fields of each unique constraint. */
+  readonly unique: readonly (readonly string[])[]
   readonly maxBadRows: number
   readonly warn: (message: string) => void
 }
@@ -47,7 +50,7 @@ export async function writeBatches(
   let sentRows = start.rows
   let { duplicates = 0 } = start
   // Of two rows with one unique value, the later must be the bad row, so such batches are written in order.
-  const inFlightMax = destination.hasUnique ? 1 : IN_FLIGHT_MAX
+  const inFlightMax = destination.unique.length > 0 ? 1 : IN_FLIGHT_MAX
   let saved = { timeMs: performance.now(), rows: start.rows }
   const settle = async (): Promise<void> => {
     const { batch, outcome } = inFlight.shift() as Write
@@ -86,7 +89,7 @@ export async function writeBatches(
       }
       const outcome = upsert(
         destination,
-        { ...batch, columns, ...(destination.hasUnique && slice && { slice }) },
+        { ...batch, columns, ...(destination.unique.length > 0 && slice && { slice }) },
         generated,
         skip,
       ).then(
@@ -120,7 +123,7 @@ export async function deleteGeneratedRows(destination: Destination, checkpoint: 
 
 /** A unique violation writes nothing and names no row, so the batch is bisected until each duplicate is alone. */
 function upsert(
-  { connection, collection, key }: Destination,
+  { connection, collection, key, unique, maxBadRows }: Destination,
   { columns, slice, count, partition, locate }: Batch,
   generated: readonly bigint[] | null,
   skip: (message: string) => void,
@@ -144,13 +147,34 @@ function upsert(
         error.status.detail !== UNIQUE_VIOLATION
       )
         throw error
-      if (end - start === 1) return skip(`${locate(start)}: ${error.message}`)
+      // Bisection writes the rows before the duplicate, so an import that is about to fail avoids it if it can.
+      const row =
+        end - start === 1 ? 0 : maxBadRows === 0 ? findDuplicate(some, unique, error.message) : undefined
+      if (row !== undefined) return skip(`${locate(start + row)}: ${error.message}`)
       const middle = (start + end) >> 1
       await send(start, middle, slice(start, middle))
       await send(middle, end, slice(middle, end))
     }
   }
   return send(0, count, columns)
+}
+
+/** The last row with the values that a violation quotes. Undefined if the message, which shortens long values, does not identify them. */
+function findDuplicate(
+  columns: Batch['columns'],
+  unique: Destination['unique'],
+  message: string,
+): number | undefined {
+  const rows = rowsFromMessages(columns.filter(({ field_name }) => unique.flat().includes(field_name)))
+  for (const names of unique) {
+    const quoted = rows.filter((row) =>
+      message.includes(`: ${names.map((name) => `${name} = ${showValue(row[name])}`).join(', ')} must be`),
+    )
+    const last = quoted.at(-1)
+    if (last !== undefined && quoted.every((row) => names.every((name) => row[name] === last[name])))
+      return rows.indexOf(last)
+  }
+  return undefined
 }
 
 async function reserveKeys(destination: Destination, from: Checkpoint, rows: number): Promise<Checkpoint> {
