@@ -110,6 +110,7 @@ test('state-7: the export is imported with its defaults and nulls', async (t) =>
   const { code, err } = await runHoldfast(t, [
     'import',
     await extract(t, 'state-7', 'export'),
+    '--collection=altered',
     '--data-dir',
     data,
   ])

@@ -91,7 +91,12 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         ),
       ),
     async fieldHistory(name) {
-      const { fields } = (await caller.describe(name)).schema
+      const { schema } = await caller.describe(name)
+      // The caller may have read its rows just before a field was dropped.
+      const dropped = (schema.dropped ?? []).filter((field) =>
+        namesOf(field).every((one) => isDropped(schema, one)),
+      )
+      const fields = [...schema.fields, ...dropped]
       return {
         renamed: fields.map(namesOf).filter(({ length }) => length > 1),
         relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
