@@ -71,7 +71,7 @@ export const AGGREGATE_CASES: Cases = {
     const ledger = await db.collections.create('aggregated_ledger', {
       schema: { wide: 'bigint', safe: 'integer' },
     })
-    const rows = Array.from({ length: 5_000 }, (_, id) => ({
+    const rows = Array.from({ length: 9_000 }, (_, id) => ({
       id,
       wide: (id % 3 === 0 ? -1n : 1n) * (2n ** 63n - 1n - BigInt(id)),
       safe: Number.MAX_SAFE_INTEGER,
@@ -85,7 +85,7 @@ export const AGGREGATE_CASES: Cases = {
     assert.deepEqual((await ledger.aggregate({ groupBy: 'safe', sum: 'wide' }))[0]?.sum, sum)
     await assert.rejects(ledger.aggregate({ sum: 'safe' }), { code: 'schemaMismatch', hint: /bigint/ })
     const untyped = await db.collections.get(ledger.name).aggregate({ sum: 'safe' })
-    assert.equal(untyped.sum.safe, 5_000n * BigInt(Number.MAX_SAFE_INTEGER))
+    assert.equal(untyped.sum.safe, 9_000n * BigInt(Number.MAX_SAFE_INTEGER))
   },
 
   async 'a sum over a JSON path skips the values that are not numbers'(db) {

@@ -8,7 +8,7 @@ import type { Task } from '../../../collections/task.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
 import type { ShardRead } from '../../../collections/view/shard-read.ts'
 import type { AggregateGroup, Aggregation, Measure, Operand, Subtotal, ViewReply } from '../view-messages.ts'
-import { GROUP_BYTES, GROUPS_MAX, rowsIn, VALUE_CHARS_MAX, valuesOf } from './count-groups.ts'
+import { GROUP_BYTES, GROUPS_MAX, VALUE_CHARS_MAX, valuesOf } from './count-groups.ts'
 
 type Value = ScalarValue | null
 type Group = { readonly values: readonly Value[]; count: number; readonly totals: readonly Total[] }
@@ -185,11 +185,11 @@ export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): 
   const table = new GroupTable(measures)
   const lookup = yield* read.selectiveLookup()
   for (const [number, { segment, count }] of read.snapshots.entries()) {
-    const rows =
-      lookup === null ? rowsIn(yield* read.scan(number), count) : yield* read.listRows(lookup, number)
+    const chosen =
+      lookup === null ? slicesOf(yield* read.scan(number), count) : [yield* read.listRows(lookup, number)]
     const inPlace = (id: number): Column => fixedColumnOf(segment, fields.get(id) as Field)
-    const isFixedWidth = ids.every((id) => inPlace(id).kind !== 'texts')
-    for (const batch of isFixedWidth ? slicesOf(rows) : segment.batchesOf(ids, rows)) {
+    const isBounded = lookup === null && ids.every((id) => inPlace(id).kind !== 'texts')
+    for (const batch of isBounded ? chosen : batchesOf(segment, ids, chosen)) {
       const decode = ({ field: id, path }: Operand): unknown[] => {
         const [field, column] = [fields.get(id) as Field, inPlace(id)]
         return column.kind === 'longs'
@@ -232,8 +232,25 @@ function fixedColumnOf(segment: Segment, field: Field): Column {
   return empty.kind === 'texts' ? empty : segment.columnOf(field.id)
 }
 
-function* slicesOf(rows: Uint32Array): Generator<Uint32Array> {
-  for (let from = 0; from < rows.length; from += BATCH_ROWS) yield rows.subarray(from, from + BATCH_ROWS)
+/** Lists the chosen rows in one reused buffer: a list of a million rows would trigger a garbage collection at every third read. */
+function* slicesOf(bits: Uint8Array | null, count: number): Generator<Uint32Array> {
+  const buffer = new Uint32Array(Math.min(count, BATCH_ROWS))
+  for (let from = 0; from < count; from += BATCH_ROWS)
+    yield listInto(buffer, bits, from, Math.min(count, from + BATCH_ROWS))
+}
+
+function* batchesOf(
+  segment: Segment,
+  fields: readonly number[],
+  lists: Iterable<Uint32Array>,
+): Generator<Uint32Array> {
+  for (const rows of lists) yield* segment.batchesOf(fields, rows)
+}
+
+function listInto(buffer: Uint32Array, bits: Uint8Array | null, from: number, to: number): Uint32Array {
+  let length = 0
+  for (let row = from; row < to; row++) if (hasValue(bits, row)) buffer[length++] = row
+  return buffer.subarray(0, length)
 }
 
 /** Allocates a bigint only beyond 2^53. */

@@ -52,7 +52,7 @@ export function* countGroups(
   return { kind: 'groups', groups: [...counts] }
 }
 
-export function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
+function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
   return bits === null ? consecutiveRows(0, count) : rowsOfBits(bits, count)
 }
 
