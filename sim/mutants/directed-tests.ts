@@ -7,6 +7,8 @@
 /** Selects the tests of `file` whose title contains `title`. */
 export type DirectedTest = { readonly file: string; readonly title: string }
 
+const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
+
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'abandoned-move-begins-again': {
     file: 'src/kv/slots/moves.test.ts',
@@ -192,6 +194,22 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/library/row-writes.test.ts',
     title: 'an update keeps a field that is added and set just before it reads the row',
   },
+  'transactions-guard-ignores-stored-writes': {
+    file: PROTOCOL,
+    title: 'a read guard fails after a matching write',
+  },
+  'transactions-guard-ignores-earlier-members': { file: PROTOCOL, title: 'a group discards the rows' },
+  'transactions-guard-not-inherited': { file: PROTOCOL, title: 'the shard checks the watches' },
+  'transactions-guard-ignores-catalog': { file: PROTOCOL, title: 'its name has moved' },
+  'transactions-guard-ignores-expiry': { file: PROTOCOL, title: 'rows that can expire' },
+  'transactions-guard-ignores-own-rows': { file: PROTOCOL, title: 'has seen a row of the transaction' },
+  'transactions-staged-result-unchecked': { file: PROTOCOL, title: 'the overflow of a staged increment' },
+  'transactions-stale-member-writes-rows': { file: PROTOCOL, title: 'a group discards the rows' },
+  'transactions-stale-member-runs-commands': { file: PROTOCOL, title: 'a group discards the rows' },
+  'transactions-group-checks-unique-at-end': { file: PROTOCOL, title: 'a member that violates a constraint' },
+  'transactions-group-drops-key-checks': { file: PROTOCOL, title: 'joins no group' },
+  'transactions-group-commits-rollback': { file: PROTOCOL, title: 'joins no group' },
+  'transactions-group-waits-for-reservation': { file: PROTOCOL, title: 'does not delay the others' },
   'transactions-constraint-unfenced': {
     file: 'sim/regressions/library/row-writes.test.ts',
     title: 'a write that was planned before a constraint or a chosen key is planned again',

@@ -4,6 +4,10 @@ import { edit, type Mutant } from './mutant.ts'
 const SERVICE = 'src/server/collections/service'
 const DRAFT = `${SERVICE}/shard-draft.ts`
 const READ_SET = `${SERVICE}/read-set.ts`
+const PLAN = `${SERVICE}/commit-plan.ts`
+const COMMIT = `${SERVICE}/atomic-commit.ts`
+const READ_GUARDS = `${SERVICE}/read-guards.ts`
+const GROUPS = 'src/library/transactions/transaction-groups.ts'
 const GUARDS = 'src/collections/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
@@ -57,6 +61,97 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     GUARDS,
     'isAppending || (earlier === null && watches !== undefined)',
     'isAppending',
+  ),
+  bug(
+    'transactions-guard-ignores-stored-writes',
+    'a read is executed again after a stored write that matches its guard',
+    READ_GUARDS,
+    "return written !== 'any' && missesAll(watches, written)",
+    'return true',
+  ),
+  bug(
+    'transactions-guard-ignores-earlier-members',
+    'a read is executed again after a matching write of its group',
+    PLAN,
+    'if (!holdsInDraft(guard, draft)) return false',
+    '',
+  ),
+  bug(
+    'transactions-guard-not-inherited',
+    'the shard checks the watches of a skipped read',
+    PLAN,
+    'draft.inherit(watches)',
+    '',
+  ),
+  bug(
+    'transactions-guard-ignores-catalog',
+    'a read is executed again after a change to the catalog',
+    READ_GUARDS,
+    'catalogVersion !== draft.call.catalog.known.version',
+    'false',
+  ),
+  bug(
+    'transactions-guard-ignores-expiry',
+    'a read of rows that can expire is executed again',
+    READ_GUARDS,
+    'mayExpire || ',
+    '',
+  ),
+  bug(
+    'transactions-guard-ignores-own-rows',
+    'a read that has seen the transaction’s own rows is executed again',
+    READ_GUARDS,
+    ' || !draft.staged.isEmpty',
+    '',
+  ),
+  bug(
+    'transactions-staged-result-unchecked',
+    'a commit compares the result of a staged write with its prediction',
+    'src/api/operations/staged-statements.ts',
+    'count === this.#count',
+    'true',
+  ),
+  bug(
+    'transactions-stale-member-writes-rows',
+    'a group discards the rows of a stale member',
+    PLAN,
+    'staged.truncate(length)',
+    'void [staged, length]',
+  ),
+  bug(
+    'transactions-stale-member-runs-commands',
+    'a group omits the commands of a stale member',
+    COMMIT,
+    '!staleMembers?.includes(at)',
+    'true',
+  ),
+  bug(
+    'transactions-group-checks-unique-at-end',
+    'a unique constraint holds after each member of a group',
+    COMMIT,
+    'plan.runAll(statements, true)',
+    'plan.runAll(statements)',
+  ),
+  bug(
+    'transactions-group-drops-key-checks',
+    'a transaction that has read a key joins no group',
+    GROUPS,
+    'checks.length === 0 &&',
+    '',
+  ),
+  bug(
+    'transactions-group-commits-rollback',
+    'a transaction whose callback has thrown joins no group',
+    GROUPS,
+    'isAborted !== true &&',
+    '',
+  ),
+  bug(
+    'transactions-group-waits-for-reservation',
+    'a group that meets a reservation is declined',
+    COMMIT,
+    'this.#isDeclined && plan.open(statements).length > 0',
+    'false',
   ),
   bug(
     'transactions-key-unchecked',
