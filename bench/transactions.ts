@@ -4,11 +4,14 @@
  *
  *   node bench/transactions.ts [--rounds 3] [--seconds 0.8] [--only REGEXP] [--profile DIRECTORY]
  */
+
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { connect, increment } from '../src/index.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from './application/servers.ts'
+import { holdfastStore } from './request/holdfast-store.ts'
+import { loadChat } from './request/workload.ts'
 import { summarize } from './rounds.ts'
 
 type Client = {
@@ -60,6 +63,27 @@ const plain = await db.collections.create('plain', { schema: { email: 'string' }
 const unique = await db.collections.create('constrained', { schema: { email: 'string' }, unique: ['email'] })
 const increments = new Map<MeasuredServer, number>()
 let serial = 0
+const chat = await holdfastStore(db, true)
+let commitsInTransaction = false
+const { turn } = await loadChat(
+  { ...chat, commit: (...args) => (commitsInTransaction ? commitTurn(...args) : chat.commit(...args)) },
+  CALLERS,
+)
+
+function commitTurn(...[{ id }, message]: Parameters<typeof chat.commit>): Promise<void> {
+  return db.transaction(async (tx) => {
+    const [user] = await tx.collection('users').get([id])
+    await tx.collection('users').update([id], { sent: Number(user?.['sent']) + 1 })
+    await tx.collection('messages').insert([message])
+  })
+}
+
+function chatTurns(isTransaction: boolean): Load {
+  return onHoldfast(async (caller) => {
+    commitsInTransaction = isTransaction
+    await turn?.(caller, caller)
+  })
+}
 
 function onHoldfast(call: Load['call'], callers = CALLERS): Load {
   return { server: holdfast, callers, call }
@@ -150,6 +174,7 @@ const COMPARISONS: Readonly<Record<string, readonly [Load, Load]>> = {
     true,
     counting(async (rows) => rows.write(COUNTER, (await rows.read(COUNTER)) + 1)),
   ),
+  'Chat turn: transaction / blind upserts': [chatTurns(true), chatTurns(false)],
   'Update: 2,000 / 32 callers': [onHoldfast(updatePage, MANY_CALLERS), onHoldfast(updatePage)],
 }
 

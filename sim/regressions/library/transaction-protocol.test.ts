@@ -138,6 +138,20 @@ scenario('later statements see staged writes, also through an alias', async ({ d
   assert.deepEqual(await values(), [5, 0, 0, 5])
 })
 
+scenario('a query previews the staged writes only if they can affect it', async ({ run, sent }) => {
+  const idsAfter = (changes: Record<string, unknown>, query: object): Promise<unknown> =>
+    run(async (rows, tx) => {
+      assert.equal(tx.attempt, 1)
+      await rows.get([1])
+      await rows.update([1], changes)
+      sent()
+      return [(await rows.query(query)).map((row) => [row['id'], row['ratio']]), sent().length]
+    })
+  assert.deepEqual(await idsAfter({ ratio: 1 }, { where: { id: 2 } }), [[[2, null]], 1])
+  assert.deepEqual(await idsAfter({ ratio: 2 }, { where: { n: 0 }, limit: 1 }), [[[1, 2]], 3])
+  assert.deepEqual(await idsAfter({ n: increment(1) }, { where: { n: 1 } }), [[[1, 2]], 2])
+})
+
 scenario('reads that start together are sent together', async ({ run, sent }) => {
   await run(async (rows) => {
     const reads = [rows.get([1]), rows.get([2]), rows.count()]

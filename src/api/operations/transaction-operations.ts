@@ -6,11 +6,11 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { sha256Hex } from '../../base/checksum.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
+import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import type { Rows } from '../../collections/column.ts'
 import { DataType, primaryKeyOf } from '../../collections/schema.ts'
-import type { Watches } from '../../collections/shard/watches.ts'
+import { hashesOf, type Watches } from '../../collections/shard/watches.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { claimFor } from '../../server/collections/conflict-loop.ts'
 import type {
@@ -19,18 +19,23 @@ import type {
   TransactionOptions,
 } from '../../server/collections/service/atomic-commit.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
-import { type Action, findCollection, type OfCollection } from '../../server/collections/service/call.ts'
+import {
+  type Action,
+  databaseOf,
+  findCollection,
+  type OfCollection,
+} from '../../server/collections/service/call.ts'
 import { CommitPlan, type RowRequest, statementOf } from '../../server/collections/service/commit-plan.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/collections/service/mutation.ts'
-import { guardOf, type ReadGuard } from '../../server/collections/service/read-guards.ts'
+import { guardOf, guardOfDraft, type ReadGuard } from '../../server/collections/service/read-guards.ts'
 import type { KeyRead } from '../../server/collections/service/shard-draft.ts'
-import { hashesOfField } from '../../server/collections/service/staged-rows.ts'
+import { hashesOfField, rowsOfKeys } from '../../server/collections/service/staged-rows.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
 import { type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
-import { encodeValue } from '../wire/value-codec.ts'
+import { withEncoding } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
@@ -230,6 +235,8 @@ function preview(
   const request = statementRequest(caller, statement, drawn)
   const name = request.collection_name
   if (![rows, deleted].every(Array.isArray)) throw invalidArgument('the earlier changes must be arrays')
+  if (rows.length + deleted.length === 0 && !isPartial && statement[0] === 'Query' && request.keyRead)
+    return previewGet(caller, statement)
   const action: Action<OfCollection, Preview> = async (call, target) => {
     requireTransactions(call, 'a transaction')
     const catalog = await call.catalog.read()
@@ -261,7 +268,7 @@ function preview(
       return request.output?.(collection, changed, effects)
     }
     const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
-    const guard = isGuarded ? guardOf(plan.drafts, catalog.version) : undefined
+    const guard = isGuarded ? guardOfDraft(plan.drafts, catalog.version) : undefined
     const needsLayout = isUpgraded && !isGuarded && (layoutVersion ?? catalog.version) !== catalog.version
     return {
       collection: collection.id,
@@ -276,6 +283,39 @@ function preview(
     rows,
     deleted,
   ])
+}
+
+/** Most previews are lookups by key that see no earlier write. They need no draft, and take the path of a plain read. */
+function previewGet(
+  caller: ServiceClient,
+  [method, name, , args]: Exclude<Statement, RowChange>,
+): Promise<Preview> {
+  const [ids, options] = args as [readonly Id[], QueryOptions?]
+  const action: Action<Collection, Preview> = async (call, collection) => {
+    requireTransactions(call, 'a transaction')
+    const { id, schema } = collection
+    const { known } = call.catalog
+    const sequence = await call.earlySequences.of(id, 0)
+    const result = await rowOperations({ read: (_method, _name, get) => get(call, collection) }).get(
+      name,
+      ids,
+      options,
+    )
+    const fields = [primaryKeyOf(schema).id]
+    const isGuarded =
+      call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites &&
+      collectionNamed(known, databaseOf(call, caller.targetOf(method, name)), name) === collection &&
+      areKeys(schema, ids)
+    const guard = isGuarded
+      ? guardOf(collection, [
+          known.version,
+          sequence,
+          [{ fields, hashes: hashesOf(rowsOfKeys(schema, ids), fields) }],
+        ])
+      : undefined
+    return { collection: id, observed: { digest: digestOf(collection, result), guard }, result }
+  }
+  return caller.read(method, name, action, ids)
 }
 
 /** A query stores the seed of its sample in `drawn`, unless that has one. */
@@ -323,7 +363,9 @@ function watchableHashes(collection: Collection, rows: Rows | null): Written['ha
 }
 
 function digestOf({ id }: Collection, outcome: unknown): string {
-  return sha256Hex(encodeValue([id, outcome instanceof Rejection ? outcome.message : outcome]))
+  return withEncoding([id, outcome instanceof Rejection ? outcome.message : outcome], (bytes, length) =>
+    sha256Hex(bytes.subarray(0, length)),
+  )
 }
 
 function isCount(value: unknown): boolean {

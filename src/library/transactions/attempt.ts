@@ -78,10 +78,14 @@ export class Attempt {
       name,
       async (...args: unknown[]) => this.#inTurn(changes.bind(name, args)),
     ])
+    const collections = new Map<unknown, unknown>()
     this.tx = {
       attempt,
       keys: guardOptions(transport.policy, 'tx.keys', Object.fromEntries(methods) as TransactionKeys),
-      collection: (handle: string | { readonly name: string }) => this.#collection(handle) as never,
+      collection: (handle: string | { readonly name: string }) => {
+        if (!collections.has(handle)) collections.set(handle, this.#collection(handle))
+        return collections.get(handle) as never
+      },
       command: (name, ...given) => {
         const args = given.map(copyOf) as typeof given
         this.#unawaited.push(this.#inTurn(async () => changes.command(name, args)))

@@ -1,6 +1,6 @@
 /** The row statements of one attempt of a transaction, and the changes that its later statements must see. */
 
-import type { Id, Row } from '../../api/api.ts'
+import type { Id, QueryOptions, Row } from '../../api/api.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Observed, Preview, Statement } from '../../api/operations/transaction-operations.ts'
@@ -20,12 +20,15 @@ type OwnRows = { readonly rows: Map<string, OwnRow>; readonly index: WatchIndex<
 type Staged = {
   readonly changes: RowChange[]
   readonly ids: Set<string>
+  /** The fields that they assign, or `ALL_FIELDS` after an insert or upsert. */
+  readonly fields: Set<string>
   previews?: Promise<void> | undefined
 }
 
 /** Sending this many earlier rows costs less than finding out which of them a statement needs. */
 const SENT_ROWS_MAX = 8
 const PARTIAL_PREVIEWS_MAX = 2
+const ALL_FIELDS = '*'
 
 /** Names of what an attempt has read and written, by which the transactions of one handle queue after a conflict. */
 export type Touched = { readonly read: Set<string>; readonly written: Set<string> }
@@ -42,6 +45,7 @@ export class TransactionRows {
   readonly #staged = new Map<number | undefined, Staged>()
   /** The IDs of the rows that the attempt has read or written, and has not deleted. */
   readonly #present = new Map<number, Set<unknown>>()
+  readonly #readFields = new Set<string>()
 
   constructor(transport: Pick<Transport, 'call'>, touched: Touched, layouts: Layouts, mayStage: boolean) {
     this.#transport = transport
@@ -61,32 +65,33 @@ export class TransactionRows {
     const [method, name] = statement
     const [known, ids] = [this.#collections.get(name), idsReadBy(statement)]
     const earlier = this.#staged.get(known)
-    if (
-      earlier !== undefined &&
-      (method !== 'Query' || ids === null || ids.some((id) => earlier.ids.has(id)))
-    )
-      await (earlier.previews ??= this.#previewStaged(earlier, known))
-    const own = this.#own.get(this.#collections.get(name))
-    const preview = await this.#preview(statement, own, ids)
-    const { collection } = preview
+    if (earlier !== undefined && mayDependOn(earlier, statement, ids))
+      return this.#runAfter(earlier, known, statement)
+    const preview = await this.#preview(statement, this.#own.get(known), ids)
+    const { collection, result } = preview
     this.#learn(statement, preview)
     if (known === undefined && (this.#own.has(collection) || this.#staged.has(collection)))
       return this.run(statement)
+    const key = this.#layouts.get(name)?.layout.key
+    const rows = method === 'Query' && typeof result === 'object' ? unpackRows(result as ResultRows) : null
+    const found = key === undefined ? undefined : rows?.map((row) => row[key])
+    if (earlier !== undefined && (found?.some((id) => earlier.ids.has(String(id))) ?? true))
+      return this.#runAfter(earlier, known, statement)
     this.statements.push([statement, preview.observed])
     const filters = ids === null && method === 'Query' ? [toWideJson(statement)] : []
     for (const id of ids ?? filters) this.#touched.read.add(`${collection} ${id}`)
+    for (const field of fieldsReadBy(statement, ids)) this.#readFields.add(`${collection} ${field}`)
     if (preview.error !== undefined) throw new HoldfastError(preview.error)
     this.#remember(statement, preview)
-    if (method !== 'Query') this.#setPresent(collection, preview.written?.ids ?? [], method !== 'Delete')
-    const key = this.#layouts.get(name)?.layout.key
-    if (method !== 'Query' || key === undefined || typeof preview.result === 'number') return preview.result
-    const rows = unpackRows(preview.result as ResultRows)
-    this.#setPresent(
-      collection,
-      rows.map((row) => row[key]),
-      true,
-    )
-    return rows
+    if (statement[0] === 'Query') this.#setPresent(collection, found ?? [], true)
+    else this.#recordWrite(statement, collection, preview.written?.ids ?? [])
+    return rows ?? result
+  }
+
+  /** Obtains the rows of the staged writes first. The commit still checks their staged results. */
+  async #runAfter(staged: Staged, collection: number | undefined, statement: Statement): Promise<unknown> {
+    await (staged.previews ??= this.#previewStaged(staged, collection))
+    return this.run(statement)
   }
 
   /** Returns the result of a write that needs no preview, or else null. */
@@ -100,19 +105,17 @@ export class TransactionRows {
     const isPut = method === 'Insert' || method === 'Upsert'
     // `stagedIds` has checked the required fields of an update, whatever the schema.
     this.statements.push([isPut ? change : [method, name, rows as Id[], undefined, options], 'staged'])
-    const staged: Staged = this.#staged.get(collection) ?? { changes: [], ids: new Set() }
+    const staged: Staged = this.#staged.get(collection) ?? { changes: [], ids: new Set(), fields: new Set() }
     this.#staged.set(collection, staged)
     this.#collections.set(name, collection)
     staged.changes.push(change)
-    for (const id of ids) {
-      staged.ids.add(String(id))
-      this.#touched.written.add(`${collection} ${id}`)
-    }
-    this.#setPresent(collection, ids, method !== 'Delete')
+    for (const id of ids) staged.ids.add(String(id))
+    for (const field of isPut ? [ALL_FIELDS] : Object.keys(options.changes ?? {})) staged.fields.add(field)
+    for (const [field] of options.increments ?? []) staged.fields.add(field)
+    this.#recordWrite(change, collection, ids)
     return isPut ? ids : ids.length
   }
 
-  /** Obtains the rows of the staged writes for a statement that may depend on them. The commit still checks their staged results. */
   async #previewStaged(staged: Staged, collection: number | undefined): Promise<void> {
     try {
       for (let [change] = staged.changes; change !== undefined; [change] = staged.changes) {
@@ -132,6 +135,19 @@ export class TransactionRows {
     const [, name] = statement
     this.#collections.set(name, preview.collection)
     this.#layouts.learn(statement, preview)
+  }
+
+  #recordWrite(change: RowChange, collection: number, ids: readonly Id[]): void {
+    const {
+      method,
+      options: { changes = {}, increments = [], returning },
+    } = partsOf(change)
+    this.#setPresent(collection, ids, method !== 'Delete')
+    // Increments of fields that the attempt has not seen commute. Taking turns for them would serialize all writers of a hot counter.
+    const isSeen = (field: string): boolean => this.#readFields.has(`${collection} ${field}`)
+    const onlyAdds = method === 'Update' && returning === undefined && Object.keys(changes).length === 0
+    if (onlyAdds && !isSeen(ALL_FIELDS) && !increments.some(([field]) => isSeen(field))) return
+    for (const id of ids) this.#touched.written.add(`${collection} ${id}`)
   }
 
   #setPresent(collection: number, ids: readonly unknown[], isPresent: boolean): void {
@@ -187,10 +203,8 @@ export class TransactionRows {
     const rows =
       written.rows ??
       (method === 'Insert' || method === 'Upsert' ? given.filter((_, at) => !skipped.has(at)) : undefined)
-    for (const [at, id] of written.ids.entries()) {
+    for (const [at, id] of written.ids.entries())
       own.rows.set(String(id), { id, row: rows === undefined ? null : { ...rows[at], [written.key]: id } })
-      this.#touched.written.add(`${collection} ${id}`)
-    }
   }
 }
 
@@ -204,6 +218,27 @@ function idsReadBy(statement: Statement): readonly string[] | null {
   const isCanonical = (id: unknown): boolean =>
     typeof id === 'string' ? id.isWellFormed() : typeof id === 'bigint' || Number.isSafeInteger(id)
   return Array.isArray(ids) && ids.every(isCanonical) ? ids.map(String) : null
+}
+
+/** The fields on which the result of a statement may depend. */
+function fieldsReadBy(statement: Statement, ids: readonly string[] | null): readonly string[] {
+  if (ids === null) return [ALL_FIELDS]
+  if (statement[0] !== 'Query') return []
+  const [, , , [, options]] = statement
+  return (options as QueryOptions | undefined)?.fields ?? [ALL_FIELDS]
+}
+
+/** False if the staged writes can affect the statement only through a row that its preview returns. */
+function mayDependOn(staged: Staged, statement: Statement, ids: readonly string[] | null): boolean {
+  if (statement[0] !== 'Query') return true
+  if (ids !== null) return ids.some((id) => staged.ids.has(id))
+  const [, , operation] = statement
+  const { where, orderBy, filter, offset, fields } = (selectionOf(statement) ?? {}) as Row
+  // A sample, an offset or `count(*)` also depends on rows that it does not return.
+  if (operation !== 'query' || (filter ?? offset) !== undefined || toWideJson([fields]).includes('('))
+    return true
+  const text = toWideJson([where, orderBy, ALL_FIELDS])
+  return [...staged.fields].some((field) => text.includes(field))
 }
 
 /** The IDs or the filter. */

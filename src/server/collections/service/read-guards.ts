@@ -17,15 +17,19 @@ export type ReadGuard = readonly [catalogVersion: number, sequence: number, watc
 const COMPARED_MAX = 2_048
 const CHANGES_MAX = 128
 
-export function guardOf([draft]: readonly ShardDraft[], catalogVersion: number): ReadGuard | undefined {
+export function guardOfDraft([draft]: readonly ShardDraft[], catalogVersion: number): ReadGuard | undefined {
+  // The transaction's own rows may derive from stored rows that the read does not watch.
+  if (draft === undefined || !draft.staged.isEmpty) return undefined
   // A guard has no predicates, so its watches would conflict with unrelated rows.
-  if (draft === undefined || draft.reads.narrowed !== null) return undefined
-  const { collection, sequence, watches } = draft
+  if (draft.reads.narrowed !== null) return undefined
+  return guardOf(draft.collection, [catalogVersion, draft.sequence, draft.watches])
+}
+
+/** Undefined if `candidate` is incomplete, or cannot guard a read of the collection. */
+export function guardOf(collection: Collection, candidate: unknown): ReadGuard | undefined {
   // Rows expire without a write.
   const mayExpire = lifeSecondsOf(collection.properties) !== null || expiryFieldOf(collection) !== null
-  if (mayExpire || collection.shardCount > 1 || !draft.staged.isEmpty) return undefined
-  const guard = [catalogVersion, sequence, watches]
-  return isGuard(guard, collection) ? guard : undefined
+  return mayExpire || collection.shardCount > 1 || !isGuard(candidate, collection) ? undefined : candidate
 }
 
 /** The watches come from a client and reach the state machine, which can hash only some types of columns. */
