@@ -49,6 +49,8 @@ if (isMainThread && checkout !== undefined && file !== undefined) {
   count('Round trips', service, 'commit')
   // In release 0.6, `prepare` is private and `run` follows each call of it.
   count('Statement executions', plan, 'prepare' in plan ? 'prepare' : 'run')
+  // The preview of a lookup by key needs no plan.
+  count('Statement executions', service, 'read')
   count('View reads', await methodsOf('runtime/collections-thread.ts', 'ThreadViews'), 'ask')
   const hasRead = (message: unknown): boolean =>
     Array.isArray(message) && message.some((item) => typeof item === 'number' || item?.call === 'ask')

@@ -141,9 +141,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   ),
   bug(
     'transactions-group-commits-rollback',
-    'a transaction whose callback has thrown joins no group',
-    GROUPS,
-    'isAborted !== true &&',
+    'a transaction whose callback has thrown writes no row in a group',
+    PLAN,
+    ' || member.isAborted',
     '',
   ),
   bug(

@@ -319,13 +319,16 @@ scenario('a member whose command fails does not fail the others', async ({ db, g
   )
 })
 
-scenario('a transaction that reads a key or throws joins no group', async ({ group, run, values }) => {
-  const counting: Body = (rows, tx) => rows.get([1]).then(() => tx.keys.increment('count'))
-  assert.deepEqual(new Set(await group([counting, counting])), new Set([1, 2]))
-  const throwing: Body = (rows) => rows.insert([{ id: 5, n: 5 }]).then(() => assert.fail('declined'))
-  await Promise.all([1, 2, 3].map(() => assert.rejects(run(throwing), /declined/)))
-  assert.deepEqual(await values(), [0, 0, 0, 0])
-})
+scenario(
+  'a transaction that reads a key joins no group, and one that throws writes nothing',
+  async ({ group, run, values }) => {
+    const counting: Body = (rows, tx) => rows.get([1]).then(() => tx.keys.increment('count'))
+    assert.deepEqual(new Set(await group([counting, counting])), new Set([1, 2]))
+    const throwing: Body = (rows) => rows.insert([{ id: 5, n: 5 }]).then(() => assert.fail('declined'))
+    await Promise.all([1, 2, 3].map(() => assert.rejects(run(throwing), /declined/)))
+    assert.deepEqual(await values(), [0, 0, 0, 0])
+  },
+)
 
 scenario(
   'a member that waits for a reservation does not delay the others',

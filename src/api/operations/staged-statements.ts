@@ -70,7 +70,7 @@ export class StagedRun {
     return true
   }
 
-  toRequest(caller: ServiceClient, member: number | undefined): RowRequest {
+  toRequest(caller: ServiceClient, member: RowRequest['member']): RowRequest {
     const { method, collection, required, options } = partsOf(this.#changes[0] as RowChange)
     const rows = this.#changes.flatMap((change) => partsOf(change).rows as readonly unknown[])
     const request = requestOf(caller, [method, collection, rows, required, options] as RowChange, {

@@ -108,7 +108,9 @@ export type TransactionOperations = {
     options: TransactionOptions,
   ): Promise<CommitResult>
   /** Commits transactions in turn in one log entry, except the `staleMembers`. If the result `isStale`, none was committed. */
-  transactGroup(members: readonly (readonly [Commands, Statements])[]): Promise<CommitResult>
+  transactGroup(
+    members: readonly (readonly [Commands, Statements, isAborted?: boolean])[],
+  ): Promise<CommitResult>
 }
 
 export function transactionOperations(context: OperationContext): TransactionOperations {
@@ -148,15 +150,15 @@ async function transactGroup(
     throw invalidArgument('a group is an array of transactions with their commands and statements')
   checkStatements(given.flatMap(([, statements]) => statements))
   const byMember: CommitRequest['commands'][] = []
-  for (const [commands] of given) {
-    const keys = parseKeyChanges(context, [], commands)
+  for (const [commands, , isAborted] of given) {
+    const keys = parseKeyChanges(context, [], isAborted === true ? [] : commands)
     if ('kind' in keys) return keys
     byMember.push(keys.commands)
   }
   const commands = byMember.flat()
   const members = { commands: byMember, meetsReservation: context.keyReservations.wait(commands) !== null }
-  const rows = given.flatMap(([, statements], member) =>
-    requestsOf(caller, statements, { member, usesGuards: true }),
+  const rows = given.flatMap(([, statements, isAborted], at) =>
+    requestsOf(caller, statements, { member: { at, isAborted: isAborted === true }, usesGuards: true }),
   )
   return caller.commit(
     { checks: [], commands, rows, members, hasFilter: true, tag: context.requestId, transaction: {} },
@@ -176,7 +178,7 @@ function checkStatements(statements: Statements): void {
 function requestsOf(
   caller: ServiceClient,
   statements: Statements,
-  { member, usesGuards }: { readonly member?: number; readonly usesGuards: boolean },
+  { member, usesGuards }: { readonly member?: RowRequest['member']; readonly usesGuards: boolean },
 ): RowRequest[] {
   const parts: (RowRequest | StagedRun)[] = []
   for (const [statement, observed] of statements) {

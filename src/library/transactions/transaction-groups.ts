@@ -16,15 +16,22 @@ type Member = { readonly args: Arguments; readonly resolve: (result: Promise<Res
 const MEMBERS_MAX = 32
 const MEMBER_STATEMENTS_MAX = 128
 const MEMBER_BYTES_MAX = 64 * 1024
-/** The longest that a commit in flight delays the next group. It may be waiting for a reservation or a leader. */
-const HOLD_MS_MAX = 50
+/** With this many waiting, groups overlap, so that the latency of a commit does not limit the rate. */
+const HELD_MAX = 2 * MEMBERS_MAX
+/**
+ * A commit in flight may be waiting for a reservation, so it delays the next one for at most this many times the duration of the
+ * previous one. A fixed limit would let commits overlap and conflict on a slow node.
+ */
+const HOLD_FACTOR = 4
+const HOLD_MS = { min: 100, max: 1_000 }
 const COMMITTED = { kind: 'committed', shardReplies: [], replies: [] } as const
 export const STALE: Result = { isStale: true, ...COMMITTED }
 
 export class TransactionGroups {
   readonly #transport: Transport
   readonly #backoff = new GroupBackoff()
-  readonly #held: Member[] = []
+  #held: Member[] = []
+  #holdMs = HOLD_MS.min
   #inFlight: Promise<unknown> | null = null
 
   constructor(transport: Transport) {
@@ -35,42 +42,52 @@ export class TransactionGroups {
     if (!canJoin(args) || this.#backoff.skips()) return this.#transport.call('transact', ...args)
     return new Promise((resolve) => {
       this.#held.push({ args, resolve })
-      if (this.#inFlight === null || this.#held.length === MEMBERS_MAX) this.#sendHeld()
+      if (this.#inFlight === null || this.#held.length >= HELD_MAX) this.#sendHeld()
     })
   }
 
   #sendHeld(): void {
     this.#inFlight = null
-    if (this.#held.length === 0) return
-    const sent = this.#send(this.#held.splice(0))
+    const [first] = this.#held
+    if (first === undefined) return
+    const members = this.#held.filter((one) => hasPriority(one) === hasPriority(first)).slice(0, MEMBERS_MAX)
+    this.#held = this.#held.filter((one) => !members.includes(one))
+    const { clock } = this.#transport.env
+    const [sentMs, sent] = [
+      clock.monotonicMs(),
+      this.#send(members, members.length > 1 && !hasPriority(first)),
+    ]
     const release = (): void => {
-      timer.cancel()
       if (this.#inFlight === sent) this.#sendHeld()
     }
-    const timer = this.#transport.env.clock.setTimer(HOLD_MS_MAX, release)
+    const timer = clock.setTimer(this.#holdMs, release)
     this.#inFlight = sent
-    void sent.then(release, release)
+    void sent.finally(() => {
+      const elapsedMs = Math.ceil(clock.monotonicMs() - sentMs)
+      this.#holdMs = Math.min(HOLD_MS.max, HOLD_MS.min + HOLD_FACTOR * elapsedMs)
+      timer.cancel()
+      release()
+    })
   }
 
-  #send(members: readonly Member[]): Promise<unknown> {
-    const alone = (args: Arguments): Promise<Result> => this.#transport.call('transact', ...args)
-    const [first] = members as [Member]
-    if (members.length === 1) {
-      const result = alone(first.args)
-      first.resolve(result)
-      return result
+  #send(members: readonly Member[], isGroup: boolean): Promise<unknown> {
+    const outcome = isGroup ? this.#staleMembers(members) : null
+    const resultOf = async (args: Arguments, at: number): Promise<Result> => {
+      const stale = outcome && (await outcome)
+      if (stale === null) return this.#transport.call('transact', ...args)
+      return stale.includes(at) ? STALE : COMMITTED
     }
-    const outcome = this.#staleMembers(members)
-    for (const [at, { args, resolve }] of members.entries())
-      resolve(
-        outcome.then((stale) => (stale === null ? alone(args) : stale.includes(at) ? STALE : COMMITTED)),
-      )
-    return outcome
+    const results = members.map(({ args }, at) => resultOf(args, at))
+    for (const [at, result] of results.entries()) members[at]?.resolve(result)
+    return Promise.allSettled(results)
   }
 
   /** Null if nothing was written. */
   async #staleMembers(members: readonly Member[]): Promise<readonly number[] | null> {
-    const sent = members.map(({ args: [, commands, statements] }) => [commands, statements] as const)
+    const sent = members.map(
+      ({ args: [, commands, statements, { isAborted }] }) =>
+        [commands, statements, isAborted === true] as const,
+    )
     const result = await this.#transport.call('transactGroup', sent).catch(nullIfUnwritten)
     const stale = result?.kind === 'committed' && !result.isStale ? (result.staleMembers ?? []) : null
     this.#backoff.record(stale !== null)
@@ -78,12 +95,15 @@ export class TransactionGroups {
   }
 }
 
+/** Such a transaction has or needs a reservation of its own. It is sent alone, but between groups, with which it would conflict. */
+function hasPriority({ args: [, , , { priority }] }: Member): boolean {
+  return priority !== undefined
+}
+
 /** A check of a key sees the state before the log entry, so it would miss the writes of the earlier members. */
-function canJoin([checks, commands, statements, { isAborted, priority }]: Arguments): boolean {
+function canJoin([checks, commands, statements]: Arguments): boolean {
   return (
     checks.length === 0 &&
-    isAborted !== true &&
-    priority === undefined &&
     statements.length > 0 &&
     statements.length <= MEMBER_STATEMENTS_MAX &&
     sizeOf([commands, statements]) <= MEMBER_BYTES_MAX

@@ -26,6 +26,9 @@ import { isReadableByKey, type KeyRead, ShardDraft } from './shard-draft.ts'
 import type { Key } from './staged-rows.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
+/** A transaction in a group. If it `isAborted`, only its results are validated. Its statements share this object. */
+type Member = { readonly at: number; readonly isAborted: boolean }
+
 /** A statement with neither `planner` nor `read` changes no rows, but its collection is still resolved and authorized. */
 export type RowRequest = OfCollection & {
   /** The method whose privilege the statement needs. */
@@ -42,8 +45,7 @@ export type RowRequest = OfCollection & {
   readonly guard?: unknown
   /** What a read will look up by key. */
   readonly keyRead?: ((collection: Collection) => KeyRead | null) | undefined
-  /** The position of its transaction in a group of transactions. */
-  readonly member?: number | undefined
+  readonly member?: Member | undefined
 }
 
 export type Statement = {
@@ -206,11 +208,11 @@ export class CommitPlan {
   /** Runs the transactions of a group in turn. Each sees the changes of the earlier ones that were not stale. */
   async #runMembers(statements: readonly Statement[]): Promise<Verdict> {
     const staleMembers: number[] = []
-    for (const [member, own] of Map.groupBy(statements, ({ request }) => request.member as number)) {
+    for (const [member, own] of Map.groupBy(statements, ({ request }) => request.member as Member)) {
       const savepoints = this.drafts.map(({ staged }) => ({ staged, length: staged.length }))
-      if (!(await this.#runInOrder(own)).isStale) continue
-      staleMembers.push(member)
-      for (const { staged, length } of savepoints) staged.truncate(length)
+      const { isStale } = await this.#runInOrder(own)
+      if (isStale) staleMembers.push(member.at)
+      if (isStale || member.isAborted) for (const { staged, length } of savepoints) staged.truncate(length)
     }
     return staleMembers.length > 0 ? { staleMembers } : {}
   }
