@@ -258,6 +258,11 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
       ['Delete', 'inbox', [1]],
     ])
       assert(await isDenied(call('transact', [[], [], [[statement, { digest: '' }]], {}])))
+    assert(
+      await isDenied(
+        call('transactGroup', [[[[], [[['Update', 'inbox', [1], [], { changes: { n: 2 } }], 'staged']]]]]),
+      ),
+    )
   })
   assert.equal(await rows.count(), 0)
   await insertAnd((tx) => tx.keys.increment('app:sent'))

@@ -181,6 +181,32 @@ scenario('an invalid write fails in the first attempt, where the callback can ca
   })
 })
 
+scenario(
+  'staged writes obey fields that were changed during the callback',
+  async ({ connect, run, outside }) => {
+    const { collections } = await connect()
+    await run(async (rows, tx) => {
+      await rows.get([1], { fields: ['name'] })
+      await rows.update([1], { n: increment(2) })
+      await rows.insert([{ id: 5, n: 5 }])
+      assert.equal(tx.attempt, 1)
+      await collections.renameField('rows', 'n', 'total')
+      await collections.addField('rows', 'level', 'integer', { default: 7 })
+      await outside.update([1], { level: 8 })
+    })
+    assert.deepEqual(await outside.get([1, 5], { fields: ['total', 'level'] }), [
+      { id: 1, total: 2, level: 8 },
+      { id: 5, total: 5, level: 7 },
+    ])
+    await collections.dropField('rows', 'ratio')
+    const row = { id: 6, total: 0, ratio: 1 }
+    assert.deepEqual(
+      await run((rows) => rows.insert([row]).catch(codeOf)),
+      await outside.insert([row]).catch(codeOf),
+    )
+  },
+)
+
 scenario('the overflow of a staged increment reaches the callback', async ({ run, outside }) => {
   await outside.update([1], { n: Number.MAX_SAFE_INTEGER })
   const result = await run(async (rows) => {

@@ -1,45 +1,18 @@
 /** The node's side of the writes that a client stages without a preview (docs/internals/design/transactions.md). */
+
 import { toWideJson } from '../../base/wide-json.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { primaryKeyOf } from '../../collections/schema.ts'
 import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
 import type { Amount } from '../../server/collections/service/increments.ts'
 import { deleteByKey, updateByKey } from '../../server/collections/service/keyed-writes.ts'
 import type { Planner } from '../../server/collections/service/mutation.ts'
-import { isReadableByKey } from '../../server/collections/service/shard-draft.ts'
 import type { Id, Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import { isStagedId, type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
+import { areKeys, STAGED_ROWS_MAX } from '../staged-writes.ts'
 import { partsOf } from '../write-arguments.ts'
 import { rowSource } from './row-encoding.ts'
 import type { ServiceClient } from './service-client.ts'
 import { type RowChange, requestOf } from './write-operations.ts'
-
-export function layoutOf(collection: Collection, catalogVersion: number): Layout {
-  const { schema } = collection
-  const key = primaryKeyOf(schema)
-  const named = schema.fields.filter(({ isDynamic }) => !isDynamic)
-  return {
-    catalogVersion,
-    key: key.name,
-    methods: isReadableByKey(collection)
-      ? ['Upsert', 'Update', 'Delete', ...(key.isAutoId ? [] : ['Insert'])]
-      : [],
-    hasDynamicField: named.length < schema.fields.length,
-    fields: named.map(({ name, type, maxLength, dimension, isNullable, defaultValue, bm25 }) => ({
-      name,
-      type,
-      size: type === DataType.floatVector ? dimension : maxLength,
-      isNullable,
-      isRequired: !isNullable && defaultValue === null && bm25 === undefined,
-    })),
-  }
-}
-
-export function areKeys(schema: Schema, ids: readonly unknown[]): boolean {
-  const isInteger = primaryKeyOf(schema).type === DataType.int64
-  return ids.every((id) => isStagedId(id) && (typeof id === 'number') === isInteger)
-}
 
 /** Consecutive staged writes of one shape, which execute as one statement. Each row or ID must change exactly one row. */
 export class StagedRun {

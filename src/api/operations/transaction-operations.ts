@@ -29,12 +29,12 @@ import { CommitPlan, type RowRequest, statementOf } from '../../server/collectio
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/collections/service/mutation.ts'
 import { guardOf, guardOfDraft, type ReadGuard } from '../../server/collections/service/read-guards.ts'
-import type { KeyRead } from '../../server/collections/service/shard-draft.ts'
+import { isReadableByKey, type KeyRead } from '../../server/collections/service/shard-draft.ts'
 import { hashesOfField, rowsOfKeys } from '../../server/collections/service/staged-rows.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
-import { type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
+import { areKeys, type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
 import { withEncoding } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
 import type { OperationContext } from './context.ts'
@@ -42,7 +42,7 @@ import { fieldsOf } from './error-fields.ts'
 import { withoutDropped } from './row-encoding.ts'
 import { rowOperations } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
-import { areKeys, layoutOf, StagedRun } from './staged-statements.ts'
+import { StagedRun } from './staged-statements.ts'
 import { sizeOf } from './value-size.ts'
 import { idsOf, objectsOf, type RowChange, requestOf, resultOf } from './write-operations.ts'
 
@@ -275,7 +275,10 @@ function preview(
     return {
       collection: collection.id,
       observed: { digest: digestOf(collection, outcome), guard, ...drawn },
-      ...(needsLayout && { layout: layoutOf(collection, catalog.version) }),
+      ...(needsLayout &&
+        isReadableByKey(collection) && {
+          layout: { catalogVersion: catalog.version, schema: collection.schema },
+        }),
       ...(isPartial && { watches: plan.drafts.map(({ watches }) => watches) }),
       ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
     }

@@ -1,9 +1,16 @@
 /** What the previews of one handle have shown about its collections. An outdated entry costs another attempt, and nothing else. */
+
 import type { Preview, Statement } from '../../api/operations/transaction-operations.ts'
 import type { Layout } from '../../api/staged-writes.ts'
+import { primaryKeyOf } from '../../collections/schema.ts'
 
 /** `previewed`: the methods that have succeeded, so the user has their privileges. */
-type Entry = { readonly collection: number; readonly layout: Layout; readonly previewed: Set<string> }
+type Entry = {
+  readonly collection: number
+  readonly layout: Layout
+  readonly key: string
+  readonly previewed: Set<string>
+}
 
 const NAMES_MAX = 1_024
 
@@ -21,7 +28,8 @@ export class Layouts {
     if (this.#entries.get(name)?.collection !== collection) this.#entries.delete(name)
     if (layout !== undefined) {
       if (this.#entries.size >= NAMES_MAX) this.clear()
-      this.#entries.set(name, { collection, layout, previewed: this.get(name)?.previewed ?? new Set() })
+      const key = primaryKeyOf(layout.schema).name
+      this.#entries.set(name, { collection, layout, key, previewed: this.get(name)?.previewed ?? new Set() })
     }
     this.get(name)?.previewed.add(method)
   }

@@ -72,7 +72,7 @@ export class TransactionRows {
     this.#learn(statement, preview)
     if (known === undefined && (this.#own.has(collection) || this.#staged.has(collection)))
       return this.run(statement)
-    const key = this.#layouts.get(name)?.layout.key
+    const key = this.#layouts.get(name)?.key
     const rows = method === 'Query' && typeof result === 'object' ? unpackRows(result as ResultRows) : null
     const found = key === undefined ? undefined : rows?.map((row) => row[key])
     if (earlier !== undefined && (found?.some((id) => earlier.ids.has(String(id))) ?? true))
@@ -96,15 +96,14 @@ export class TransactionRows {
 
   /** Returns the result of a write that needs no preview, or else null. */
   #stage(change: RowChange): Id[] | number | null {
-    const { method, collection: name, rows, options } = partsOf(change)
+    const { method, collection: name, options } = partsOf(change)
     const entry = this.#layouts.get(name)
     if (!this.#mayStage || !entry?.previewed.has(method)) return null
     const { collection, layout } = entry
-    const ids = stagedIds(change, layout, this.#present.get(collection))
+    const ids = stagedIds(change, layout.schema, this.#present.get(collection))
     if (ids === null) return null
     const isPut = method === 'Insert' || method === 'Upsert'
-    // `stagedIds` has checked the required fields of an update, whatever the schema.
-    this.statements.push([isPut ? change : [method, name, rows as Id[], undefined, options], 'staged'])
+    this.statements.push([change, 'staged'])
     const staged: Staged = this.#staged.get(collection) ?? { changes: [], ids: new Set(), fields: new Set() }
     this.#staged.set(collection, staged)
     this.#collections.set(name, collection)
