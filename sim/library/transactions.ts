@@ -135,6 +135,7 @@ export class Transactions implements LibraryWorkload {
   /** One application reads rows and then writes them by ID, so its writes are staged and its commits form groups. */
   #runGroup(random: SimRandom): Promise<unknown> {
     const application = random.pick(this.#applications)
+    const counter: Statement[] = random.chance(0.25) ? [{ kind: 'incrementKey', key: 0 }] : []
     const draw = (): Statement[] => {
       const [table, where] = [random.pick([0, 0, 1]), { id: random.below(5) }]
       const changes = { team: random.below(3), email: random.pick([null, null, null, 'a']) }
@@ -143,7 +144,7 @@ export class Transactions implements LibraryWorkload {
         { kind: 'insert', table: 1 - table, row, onConflict: 'replace' },
         { kind: 'query', table, where },
         random.chance(0.8) ? { kind: 'update', table, where, changes } : { kind: 'delete', table, where },
-        ...(random.chance(0.2) ? [this.#draw(random)] : []),
+        ...(random.chance(0.2) ? [this.#draw(random)] : counter),
       ]
     }
     return Promise.all(Array.from({ length: BURST }, () => this.#run(application, draw())))

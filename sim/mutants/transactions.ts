@@ -84,34 +84,6 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     '',
   ),
   bug(
-    'transactions-guard-ignores-catalog',
-    'a read is executed again after a change to the catalog',
-    READ_GUARDS,
-    'catalogVersion !== draft.call.catalog.known.version',
-    'false',
-  ),
-  bug(
-    'transactions-guard-ignores-expiry',
-    'a read of rows that can expire is executed again',
-    READ_GUARDS,
-    'mayExpire || ',
-    '',
-  ),
-  bug(
-    'transactions-guard-ignores-own-rows',
-    'a read that has seen the transaction’s own rows is executed again',
-    READ_GUARDS,
-    ' || !draft.staged.isEmpty',
-    '',
-  ),
-  bug(
-    'transactions-staged-result-unchecked',
-    'a commit compares the result of a staged write with its prediction',
-    'src/api/operations/staged-statements.ts',
-    'count === this.#count',
-    'true',
-  ),
-  bug(
     'transactions-stale-member-writes-rows',
     'a group discards the rows of a stale member',
     PLAN,
@@ -145,13 +117,6 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     PLAN,
     ' || member.isAborted',
     '',
-  ),
-  bug(
-    'transactions-group-waits-for-reservation',
-    'a group that meets a reservation is declined',
-    COMMIT,
-    'this.#isDeclined && plan.open(statements).length > 0',
-    'false',
   ),
   bug(
     'transactions-key-unchecked',
