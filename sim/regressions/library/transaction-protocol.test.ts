@@ -152,6 +152,20 @@ scenario('a query previews the staged writes only if they can affect it', async 
   assert.deepEqual(await idsAfter({ n: increment(1) }, { where: { n: 1 } }), [[[1, 2]], 2])
 })
 
+scenario(
+  'an update of an unread row previews no staged write to other rows',
+  async ({ run, sent, values }) => {
+    await run((rows, tx) => addTo(1)(rows, tx).then(() => rows.update([2], { n: increment(-1) })))
+    assert.deepEqual(
+      [sent(), await values()],
+      [
+        ['preview', 'preview', 'transact'],
+        [1, -1, 0, 0],
+      ],
+    )
+  },
+)
+
 scenario('reads that start together are sent together', async ({ run, sent }) => {
   await run(async (rows) => {
     const reads = [rows.get([1]), rows.get([2]), rows.count()]

@@ -75,7 +75,7 @@ export class TransactionRows {
     const key = this.#layouts.get(name)?.key
     const rows = method === 'Query' && typeof result === 'object' ? unpackRows(result as ResultRows) : null
     const found = key === undefined ? undefined : rows?.map((row) => row[key])
-    if (earlier !== undefined && (found?.some((id) => earlier.ids.has(String(id))) ?? true))
+    if (earlier !== undefined && ids === null && (found?.some((id) => earlier.ids.has(String(id))) ?? true))
       return this.#runAfter(earlier, known, statement)
     this.statements.push([statement, preview.observed])
     const filters = ids === null && method === 'Query' ? [toWideJson(statement)] : []
@@ -229,7 +229,7 @@ function fieldsReadBy(statement: Statement, ids: readonly string[] | null): read
 
 /** False if the staged writes can affect the statement only through a row that its preview returns. */
 function mayDependOn(staged: Staged, statement: Statement, ids: readonly string[] | null): boolean {
-  if (statement[0] !== 'Query') return true
+  if (statement[0] === 'Insert' || statement[0] === 'Upsert') return true
   if (ids !== null) return ids.some((id) => staged.ids.has(id))
   const [, , operation] = statement
   const { where, orderBy, filter, offset, fields } = (selectionOf(statement) ?? {}) as Row
