@@ -273,6 +273,16 @@ scenario('a read that has seen a row of the transaction has no guard', async ({ 
   assert.deepEqual(result, [0, 0])
 })
 
+scenario(
+  'an equal value of a renamed field does not make a later member stale',
+  async ({ db, group, outside }) => {
+    await db.collections.renameField('rows', 'ratio', 'share')
+    await outside.update([1], { share: 1 })
+    const reading: Body = (rows, tx) => rows.get([1]).then(() => tx.attempt)
+    assert.deepEqual(await group([(rows) => rows.update([1], { share: 1 }), reading]), [1, 1])
+  },
+)
+
 scenario('the shard checks the watches of a skipped read', async ({ run, outside, values }, t) => {
   beforeWrite(t, () => outside.update([1], { n: 7 }))
   await run(async (rows) => rows.insert([{ id: 5, n: (await rows.get([1]))[0]?.['n'] }]))

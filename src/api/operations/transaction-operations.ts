@@ -32,8 +32,9 @@ import { guardOf, guardOfDraft, type ReadGuard } from '../../server/collections/
 import { isReadableByKey, type KeyRead } from '../../server/collections/service/shard-draft.ts'
 import { hashesOfField, rowsOfKeys } from '../../server/collections/service/staged-rows.ts'
 import type { Id, QueryOptions, Row } from '../api.ts'
-import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
+import { checkOptions, invalidArgument, isPlainObject, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
+import { type ResultRows, unpackRows } from '../packed-rows.ts'
 import { areKeys, type Layout, STAGED_ROWS_MAX } from '../staged-writes.ts'
 import { withEncoding } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
@@ -116,8 +117,7 @@ export type TransactionOperations = {
 export function transactionOperations(context: OperationContext): TransactionOperations {
   const caller = context.collections
   return {
-    preview: (statement, rows, deleted, isPartial, layoutVersion) =>
-      preview(caller, statement, { rows, deleted, isPartial: isPartial === true, layoutVersion }),
+    preview: (...args) => preview(caller, ...args),
     async transact(checks, commands, statements, transaction) {
       checkStatements(statements)
       checkOptions('a transaction', transaction, ['isAborted', 'priority'])
@@ -220,25 +220,16 @@ async function withKeyReservations(
 
 function preview(
   caller: ServiceClient,
-  statement: Statement,
-  {
-    rows,
-    deleted,
-    isPartial,
-    layoutVersion,
-  }: {
-    readonly rows: readonly Row[]
-    readonly deleted: readonly Id[]
-    readonly isPartial: boolean
-    readonly layoutVersion: number | undefined
-  },
+  ...[statement, rows, deleted, isPartial, layoutVersion]: Parameters<TransactionOperations['preview']>
 ): Promise<Preview> {
   const drawn: Drawn = {}
   const request = statementRequest(caller, statement, drawn)
   const name = request.collection_name
   if (![rows, deleted].every(Array.isArray)) throw invalidArgument('the earlier changes must be arrays')
-  if (rows.length + deleted.length === 0 && !isPartial && statement[0] === 'Query' && request.keyRead)
-    return previewGet(caller, statement)
+  if (rows.length + deleted.length === 0 && !isPartial && statement[0] === 'Query' && request.keyRead) {
+    const [, , , args] = statement
+    return previewGet(caller, request, args)
+  }
   const action: Action<OfCollection, Preview> = async (call, target) => {
     requireTransactions(call, 'a transaction')
     const catalog = await call.catalog.read()
@@ -246,7 +237,7 @@ function preview(
     const isUpgraded = call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites
     const isGuarded = isUpgraded && request.read !== undefined
     const key = primaryKeyOf(collection.schema)
-    const plan = new CommitPlan(isPartial || isGuarded)
+    const plan = new CommitPlan(isPartial === true || isGuarded)
     const earlier: RowChange[] =
       rows.length > 0 ? [['Upsert', name, withoutDropped(collection.schema, rows)]] : []
     if (deleted.length > 0) earlier.push(['Delete', name, deleted])
@@ -291,25 +282,19 @@ function preview(
 }
 
 /** Most previews are lookups by key that see no earlier write. They need no draft, and take the path of a plain read. */
-function previewGet(
-  caller: ServiceClient,
-  [method, name, , args]: Exclude<Statement, RowChange>,
-): Promise<Preview> {
-  const [ids, options] = args as [readonly Id[], QueryOptions?]
+function previewGet(caller: ServiceClient, request: RowRequest, [ids]: readonly unknown[]): Promise<Preview> {
+  const { method, collection_name: name } = request
   const action: Action<Collection, Preview> = async (call, collection) => {
     requireTransactions(call, 'a transaction')
     const { id, schema } = collection
     const { known } = call.catalog
     const sequence = await call.earlySequences.of(id, 0)
-    const result = await rowOperations({ read: (_method, _name, get) => get(call, collection) }).get(
-      name,
-      ids,
-      options,
-    )
+    const result = await request.read?.(call, collection)
     const fields = [primaryKeyOf(schema).id]
     const isGuarded =
       call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites &&
-      collectionNamed(known, databaseOf(call, caller.targetOf(method, name)), name) === collection &&
+      collectionNamed(known, databaseOf(call, request), name) === collection &&
+      Array.isArray(ids) &&
       areKeys(schema, ids)
     const guard = isGuarded
       ? guardOf(collection, [
@@ -367,8 +352,11 @@ function watchableHashes(collection: Collection, rows: Rows | null): Written['ha
     .map((field) => [field.id, hashesOfField(rows, field)])
 }
 
-function digestOf({ id }: Collection, outcome: unknown): string {
-  return withEncoding([id, outcome instanceof Rejection ? outcome.message : outcome], (bytes, length) =>
+function digestOf({ id, schema }: Collection, outcome: unknown): string {
+  // After a rename, lookups by key are packed too, and the rows of a draft are not encoded byte for byte as the view's are.
+  const isUnpacked = isPlainObject(outcome) && schema.fields.some(({ formerNames }) => formerNames)
+  const result = isUnpacked ? unpackRows(outcome as ResultRows) : outcome
+  return withEncoding([id, result instanceof Rejection ? result.message : result], (bytes, length) =>
     sha256Hex(bytes.subarray(0, length)),
   )
 }
