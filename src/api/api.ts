@@ -43,7 +43,7 @@ import type {
   SearchQuery,
 } from './value-types.ts'
 import type { FieldValues, GroupCount, Matching } from './where-types.ts'
-import type { Changes, InsertOptions, LimitOptions, Returned, Returning } from './write-types.ts'
+import type { Changes, InsertOptions, LimitOptions, Returning } from './write-types.ts'
 
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type { ConnectOptions, LogEntry, OpenOptions, TlsOptions } from './open-types.ts'
@@ -337,12 +337,9 @@ export interface Collections extends SchemaChanges {
 export interface Collection<R extends object = Row> extends Aggregates, Indexes {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
-  insert<Name extends string = string>(
-    rows: readonly R[],
-    options: InsertOptions & Returning,
-  ): Promise<Returned<R[], Name>>
+  insert(rows: readonly R[], options: InsertOptions & Returning): Promise<R[]>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert<_Name extends string = string>(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
+  insert(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
   /**
    * Resolves with the primary keys. A row replaces any row with the same key.
    *
@@ -351,9 +348,9 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  insert<_Name extends string = string>(rows: readonly R[]): Promise<Id[]>
+  insert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
-  upsert<Name extends string = string>(rows: readonly R[], options: Returning): Promise<Returned<R[], Name>>
+  upsert(rows: readonly R[], options: Returning): Promise<R[]>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *
@@ -362,18 +359,14 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  upsert<_Name extends string = string>(rows: readonly R[]): Promise<Id[]>
+  upsert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
-  update<Name extends string = string>(
-    rows: Selection<Id, Row>,
-    changes: Changes<R>,
-    options: LimitOptions & Returning,
-  ): Promise<Returned<R[], Name>>
+  update(rows: Selection<Id, Row>, changes: Changes<R>, options: LimitOptions & Returning): Promise<R[]>
   /** With `limit`, updates only the selected rows with the lowest keys. */
-  update<_Name extends string = string>(
+  update(
     rows: Selection<Id, Row>,
     changes: Changes<R>,
-    options: LimitOptions | undefined,
+    options: (LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number>
   /**
    * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
@@ -384,7 +377,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update<_Name extends string = string>(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
+  update(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -465,19 +458,12 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws The errors of `search`.
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
-  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
-  delete<_Name extends string = string>(rows: Selection<number>): Promise<number | null>
-  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
-  delete<_Name extends string = string>(rows: Selection<string>): Promise<number | null>
   /** Resolves with the deleted rows, ordered by key. */
-  delete<Name extends string = string>(
-    rows: Selection<Id, Row>,
-    options: LimitOptions & Returning,
-  ): Promise<Returned<R[], Name>>
+  delete(rows: Selection<Id, Row>, options: LimitOptions & Returning): Promise<R[]>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
-  delete<_Name extends string = string>(
+  delete(
     rows: Selection<Id, Row>,
-    options: LimitOptions | undefined,
+    options: (LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number | null>
   /**
    * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the
@@ -489,7 +475,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete<_Name extends string = string>(rows: Selection<Id, Row>): Promise<number | null>
+  delete(rows: Selection<Id, Row>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

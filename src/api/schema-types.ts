@@ -214,10 +214,7 @@ export interface TypedCollection<O extends TypedOptions>
     options: InsertOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name>, Name>>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert<_Name extends FieldOf<O> = FieldOf<O>>(
-    rows: readonly NewRowOf<O>[],
-    options: InsertOptions | undefined,
-  ): Promise<IdOf<O>[]>
+  insert(rows: readonly NewRowOf<O>[], options: InsertOptions | undefined): Promise<IdOf<O>[]>
   /**
    * Writes rows, replacing any with the same key, and resolves with their keys.
    *
@@ -226,7 +223,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  insert<_Name extends FieldOf<O> = FieldOf<O>>(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
+  insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the stored rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
@@ -240,7 +237,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
    * budget.
    */
-  upsert<_Name extends FieldOf<O> = FieldOf<O>>(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
+  upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
@@ -248,10 +245,10 @@ export interface TypedCollection<O extends TypedOptions>
     options: LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name>, Name>>
   /** With `limit`, updates only the selected rows with the lowest keys. */
-  update<_Name extends FieldOf<O> = FieldOf<O>>(
+  update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
     changes: Changes<Flatten<Content<O>>>,
-    options: LimitOptions | undefined,
+    options: (LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
   /**
    * Sets some fields of existing rows, as {@link Collection.update} does.
@@ -261,10 +258,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update<_Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<IdOf<O>, RowOf<O>>,
-    changes: Changes<Flatten<Content<O>>>,
-  ): Promise<number>
+  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -368,17 +362,15 @@ export interface TypedCollection<O extends TypedOptions>
     queries: readonly SearchQuery[],
     options?: Omit<HybridSearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
   ): Promise<Hits<O, Name>>
-  /** @hidden The same for all handles with this type of key, so that a union of them is callable. */
-  delete<_Name extends string = string>(rows: Selection<IdOf<O>>): Promise<number | null>
   /** Resolves with the deleted rows, ordered by key. */
-  delete<Name extends string = string>(
+  delete<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
-    options: LimitOptions & Returning<Name> & Returning<FieldOf<O>>,
+    options: LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name>, Name>>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
-  delete<_Name extends string = string>(
+  delete<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<IdOf<O>, RowOf<O>>,
-    options: LimitOptions | undefined,
+    options: (LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number | null>
   /**
    * Deletes rows and counts them, as {@link Collection.delete} does.
@@ -389,7 +381,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete<_Name extends string = string>(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
+  delete(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

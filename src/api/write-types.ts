@@ -25,8 +25,8 @@ export type LimitOptions = {
 
 /**
  * The rows `Rows`, for every caller. The compiler replaces `Name` with `any` when it compares a function with overloads, so a test
- * stub of a write needs to return only keys or a count. The stub's parameters get their types only if all overloads have the same
- * type parameters.
+ * stub of a write needs to return only keys or a count. The last overload must have no type parameters, or a union of handles
+ * is not callable.
  */
 // oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts the result of a stub
 export type Returned<Rows, Name> = Rows & (unknown extends Name ? any : unknown)
