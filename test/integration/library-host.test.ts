@@ -23,6 +23,46 @@ for (const shared of [false, true])
     if (!shared) await assert.rejects(findLocalNodes([dataDir]), { hint: /shared: true/ })
   })
 
+test('a collection that a Milvus client creates from a description has its unique constraints', async () => {
+  await using db = await open({ dataDir: ':memory:', listen: { milvus: 0 } })
+  await db.collections.create('seats', {
+    schema: { a: 'integer', b: 'integer', c: 'integer' },
+    unique: ['a', ['b', 'c']],
+  })
+  const client = new MilvusClient({ address: `127.0.0.1:${db.endpoints.milvus?.port}` })
+  const propertiesOf = async (collection_name: string) => {
+    const { properties } = await client.describeCollection({ collection_name, cache: false })
+    return Object.fromEntries(properties.map(({ key, value }) => [key, value]))
+  }
+  try {
+    const fields = ['id', 'a', 'b', 'c'].map((name) => ({
+      name,
+      data_type: DataType.Int64,
+      is_primary_key: name === 'id',
+    }))
+    const vector = { name: 'vector', data_type: DataType.FloatVector, dim: 2 }
+    const copy = {
+      collection_name: 'copy',
+      fields: [...fields, vector],
+      properties: await propertiesOf('seats'),
+    }
+    const create = async (changes = {}) =>
+      (await client.createCollection({ ...copy, ...changes }).catch((status: { reason: string }) => status))
+        .reason
+    assert.match(await create({ shards_num: 2 }), /one shard/)
+    assert.match(await create({ properties: { 'holdfast.unique': 'd' } }), /no field 'd'/)
+    assert.equal(await create(), '')
+    assert.equal((await propertiesOf('copy'))['holdfast.unique'], 'a;b,c')
+    const rows = await db.collections.create('copy', { dimension: 2 })
+    const row = { id: 1, a: 1, b: 1, c: 1, vector: [1, 0] }
+    await rows.insert([row])
+    await assert.rejects(rows.insert([{ ...row, id: 2, a: 2 }]), { code: 'uniqueViolation' })
+    assert.equal(await create(), '')
+  } finally {
+    await client.closeConnection()
+  }
+})
+
 test('a Milvus client cannot change holdfast.unique, and its shards work with strict handles', async () => {
   await using db = await open({ dataDir: ':memory:', listen: { milvus: 0 }, strict: true })
   await db.collections.create('users', { schema: { email: 'string', name: 'string' }, unique: ['email'] })
@@ -39,7 +79,6 @@ test('a Milvus client cannot change holdfast.unique, and its shards work with st
     for (const { reason } of [
       await client.alterCollectionProperties({ ...users, properties }),
       await client.dropCollectionProperties({ ...users, properties: ['holdfast.unique'] }),
-      await client.createCollection({ ...sharded, properties }).catch((status: { reason: string }) => status),
     ])
       assert.match(reason, /holdfast\.unique is read-only/)
     assert.equal(

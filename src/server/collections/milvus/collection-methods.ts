@@ -33,7 +33,6 @@ import {
 } from '../service/call.ts'
 import {
   addField,
-  defineCollection,
   randomRequestId,
   visibleCollections,
   visibleDatabases,
@@ -46,7 +45,7 @@ import {
 } from './collection-settings.ts'
 import { loadedShare } from './load-methods.ts'
 import { change, type Method, OK, schemaTimestamp } from './method.ts'
-import { refuseUniqueChange, withUniqueProperty } from './unique-index.ts'
+import { defineWithUnique, withUniqueProperty } from './unique-index.ts'
 
 export const createCollection: Method<
   OfCollection & {
@@ -59,10 +58,8 @@ export const createCollection: Method<
 > = async (call, request) => {
   const { schema: message } = request
   if (message === null) throw new RequestError('parameterMissing', 'a collection needs a schema')
-  const given = decodeProperties(call, [...message.properties, ...request.properties])
-  refuseUniqueChange({}, given)
-  await defineCollection(call, request, {
-    properties: given,
+  await defineWithUnique(call, request, {
+    properties: decodeProperties(call, [...message.properties, ...request.properties]),
     schema: (properties) =>
       decodeSchema({
         ...message,

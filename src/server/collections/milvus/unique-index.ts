@@ -1,6 +1,6 @@
 /**
- * Carries unique constraints over the Milvus protocol, for export and import. DescribeCollection lists them in a property, and
- * CreateIndex adds one. Both name the fields, separated by commas.
+ * Carries unique constraints over the Milvus protocol, for export and import. DescribeCollection lists them in a property,
+ * CreateCollection accepts that property, and CreateIndex adds one. All name the fields, separated by commas.
  */
 
 import { type Collection, fieldWithId, type Properties } from '../../../collections/catalog/collections.ts'
@@ -8,10 +8,12 @@ import { checkColumns } from '../../../collections/catalog/compound-indexes.ts'
 import { constraintsOf, UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { isIndexable } from '../../../collections/scalar-index/key-column.ts'
-import { DataType, fieldNamed } from '../../../collections/schema.ts'
+import { DataType, fieldNamed, type Schema } from '../../../collections/schema.ts'
 import { authorized } from '../service/authorize.ts'
-import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
-import { addUnique } from '../service/define-constraints.ts'
+import { type Action, type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { creationOf, type NewCollection } from '../service/define-collections.ts'
+import { addUnique, addUniqueIfEmpty, requireUniqueSupport } from '../service/define-constraints.ts'
+import { createOrRepeat } from '../service/repeated-creation.ts'
 
 export function withUniqueProperty(collection: Collection): Properties {
   const lists = constraintsOf(collection)
@@ -32,22 +34,46 @@ export function refuseUniqueChange(described: Properties, wanted: Properties): v
 
 /** It needs `Query` too, because a violation reveals a value. */
 export function createUniqueIndex(names: string): Action<OfCollection, void> {
+  return authorized('Query', async (call, target) => {
+    const collection = await describedCollection(call, target)
+    await addUnique(call, collection, fieldIdsOf(collection.schema, names))
+  })
+}
+
+/** Creates a collection with the constraints that its properties list, so that a copy of a description keeps them. */
+export async function defineWithUnique(
+  call: Call,
+  target: OfCollection,
+  wanted: NewCollection,
+): Promise<void> {
+  const creation = await creationOf(call, target, wanted)
+  const lists = (wanted.properties[UNIQUE_PROPERTY] ?? '').split(';').filter((names) => names !== '')
+  // An invalid list must create nothing.
+  for (const names of lists) {
+    requireUniqueSupport(call, creation.collection, creation.shardCount)
+    fieldIdsOf(wanted.schema(creation.properties), names)
+  }
+  await createOrRepeat(call, creation)
+  for (const names of lists) {
+    const collection = await describedCollection(call, target)
+    if (!(await addUniqueIfEmpty(call, collection, fieldIdsOf(collection.schema, names))))
+      call.logger.warning('the collection already has rows; add its unique constraint with createIndex()', {
+        collection: collection.name,
+        fields: names,
+      })
+  }
+}
+
+function fieldIdsOf(schema: Schema, names: string): number[] {
   const refuse = (reason: string): never => {
     throw new RequestError('parameterInvalid', `'${names}' cannot be unique: ${reason}`)
   }
-  return authorized('Query', async (call, target) => {
-    const collection = await describedCollection(call, target)
-    const fields = names.split(',').map((name) => {
-      const field = fieldNamed(collection.schema, name) ?? refuse(`the collection has no field '${name}'`)
-      const isScalar = isIndexable(field, []) && field.type !== DataType.json && field.type !== DataType.array
-      return isScalar ? field : refuse(`'${name}' is not a string, number, boolean or date`)
-    })
-    const reason = fields.length > 1 ? checkColumns(fields.map((field) => ({ field, path: [] }))) : null
-    if (reason !== null) refuse(reason)
-    await addUnique(
-      call,
-      collection,
-      fields.map(({ id }) => id),
-    )
+  const fields = names.split(',').map((name) => {
+    const field = fieldNamed(schema, name) ?? refuse(`the collection has no field '${name}'`)
+    const isScalar = isIndexable(field, []) && field.type !== DataType.json && field.type !== DataType.array
+    return isScalar ? field : refuse(`'${name}' is not a string, number, boolean or date`)
   })
+  const reason = fields.length > 1 ? checkColumns(fields.map((field) => ({ field, path: [] }))) : null
+  if (reason !== null) refuse(reason)
+  return fields.map(({ id }) => id)
 }

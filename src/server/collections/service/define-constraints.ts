@@ -41,14 +41,35 @@ export function requireTransactions({ clusterVersion }: Call, feature: string): 
     })
 }
 
-export async function addUnique(call: Call, found: Collection, fields: readonly number[]): Promise<void> {
-  if (uniqueOn(found, fields)?.isValid === true) return
+export function requireUniqueSupport(call: Call, name: string, shardCount: number): void {
   requireTransactions(call, 'a unique constraint')
-  if (found.shardCount > 1)
+  if (shardCount > 1)
     throw new RequestError(
       'parameterInvalid',
-      `a unique constraint requires one shard, but collection '${found.name}' has ${found.shardCount}`,
+      `a unique constraint requires one shard, but collection '${name}' has ${shardCount}`,
     )
+}
+
+/** Needs no loaded collection. Returns false if the collection has been written to, because its rows would need validation. */
+export async function addUniqueIfEmpty(
+  call: Call,
+  found: Collection,
+  fields: readonly number[],
+): Promise<boolean> {
+  if (uniqueOn(found, fields)?.isValid === true) return true
+  const isWritten = async (): Promise<boolean> =>
+    (await call.reader.nextSequence(shardId({ collection: found.id, number: 0 }))) > 1
+  if (await isWritten()) return false
+  const collection = await constrain(call, found, { kind: 'add', fields })
+  await fenceWriters(call, collection)
+  if (await isWritten()) return false
+  await constrain(call, collection, { kind: 'validate', id: uniqueOn(collection, fields)?.id ?? 0 })
+  return true
+}
+
+export async function addUnique(call: Call, found: Collection, fields: readonly number[]): Promise<void> {
+  if (uniqueOn(found, fields)?.isValid === true) return
+  requireUniqueSupport(call, found.name, found.shardCount)
   requireLoaded(found)
   const collection = await constrain(call, found, { kind: 'add', fields })
   const id = uniqueOn(collection, fields)?.id ?? 0
