@@ -22,7 +22,7 @@ import { showValue } from '../../collections/values/bad-value.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import { withoutDate } from './row-encoding.ts'
+import { isEncodable, withoutDate } from './row-encoding.ts'
 
 const DEPTH_MAX = 64
 const RANGES = { gt: '>', gte: '>=', lt: '<', lte: '<=' } as const
@@ -36,6 +36,7 @@ type Target = {
   readonly text: string
   readonly kind: Kind
   readonly isArray: boolean
+  readonly isTextKey: boolean
   readonly ignoresCase: boolean
   /** Stored times are finer than a `Date`, which therefore stands for its whole millisecond. */
   readonly hasMicroseconds: boolean
@@ -92,6 +93,7 @@ class Lowering {
       text: field.name + path.map((step) => `[${JSON.stringify(step)}]`).join(''),
       kind: kindOfField(field),
       isArray: field.type === DataType.array && path.length === 0,
+      isTextKey: field.isPrimaryKey && field.type === DataType.varChar,
       ignoresCase: false,
       hasMicroseconds: field.type === DataType.timestamptz && hasMicroseconds(field),
     }
@@ -149,6 +151,7 @@ class Lowering {
   #equals(target: Target, value: unknown, what: string): string {
     const { text, kind, isArray, ignoresCase } = target
     if (value === null) return `${text} is null`
+    if (target.isTextKey && !isEncodable(value)) return 'false'
     if (ignoresCase) return this.#substring(target, 'eq', value, what)
     if (target.hasMicroseconds && isDate(value))
       return `${this.#range(target, 'gte', value, what)} and ${this.#range(target, 'lte', value, what)}`
@@ -163,7 +166,7 @@ class Lowering {
     if (isArray) throw invalidArgument(`${what} does not apply to arrays; use containsAny`)
     const items = mapList(list, what, (item, at) =>
       item === null ? null : scalar(ignoresCase ? 'string' : kind, item, at),
-    )
+    ).filter((_, at) => !target.isTextKey || isEncodable((list as unknown[])[at]))
     // A list of a filter has one type, while a JSON value can have any.
     const lists = Map.groupBy(items, (item) => (item === null ? null : kindOfValue(item)))
     const parts = Array.from(lists, ([type, values]) => {

@@ -23,7 +23,7 @@ import type { Matching } from '../where-types.ts'
 import { needsCodec } from '../wire/clone-limits.ts'
 import { refuseMistakes } from './filter-mistakes.ts'
 import { lowerWhere } from './lower-where.ts'
-import { isInt64, refuseIllFormedIds, withoutDate } from './row-encoding.ts'
+import { isEncodable, isInt64, refuseIllFormedIds, withoutDate } from './row-encoding.ts'
 
 export const FILTER_OPTIONS = ['where', 'filter', 'values'] as const
 export const QUERY_OPTIONS = ['where', 'filter', 'values', 'limit', 'offset', 'fields'] as const
@@ -76,13 +76,14 @@ function filterValue(given: unknown, what: string): FilterValue {
 
 export function byIds(schema: Schema, ids: readonly Id[]): Filter {
   checkIds(schema, ids)
-  return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids } }
+  return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids: ids.filter(isEncodable) } }
 }
 
-/** The distinct keys in ascending order, without the numbers that no row can have. */
+/** The distinct keys in ascending order, without those that no row can have. */
 export function sortedKeys(schema: Schema, ids: readonly Id[]): Column {
   checkIds(schema, ids)
-  const keys = primaryKeyOf(schema).type === DataType.int64 ? integerKeys(ids) : textKeys(ids)
+  const keys =
+    primaryKeyOf(schema).type === DataType.int64 ? integerKeys(ids) : textKeys(ids.filter(isEncodable))
   if (keys.length < 2) return keys
   const order = lowestKeys(keys, keys.length)
   return gatherColumn(
@@ -133,7 +134,7 @@ export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | 
   const filter = filterOf(schema, rows as Matching)
   if (filter.expression === '' && Object.hasOwn(rows, 'where'))
     throw invalidArgument(
-      `${what} needs a condition in where; to select every row, pass { id: { ne: null } }`,
+      `${what} needs a condition in where; to select every row, pass { id: { notIn: [] } }`,
     )
   return filter
 }

@@ -250,9 +250,13 @@ export function isInt64(value: unknown): value is number | bigint {
   return typeof value === 'bigint' ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value)
 }
 
-/** UTF-8 encodes every unpaired surrogate as U+FFFD, so writes to different IDs would change one row. */
+/** UTF-8 encodes every unpaired surrogate as U+FFFD, so an ID with one would name another ID's row. */
+export function isEncodable(id: unknown): boolean {
+  return typeof id !== 'string' || id.isWellFormed()
+}
+
 export function refuseIllFormedIds(ids: readonly unknown[]): void {
-  const id = ids.find((each) => typeof each === 'string' && !each.isWellFormed())
+  const id = ids.find((each) => !isEncodable(each))
   if (id !== undefined)
     throw invalidArgument(
       `the ID ${showValue(id)} has an unpaired surrogate, which UTF-8 cannot encode; toWellFormed() replaces it`,

@@ -67,7 +67,7 @@ export const SELECTION_CASES: Cases = {
     assert.equal(new Set(taken.flat().map(({ id }) => id)).size, 20)
   },
 
-  async 'writes refuse an ID with an unpaired surrogate'(db) {
+  async 'writes refuse an ID with an unpaired surrogate, and it selects no row'(db) {
     const rows = await db.collections.create('sel_ids', { id: 'string', ...TASKS })
     await rows.insert([{ id: 'a\ufffd', owner: 1 }, { id: 'a😀' }])
     const id = 'a\ud83d'
@@ -79,7 +79,21 @@ export const SELECTION_CASES: Cases = {
       () => db.transaction((tx) => tx.collection(rows).upsert([{ id }])),
     ])
       await assert.rejects(write(), { ...INVALID, message: /unpaired surrogate/ })
+    assert.deepEqual(await rows.get([id]), [])
+    assert.deepEqual(await rows.get([id, 'a😀'], { fields: [] }), [{ id: 'a😀' }])
+    assert.deepEqual(await db.transaction((tx) => tx.collection(rows).get([id])), [])
+    assert.equal(await rows.getBy({ id }), null)
+    assert.equal(await rows.delete({ where: { id } }), 0)
+    assert.equal(await rows.count({ where: { id: { in: [id, 'a😀'] } } }), 1)
+    assert.equal(await rows.count({ where: { id: { ne: id } } }), 2)
     assert.equal(await rows.count({ where: { owner: 1 } }), 1)
+  },
+
+  async 'the condition that an empty where suggests selects every row of a typed handle'(db) {
+    const rows = await db.collections.create('sel_every', TASKS)
+    await rows.insert([{ id: 1 }, { id: 2 }])
+    await assert.rejects(rows.delete({ where: {} }), /pass \{ id: \{ notIn: \[\] \} \}/)
+    assert.equal(await rows.delete({ where: { id: { notIn: [] } } }), 2)
   },
 
   async 'a table can have a scalar field named vector'(db) {
