@@ -32,14 +32,23 @@ export async function listStaging(connection: MilvusConnection, collection: stri
 export async function createStaging(
   connection: MilvusConnection,
   collection: string,
-  { indexes: _, partitions = [], ...definition }: Definition,
+  { indexes: _, partitions = [], properties: given = [], ...definition }: Definition,
   { warn }: Reporter,
   tag = '',
 ): Promise<string> {
   const collection_name = stagingPrefix(collection) + tag + randomBytes(4).toString('hex').slice(tag.length)
   const schema = { ...definition.schema, name: collection }
+  // Exports by releases before 0.6 have this property. With it, the collection would refuse rows until it is loaded.
+  const unique = given.find(({ key }) => key === UNIQUE_PROPERTY)
+  if (unique) warn(`the unique constraints on ${unique.value} are not restored; add them with createIndex()`)
+  const properties = given.filter((property) => property !== unique)
   const create = (fields: typeof schema.fields): Promise<unknown> =>
-    connection.call('CreateCollection', { ...definition, schema: { ...schema, fields }, collection_name })
+    connection.call('CreateCollection', {
+      ...definition,
+      properties,
+      schema: { ...schema, fields },
+      collection_name,
+    })
   await create(schema.fields).catch(async (error: unknown) => {
     if (!(error instanceof MilvusRefusal) || !NO_LONG_STRINGS.test(error.message)) throw error
     await create(
