@@ -126,6 +126,8 @@ const noteOf = (id: number) => ({ id, vector: vectorOf(id + 1), tenant: tenantOf
 await measure('Insert 500 rows of 1 KB without a schema', ROWS / BATCH_ROWS, (at) =>
   notes.insert(range(BATCH_ROWS, at * BATCH_ROWS).map(noteOf)),
 )
+// The index build starts after a pause in the writes.
+await measure('Index them', 1, () => sleep(5_000))
 await measure('Search them', 200, (at) => expectLength(notes.search(vectorOf(at + 1)), 10))
 await measure('Search with an unindexed filter', 40, (at) =>
   expectLength(notes.search(vectorOf(at + 1), { where: { tenant: tenantOf(at) } }), 10),
