@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict'
 import { inspect } from 'node:util'
-import type { Database, Transaction as Handle } from '../../src/api/api.ts'
+import type { Database, Transaction as Handle, ReadOnlyTransaction } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import { increment } from '../../src/api/increment.ts'
 import { sleep } from '../../src/env/clock.ts'
@@ -160,9 +160,9 @@ export class Transactions implements LibraryWorkload {
       { kind: random.pick(['query', 'count'] as const), table: 1, where: all },
     ])
     const results: unknown[] = []
-    const read = async (tx: Handle): Promise<'observed'> => {
+    const read = async (tx: ReadOnlyTransaction): Promise<'observed'> => {
       for (const statement of statements) {
-        results.push(await execute(tx, statement))
+        results.push(await execute(tx as unknown as Handle, statement))
         await sleep(clock, random.next() * 20)
       }
       return 'observed'

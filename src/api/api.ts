@@ -100,34 +100,31 @@ export interface Database extends AsyncDisposable {
    */
   atomic(): AtomicOperation
   /**
-   * Runs `callback` once, on the collections of one group as they are at its first read. It delays no writer.
-   *
-   * @example
-   * const views = await db.transaction(async (tx) => {
-   *   let sum = 0
-   *   for await (const note of tx.collection(notes).scan()) sum += note.views
-   *   return sum
-   * }, { readOnly: true })
-   * @throws The callback's error; `transactionExpired` if the snapshot is lost; `crossGroup`.
-   */
-  transaction<Result>(
-    callback: (tx: ReadOnlyTransaction) => Result | Promise<Result>,
-    options: TransactionOptions & { readonly readOnly: true },
-  ): Promise<Result>
-  /**
    * Runs `callback` as a serializable transaction, and resolves with its value once its writes are durable. After a conflict the
    * callback runs again, so it must have no effects outside `tx`. If it throws, nothing is written.
+   *
+   * With `readOnly: true`, it runs once, on the collections of one group as they are at its first read, and delays no writer.
    *
    * @example
    * await db.transaction(async (tx) => {
    *   const [note] = await tx.collection(notes).get([1])
    *   if (note !== undefined) await tx.collection(notes).update([1], { views: note.views * 2 })
    * })
-   * @throws The callback's error; `uniqueViolation`; `transactionConflict` at the deadline; `crossGroup`; `leaseLost`.
+   * @example
+   * const views = await db.transaction(async (tx) => {
+   *   let sum = 0
+   *   for await (const note of tx.collection(notes).scan()) sum += note.views
+   *   return sum
+   * }, { readOnly: true })
+   * @throws The callback's error; `uniqueViolation`; `transactionConflict` at the deadline; `crossGroup`; `leaseLost`;
+   * `transactionExpired` if a read-only transaction loses its snapshot.
    */
-  transaction<Result>(
-    callback: (tx: Transaction) => Result | Promise<Result>,
-    options?: TransactionOptions,
+  transaction<Result, const ReadOnly extends {} = false>(
+    // Unlike an overload, this form lets a stub or wrapper call `callback` with a `Transaction`.
+    callback: ReadOnly extends unknown
+      ? (tx: [ReadOnly] extends [true] ? ReadOnlyTransaction : Transaction) => Result | Promise<Result>
+      : never,
+    options?: TransactionOptions & { readonly readOnly?: (ReadOnly & boolean) | undefined },
   ): Promise<Result>
   /**
    * Runs the steps that the database has not recorded, in order, and resolves with their names. If several processes call it,

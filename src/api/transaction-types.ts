@@ -8,8 +8,6 @@ export type TransactionOptions = {
   readonly deadlineMs?: number | undefined
   /** Abandons the transaction, unless its commit has been sent. */
   readonly signal?: AbortSignal | undefined
-  /** Runs the callback once, on a snapshot of the collections. Default: false. */
-  readonly readOnly?: boolean | undefined
 }
 
 /** The methods of the collection handle `C` that a read-only transaction has. */

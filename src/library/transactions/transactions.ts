@@ -7,7 +7,6 @@
 import type { Database, Keys, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { TransactionOptions } from '../../api/transaction-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { signalOf, unlessAborted } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
@@ -46,7 +45,10 @@ export function createTransactions(
   keys: Keys,
 ): Database['transaction'] {
   const handle = { transport, keys, turns: new Turns(), callbacks: new Callbacks(transport) }
-  const transaction = async (callback: Callback, options: TransactionOptions = {}): Promise<unknown> => {
+  const transaction = async (
+    callback: Callback,
+    options: Parameters<Database['transaction']>[1] = {},
+  ): Promise<unknown> => {
     if (typeof callback !== 'function') throw invalidArgument('transaction() takes a function')
     checkOptions('transaction()', options, ['deadlineMs', 'signal', 'readOnly'])
     const { deadlineMs = DEADLINE_MS, readOnly = false } = options
@@ -58,7 +60,7 @@ export function createTransactions(
     if (readOnly) return runReadOnly(transport, callback as () => unknown, options)
     return handle.callbacks.refusal('db.transaction()') ?? runAttempts(handle, callback, deadlineMs, signal)
   }
-  return transaction as Database['transaction']
+  return transaction as unknown as Database['transaction']
 }
 
 async function runAttempts(

@@ -1,6 +1,6 @@
 /** Test stubs and unions of handles, as programs for releases 0.5.0 and 0.6.0 wrote them. They must keep compiling. */
 import assert from 'node:assert/strict'
-import type { Collection, Returning, Selection, TypedCollection } from 'holdfast'
+import type { Collection, Database, Returning, Selection, TypedCollection } from 'holdfast'
 import type { Cases } from './suite.ts'
 
 type Note = { id: number; title: string }
@@ -32,6 +32,17 @@ export const STUB_CASES: Cases = {
     assert.equal((await notes.upsert([note], { returning: [] }))[0]?.title, undefined)
     // @ts-expect-error The row has no such field.
     assert.equal((await plain.upsert([note], { returning: true }))[0]?.other, undefined)
+  },
+
+  async 'a stub or wrapper stands in for transaction()'(db) {
+    const wrapper: Pick<Database, 'transaction'> = {
+      transaction: (run, options) => db.transaction(run, options),
+    }
+    await wrapper.transaction((outer) => {
+      const stub: typeof wrapper = { transaction: async (run) => run(outer) }
+      return stub.transaction((tx) => tx.keys.set('stubbed', 'yes'), JSON.parse('{}'))
+    })
+    assert.equal(await db.keys.command('GETDEL', 'stubbed'), 'yes')
   },
 
   async 'every write is callable on a union of handles'(db) {
