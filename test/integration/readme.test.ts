@@ -13,8 +13,7 @@ test('the examples of the README print what they show, the first also after its 
   const { host, port } = (await readEndpointsJson(data)).redis
   const connected = (examples[0] ?? assert.fail())
     .replace('{ open }', '{ connect }')
-    .replace(/open\(.*?\)/, `connect('holdfast://${host}:${port}')`)
-    .replaceAll("'colors'", "'remote_colors'")
+    .replace(/open\(.*?\)/, `connect('holdfast://${host}:${port}', { strict: true })`)
   for (const example of [...examples, connected]) {
     const program = example
       .replace(
