@@ -1,9 +1,10 @@
 /**
  * Runs sign-ups, transfers and embedding jobs through `connect()` on three nodes, while the leader, a follower and then all nodes
  * are killed. Fifty racing sign-ups must leave one user, transfers must keep their total, and no job may overwrite a newer edit or
- * revive a deleted row. No call may fail: the deadlines outlast every outage.
+ * revive a deleted row. Some callbacks hang forever. Read-only reports over two tables must find the exact total, and the first one
+ * takes `--report-seconds`. No call may fail, except a report that overlaps a kill: the deadlines outlast every outage.
  *
- *   node test/faults/transactions/drill.ts [--kills 6]
+ *   node test/faults/transactions/drill.ts [--kills 6] [--report-seconds 20]
  */
 import assert from 'node:assert/strict'
 import { randomInt } from 'node:crypto'
@@ -22,13 +23,17 @@ const USERS = { id: 'auto', schema: { email: 'string' }, unique: ['email'] } as 
 const ACCOUNTS = { schema: { balance: 'integer' } } as const
 const DOCUMENTS = { dimension: 2, metric: 'L2', schema: { edit: 'integer' } } as const
 
-const kills = numberOption(
-  '--kills',
-  parseArgs({ options: { kills: { type: 'string', default: '6' } } }).values.kills,
-)
+const { values } = parseArgs({
+  options: { kills: { type: 'string', default: '6' }, 'report-seconds': { type: 'string', default: '20' } },
+})
+const kills = numberOption('--kills', values.kills)
+const reportMs = 1_000 * numberOption('--report-seconds', values['report-seconds'])
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
 
-const counts = { races: 0, transfers: 0, audits: 0, edits: 0, jobs: 0, jobConflicts: 0 }
+const counts = { races: 0, transfers: 0, audits: 0, edits: 0, jobs: 0, jobConflicts: 0, reports: 0, stuck: 0 }
+/** Odd while nodes are down. */
+let outagePhase = 0
+let expiredReports = 0
 const balances = range(ACCOUNT_COUNT).map(() => OPENING_BALANCE)
 /** The last acknowledged edit of each document that exists. */
 const edits = new Map<number, number>()
@@ -43,6 +48,9 @@ const handles = await Promise.all(
 const handle = (number = randomInt(handles.length)): Database => handles[number % handles.length] as Database
 const users = await handle().collections.create('users', USERS)
 const accounts = await handle().collections.create('accounts', ACCOUNTS)
+const savings = await handle().collections.create('savings', ACCOUNTS)
+/** The first three accounts are in a table of their own. */
+const tableOf = (id: number): typeof accounts => (id < 3 ? savings : accounts)
 const guests = await handle().collections.create('guests', { id: 'auto', schema: USERS.schema })
 const documents = await handle().collections.create('documents', DOCUMENTS)
 const queue = handle(0).queues.get<number>('embed')
@@ -77,12 +85,12 @@ async function transfer(): Promise<void> {
   const [from, amount] = [randomInt(ACCOUNT_COUNT), 1 + randomInt(60)]
   const to = (from + 1 + randomInt(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT
   const isPaid = await handle().transaction(async (tx) => {
-    const rows = tx.collection(accounts)
+    const rows = tx.collection(tableOf(from))
     const [payer] = await rows.get([from])
     assert(payer !== undefined && payer.balance >= 0)
     if (payer.balance < amount) return false
     await rows.update([from], { balance: payer.balance - amount })
-    await rows.update([to], { balance: increment(amount) })
+    await tx.collection(tableOf(to)).update([to], { balance: increment(amount) })
     tx.command('INCR', 'transfers')
     return true
   }, DEADLINE)
@@ -96,13 +104,64 @@ async function transfer(): Promise<void> {
 async function audit(): Promise<void> {
   const rows = await handle().transaction(async (tx) => {
     const table = tx.collection(accounts)
-    return [...(await table.get([0, 1, 2])), ...(await table.query({ where: { id: { gt: 2 } } }))]
+    return [
+      ...(await tx.collection(savings).get([0, 1, 2])),
+      ...(await table.query({ where: { id: { gt: 2 } } })),
+    ]
   }, DEADLINE)
   assert.equal(
     rows.reduce((sum, { balance }) => sum + balance, 0),
     ACCOUNT_COUNT * OPENING_BALANCE,
   )
   counts.audits += 1
+}
+
+/** Reads the accounts one by one over `durationMs`, and then scans both tables. */
+async function report(durationMs: number): Promise<void> {
+  await handle().transaction(
+    async (tx) => {
+      const [found, scanned]: [number[], number[]] = [[], []]
+      for (const id of range(ACCOUNT_COUNT)) {
+        for (const { balance } of await tx.collection(tableOf(id)).get([id])) found.push(balance)
+        await sleep(durationMs / ACCOUNT_COUNT)
+      }
+      for (const table of [savings, accounts])
+        for await (const { balance } of tx.collection(table).scan()) scanned.push(balance)
+      assert.deepEqual(scanned, found)
+      assert.equal(
+        found.reduce((sum, balance) => sum + balance),
+        ACCOUNT_COUNT * OPENING_BALANCE,
+      )
+    },
+    { readOnly: true },
+  )
+  counts.reports += 1
+}
+
+async function reportThroughKills(): Promise<void> {
+  const phase = outagePhase
+  await report(300).catch((error: unknown) => {
+    const overlapsKill = phase % 2 === 1 || phase !== outagePhase
+    if (!(overlapsKill && error instanceof HoldfastError && error.code === 'transactionExpired')) throw error
+    expiredReports += 1
+  })
+}
+
+/** Starts a callback that conflicts until it holds a turn or also a claim, and then hangs with an uncommitted debit. */
+function hang(): Promise<void> {
+  const [id, stuckAttempt] = [randomInt(ACCOUNT_COUNT), counts.stuck % 2 === 0 ? 2 : 4]
+  const marker = `stuck:${counts.stuck}`
+  return new Promise((resolve, reject) => {
+    handle(0)
+      .transaction(async (tx) => {
+        await tx.keys.get(marker)
+        await tx.collection(tableOf(id)).update([id], { balance: increment(-1) }, { returning: true })
+        if (tx.attempt < stuckAttempt) return handle(1).keys.increment(marker)
+        counts.stuck += 1
+        return new Promise(() => resolve())
+      }, DEADLINE)
+      .catch(reject)
+  })
 }
 
 /** Each document has one editor, so it must read its own last write. */
@@ -150,6 +209,10 @@ async function until(what: string, condition: () => boolean | Promise<boolean>):
 }
 
 async function killNodes(): Promise<void> {
+  await report(reportMs)
+  console.error(
+    `A report of ${reportMs / 1_000} s found the exact total during ${counts.transfers} transfers`,
+  )
   for (let kill = 0; ; kill++) {
     const before = Object.values(counts)
     await until(
@@ -162,9 +225,11 @@ async function killNodes(): Promise<void> {
     const leader = await cluster.leader()
     const followers = cluster.nodes.filter((node) => node !== leader)
     const victims = [[leader], followers.slice(0, 1), cluster.nodes][kill % 3] ?? []
+    outagePhase += 1
     await Promise.all(victims.map((node) => node.kill()))
     await Promise.all(victims.map((node) => node.start()))
     await cluster.untilSettled()
+    outagePhase += 1
     console.error(`kill ${kill + 1} of ${kills}: ${JSON.stringify(counts)}`)
   }
 }
@@ -180,7 +245,7 @@ async function verify(): Promise<void> {
     if (!(error instanceof HoldfastError && error.code === 'leaseLost')) throw error
   assert.equal((await users.count()) + (await guests.count()), counts.races)
   assert.deepEqual(
-    await accounts.get(range(ACCOUNT_COUNT)),
+    [...(await savings.get(range(ACCOUNT_COUNT))), ...(await accounts.get(range(ACCOUNT_COUNT)))],
     balances.map((balance, id) => ({ id, balance })),
   )
   assert.equal(Number(await handle().keys.get('transfers')), counts.transfers)
@@ -191,12 +256,14 @@ async function verify(): Promise<void> {
 }
 
 try {
-  await accounts.insert(balances.map((balance, id) => ({ id, balance })))
+  for (const [id, balance] of balances.entries()) await tableOf(id).insert([{ id, balance }])
   startWorker()
   const tasks = [
     killNodes(),
     repeat(100, raceSignUps),
     repeat(300, audit),
+    repeat(300, reportThroughKills),
+    repeat(3_000, hang),
     ...range(8).map(() => repeat(100, transfer)),
     ...range(DOCUMENT_COUNT).map((id) => repeat(400, () => edit(id))),
   ]
@@ -204,7 +271,7 @@ try {
   for (const result of await Promise.allSettled(tasks.map((task) => task.finally(() => stopping.abort()))))
     if (result.status === 'rejected') throw result.reason
   await verify()
-  console.log(`No anomaly through ${kills} kills: ${JSON.stringify(counts)}`)
+  console.log(`No anomaly through ${kills} kills: ${JSON.stringify({ ...counts, expiredReports })}`)
 } finally {
   await Promise.all(handles.map((db) => db.close()))
   await cluster.destroy()
