@@ -247,7 +247,7 @@ test('a column may be named after one of its values', async () => {
   for (const content of [
     'Employee,Department,Active\nfox,Sales,Active\nowl,Legal,Inactive\nelk,Sales,Active\n',
     'Active,Full name\nActive,Red Fox\nInactive,Grey Owl\nActive,Old Elk\n',
-    'Active,Paid\nActive,Due\nInactive,Paid\nActive,Due\n',
+    'Employee,Active,Paid\nfox,Active,Due\nowl,Inactive,Paid\nelk,Active,Due\n',
   ]) {
     const { rows, warnings } = await read('a.csv', content)
     assert.deepEqual(
@@ -256,6 +256,12 @@ test('a column may be named after one of its values', async () => {
     )
     assert.match(warnings.join(), /line 1 is read as the header.*--no-header/)
   }
+})
+
+test('a first line whose cells all recur in their columns needs --no-header or --header-line', async () => {
+  const content = 'red,small\nred,large\nblue,small\nred,small\n'
+  await assert.rejects(read('a.csv', content), { message: /line 1/, hint: /--no-header/ })
+  assert.equal((await cellsOf('a.csv', content, { header: false })).length, 4)
 })
 
 test('a first row of words above numbers is kept', async () => {

@@ -293,7 +293,8 @@ function rowDoubt(header: Cells, rows: readonly Cells[]): HeaderGuess['doubt'] {
     count((cell, column) => form.test(cell) && isMost(column, (other) => form.test(other)))
   if (count(isData) > 0 || (!namesProse(header, rows) && alike(SENTENCE) > 0)) return 'data'
   if (count(isCategory) === 0) return null
-  // A column may be named after one of its values, as `Active` is.
+  // A column may be named after one of its values, as `Active` is, but rarely all columns of a table.
+  if (header.length > 1 && count(isCategory) === header.length) return 'data'
   const phrases = alike(/^\p{Ll}+ |( \S+){2}/u)
   return phrases > 0 && 2 * (count(isCategory) + phrases) > header.length ? 'data' : 'weak'
 }
