@@ -78,6 +78,41 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     assert.match((await node.run(['import', 'sqlite', path])).err, /already exist: order, pairs, tags/)
   },
 
+  async 'the Unix times of a column have one unit'(node) {
+    const path = createFile(
+      node,
+      'times.db',
+      `
+      CREATE TABLE times (ms DATETIME, seconds DATETIME, mixed DATETIME, packed DATETIME);
+      INSERT INTO times VALUES (63072000000, 631152000, 864000000, 20240131100000), (-315619200000, NULL, 631152000000, NULL)`,
+    )
+    await succeed(node, 'import', 'sqlite', path)
+    assert.deepEqual(await node.db.collections.get('times').query({ limit: 9 }), [
+      {
+        id: 1,
+        ms: '1972-01-01T00:00:00Z',
+        seconds: '1990-01-01T00:00:00Z',
+        mixed: 864_000_000,
+        packed: 20_240_131_100_000,
+      },
+      { id: 2, ms: '1960-01-01T00:00:00Z', seconds: null, mixed: 631_152_000_000, packed: null },
+    ])
+  },
+
+  async 'a sequence near 2^53 is not continued, and a default keeps a __proto__ key'(node) {
+    const path = createFile(
+      node,
+      'high.db',
+      `
+      CREATE TABLE high (id INTEGER PRIMARY KEY, meta JSON DEFAULT '{"__proto__":1}');
+      INSERT INTO high (id) VALUES (${Number.MAX_SAFE_INTEGER})`,
+    )
+    assert.match(
+      await succeed(node, 'import', 'sqlite', path),
+      /id: 'integer'.*\['__proto__'\]: 1.*new rows need an explicit ID/s,
+    )
+  },
+
   async 'bad input creates no table'(node) {
     const path = createFile(
       node,

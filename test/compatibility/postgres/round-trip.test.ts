@@ -35,6 +35,7 @@ const SCHEMA = `
   CREATE SCHEMA shop; CREATE TABLE shop."Order Lines" (id int REFERENCES "user", hash bytea, PRIMARY KEY (id, hash));
   INSERT INTO shop."Order Lines" VALUES (7, '\\x01'), (7, '\\xff');
   CREATE TABLE log (n int) PARTITION BY LIST (n); CREATE TABLE log_all PARTITION OF log DEFAULT; INSERT INTO log VALUES (1), (1);
+  CREATE INDEX local_index ON log_all (n); ALTER TABLE log_all ADD CHECK (n > 0);
   CREATE TABLE docs (slug text PRIMARY KEY, embedding vector(2), half halfvec, words sparsevec(9));
   INSERT INTO docs VALUES ('a', '[0.1,2]', '[0.5]', '{1:0.5,9:2}/9'), ('b', NULL, NULL, NULL);
   CREATE INDEX ON docs USING hnsw (embedding vector_l2_ops); CREATE TABLE unused (id serial PRIMARY KEY);
@@ -152,6 +153,8 @@ async function checkDryRun({ db, run }: CliNode, url: string): Promise<void> {
     /not copied: CREATE UNIQUE INDEX lower_mail/,
     /plain index on all rows: CREATE UNIQUE INDEX some_likes/,
     /not copied: the default now\(\) of column seen/,
+    /not copied: CREATE INDEX local_index/,
+    /not copied: constraint .* of partition log_all/,
     /not copied: view mails/,
     /column userId: becomes the field id/,
     /numeric is stored as text/,

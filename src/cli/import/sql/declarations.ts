@@ -12,10 +12,16 @@ export function showDeclarations(plans: readonly TablePlan[]): string {
     const used = Object.entries(options).filter(
       ([name, value]) => name === 'schema' || !/^(\[\]|\{\})$/.test(literal(value, '')),
     )
-    return `    ${collection}: await db.collections.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
+    return `    ${propertyName(collection)}: await db.collections.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
   })
   if (lines.length === 0) return ''
   return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  return {\n${lines.join('')}  }\n}\n`
+}
+
+function propertyName(name: string): string {
+  // Unless it is computed, this key sets the prototype.
+  if (name === '__proto__') return `['${name}']`
+  return /^[a-z_]\w*$/i.test(name) ? name : literal(name, '')
 }
 
 function literal(value: unknown, indent: string): string {
@@ -24,8 +30,7 @@ function literal(value: unknown, indent: string): string {
   if (typeof value !== 'object' || value === null) return inspect(value)
   if (Array.isArray(value)) return `[${value.map((item) => literal(item, indent)).join(', ')}]`
   const members = Object.entries(value).map(
-    ([name, item]) =>
-      `${/^[a-z_]\w*$/i.test(name) ? name : literal(name, '')}: ${literal(item, `${indent}  `)}`,
+    ([name, item]) => `${propertyName(name)}: ${literal(item, `${indent}  `)}`,
   )
   if (members.length === 0) return '{}'
   const line = `{ ${members.join(', ')} }`

@@ -77,6 +77,8 @@ export async function planTable(
       'Omit columns with --ignore TABLE.COLUMN, or the table with --ignore TABLE.',
     )
   const keyMax = key === undefined ? rowCount : await lastGeneratedKey(database, table, key)
+  if (keyMax === null && key?.lastGenerated !== undefined)
+    notes.push('new rows need an explicit ID, because only an integer sequence below 2^48 is continued')
   const scalars = columns.filter((column) => column !== key && !isVectorColumn(column))
   const base = {
     id: keyMax !== null ? 'auto' : key?.type === 'string' ? 'string' : 'integer',

@@ -71,6 +71,10 @@ const INDEXES = `
 const OTHER_FEATURES = `
   SELECT format('constraint %I, %s', conname, pg_get_constraintdef(oid)) AS feature FROM pg_constraint
     WHERE contype IN ('c', 'f', 'x') AND (conrelid = $1 OR contypid IN (SELECT atttypid FROM pg_attribute WHERE attrelid = $1 AND NOT attisdropped))
+  UNION ALL SELECT pg_get_indexdef(indexrelid) FROM pg_partition_tree($1) JOIN pg_index ON indrelid = relid
+    JOIN pg_class c ON c.oid = indexrelid WHERE level > 0 AND NOT relispartition
+  UNION ALL SELECT format('constraint %I of partition %s, %s', conname, relid, pg_get_constraintdef(oid))
+    FROM pg_partition_tree($1) JOIN pg_constraint ON conrelid = relid WHERE level > 0 AND contype IN ('c', 'f') AND coninhcount = 0
   UNION ALL SELECT format('trigger %I', tgname) FROM pg_trigger WHERE tgrelid = $1 AND NOT tgisinternal
   UNION ALL SELECT format('row security policy %I', polname) FROM pg_policy WHERE polrelid = $1
   UNION ALL SELECT format('the inheritance from %s', inhparent::regclass) FROM pg_inherits WHERE inhrelid = $1

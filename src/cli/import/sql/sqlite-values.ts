@@ -9,8 +9,11 @@ import { holdsStructure, parseBoolean, parseEmbedded } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
 import { HEX_NOTE, type Mapping, SAFE_INTEGERS } from './sql-database.ts'
 
-/** The range of a Unix time in seconds, 1973 to 5138. It does not overlap the same range in milliseconds. */
-const [SECONDS_MIN, SECONDS_END] = [1e8, 1e11]
+/**
+ * The integers that are read as Unix time: seconds from 1973 to 2286, and milliseconds from 1653 to 2286. Milliseconds within four
+ * months of 1970 are excluded, because they could be seconds. So are packed dates such as 20240131 and 20240131100000.
+ */
+const [SECONDS_MIN, SECONDS_END, MILLISECONDS_END] = [1e8, 1e10, 1e13]
 
 /** `column` is a quoted name. */
 export function sqliteMappings(column: string, declared: string): Mapping[] {
@@ -31,16 +34,9 @@ export function sqliteMappings(column: string, declared: string): Mapping[] {
     },
   ]
   const json = as('json', `${is('integer', 'real', 'text')} AND json_valid(${column})`)
-  const note = 'times without an offset are read as UTC, and integers as Unix time'
   const byName: (readonly [RegExp, Mapping[]])[] = [
     [/BOOL/i, [as('boolean', `${column} IN (0, 1)`)]],
-    [
-      /DATE|TIMESTAMP/i,
-      [
-        { ...as('date', `holdfast_time(${column}) % 1000 IS 0`), note },
-        { ...as('date', `holdfast_time(${column}) IS NOT NULL`), note, hasMicroseconds: true },
-      ],
-    ],
+    [/DATE|TIMESTAMP/i, dateMappings(column)],
     [/JSON/i, [as('json', `${json.fits} AND trim(${column}) <> 'null'`), { ...json, isOptional: true }]],
     [/INT/i, integers],
     [/CHAR|CLOB|TEXT/i, [string]],
@@ -69,12 +65,30 @@ export function sqliteMappings(column: string, declared: string): Mapping[] {
   ]
 }
 
+/** All integers of a column must have the same unit. */
+function dateMappings(column: string): Mapping[] {
+  const isSeconds = `${column} BETWEEN 0 AND ${SECONDS_END - 1}`
+  return Object.entries({ seconds: isSeconds, milliseconds: `NOT ${isSeconds}` }).flatMap(
+    ([unit, inRange]): Mapping[] => {
+      const note = `times without an offset are read as UTC, and integers as Unix time in ${unit}`
+      const date = { type: 'date', select: column, note } as const
+      const hasUnit = `(typeof(${column}) <> 'integer' OR ${inRange})`
+      return [
+        { ...date, fits: `${hasUnit} AND holdfast_time(${column}) % 1000 IS 0` },
+        { ...date, fits: `${hasUnit} AND holdfast_time(${column}) IS NOT NULL`, hasMicroseconds: true },
+      ]
+    },
+  )
+}
+
 /** Microseconds since 1970, or null if the value is not such a time. Queries call it as `holdfast_time`. */
 export function sqliteTime(value: unknown): bigint | null {
   if (typeof value === 'string')
     return /\.\d{6}0*[1-9]/.test(value) ? null : (parseTimestamp(value) ?? parseTimestamp(toIsoDate(value)))
-  if (typeof value !== 'bigint' || value < SECONDS_MIN || value >= 1_000 * SECONDS_END) return null
-  return value * (value < SECONDS_END ? 1_000_000n : 1_000n)
+  if (typeof value !== 'bigint') return null
+  if (value >= SECONDS_MIN && value < SECONDS_END) return value * 1_000_000n
+  const magnitude = Math.abs(Number(value))
+  return magnitude >= SECONDS_END && magnitude < MILLISECONDS_END ? value * 1_000n : null
 }
 
 /** Throws `BadValue`. */
