@@ -63,7 +63,9 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
 2,2026-01-05 10:00:00.123456+05:30,"{""a b"",""q\""}"",1.50,""NULL""}",{},\x
 7,1890-01-01 00:53:28+00:53:28,{},{t},
 `
-    assert.match((await load('posts.csv', csv)).err, /truncated to milliseconds/)
+    assert.equal(await posts.count({ where: { at: new Date(0) } }), 0)
+    assert.equal((await load('posts.csv', csv)).code, 0)
+    assert.equal((await db.collections.get('posts').get([2]))[0]?.['at'], '2026-01-05T04:30:00.123456Z')
     const rows = await posts.query({ limit: 9 })
     assert.deepEqual(rows, [
       {
@@ -126,6 +128,14 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       ['1', '1', '02', '0', '01', '12', '2'],
     )
     assert.equal(await events.update([1], { note: 'a '.repeat(40_000) }), 1)
+  },
+
+  async 'a line that names the fields is the header, even if all its cells recur'({ db, load }) {
+    await db.collections.create('states', { id: 'auto', schema: { active: 'string', paid: 'string' } })
+    assert.match(
+      (await load('states.csv', 'active,paid\nactive,due\nidle,paid\nactive,due\n')).out,
+      /imported 3 rows/,
+    )
   },
 
   async 'an omitted value takes its default, and a null stays null'({ db, load }) {

@@ -26,6 +26,7 @@ import {
   startCheckpoint,
 } from './checkpoint.ts'
 import { withoutHiddenValues } from './hidden-values.ts'
+import { markMicroseconds } from './mark-microseconds.ts'
 import { connectMilvus, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
 import { showSchema } from './show-schema.ts'
@@ -326,7 +327,7 @@ export async function write(
   return writeBatches(
     opened,
     start,
-    opened.exists ? read : withoutHiddenValues(read, opened, reporter.warn),
+    opened.exists ? markMicroseconds(read, opened) : withoutHiddenValues(read, opened, reporter.warn),
     (rows, progress) => reporter.progress(rowsText(rows), progress),
   )
 }

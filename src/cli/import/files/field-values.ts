@@ -3,7 +3,7 @@
  * `BadValue`.
  */
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field, hasMicroseconds, isVector } from '../../../collections/schema.ts'
+import { DataType, type Field, isVector } from '../../../collections/schema.ts'
 import { typeName } from '../../../collections/type-names.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
@@ -28,8 +28,6 @@ export type Conversion = {
   readonly isExport: boolean
   /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
   readonly escapesFormulas: boolean
-  /** The target has the schema of a library table, whose handles read timestamps as `Date` values. */
-  readonly isTable: boolean
   /** Reports a change once for each subject and message. */
   readonly notify: (subject: string, message: string) => void
 }
@@ -46,8 +44,7 @@ export function toFieldValue(field: Field, given: unknown, conversion: Conversio
     if (Number.isNaN(value)) return missing(notify)
     if (value !== null && fromMilvusField(field).type === DataType.bytes)
       return toBase64Value(value, conversion.isExport ? () => {} : notify)
-    if (field.type === DataType.timestamptz && typeof value === 'string')
-      return toTimestamp(value, conversion.isTable && !hasMicroseconds(field), notify)
+    if (field.type === DataType.timestamptz && typeof value === 'string') return toTimestamp(value, notify)
     if (field.type === DataType.json) return value instanceof Uint8Array ? value : toJsonValue(value, notify)
     if (field.type !== DataType.array && !isVector(field.type))
       return toScalarValue(field.type, value, notify)
@@ -102,12 +99,9 @@ function interpret(field: Field, text: string, conversion: Conversion, notify: N
   return value
 }
 
-/** A stored value with more digits than a `Date` would not equal the `Date` that a read returns for it. */
-function toTimestamp(text: string, isDate: boolean, notify: Notify): string {
-  const iso = toIsoDate(text)
-  const excess = isDate ? /(:\d\d\.\d{3})0*[1-9]\d*/ : /(:\d\d\.\d{6})0*[1-9]\d*/
-  if (excess.test(iso)) notify(`timestamps are truncated to ${isDate ? 'milliseconds' : 'microseconds'}`)
-  return iso.replace(excess, '$1')
+function toTimestamp(text: string, notify: Notify): string {
+  if (/\.\d{6}0*[1-9]/.test(text)) notify('timestamps are truncated to microseconds')
+  return toIsoDate(text)
 }
 
 function isText(type: DataType): boolean {

@@ -1,13 +1,7 @@
 /** `holdfast import FILE...`: turns the rows of files into batches for a collection. */
 import type { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
-import {
-  DataType,
-  type Field,
-  isVector,
-  primaryKeyOf,
-  SHORT_STRING_BYTES_MAX,
-} from '../../../collections/schema.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
 import { ColumnBuilder, columnMessage, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
@@ -167,7 +161,6 @@ async function openInput(
   })
   const rules = {
     ...(await mappingRules(target, options, reader)),
-    isTable: target.exists && fields.every(isTableField),
     isExport,
     escapesFormulas,
     notify,
@@ -224,13 +217,6 @@ async function* readOneFile(reading: Reading, from: Position): AsyncGenerator<Ba
     }
   }
   yield take(1)
-}
-
-/** Whether `collections.create()` with a schema could have declared the field. The catalog does not record which API did. */
-function isTableField({ name, type, maxLength, isDynamic, isPrimaryKey }: Field): boolean {
-  if (isPrimaryKey) return name === 'id'
-  if (isVector(type)) return name === 'vector'
-  return !isDynamic && (type !== DataType.varChar || maxLength >= SHORT_STRING_BYTES_MAX)
 }
 
 /** In an autoID collection, the file's keys are used when its first row has a primary key. */

@@ -28,7 +28,7 @@ const NAMES_MAX = 1_000
 type Slot = number | string | null
 
 export type MappingRules = NamingOptions &
-  Pick<Conversion, 'isExport' | 'escapesFormulas' | 'isTable' | 'notify'> & {
+  Pick<Conversion, 'isExport' | 'escapesFormulas' | 'notify'> & {
     readonly fields: readonly Field[]
     /** Fields that the collection fills itself, and why. */
     readonly computed: ReadonlyMap<string, string>
