@@ -107,7 +107,10 @@ function schemaCard(name: string, { reply, failure }: Loaded<DataReplies['schema
             { title: 'Field', cell: (field) => named(field.name, field.description) },
             { title: 'Type', cell: ({ type, declaredType }) => h('code', { title: type }, declaredType) },
             { title: 'Index', cell: ({ index }) => `${index?.type ?? ''} ${index?.metric ?? ''}` },
-            { title: 'Attributes', cell: ({ attributes }) => attributes.join(', ') },
+            {
+              title: 'Attributes',
+              cell: ({ attributes, declaredAttributes = attributes }) => declaredAttributes.join(', '),
+            },
           ],
         }),
       ),

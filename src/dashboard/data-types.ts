@@ -31,6 +31,7 @@ export type FieldView = {
   readonly declaredType?: string
   readonly isSortable?: boolean
   readonly attributes: readonly string[]
+  readonly declaredAttributes?: readonly string[]
   readonly description: string
   readonly index: { readonly type: string; readonly metric: string | null } | null
 }

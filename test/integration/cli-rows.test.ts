@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import type { RowsView } from '../../src/dashboard/data-types.ts'
 import { startCliNode } from './cli-node.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 import { milvusAddress } from './milvus-client.ts'
@@ -52,6 +53,36 @@ test('rows are changed only after their count is confirmed', async (t) => {
   assert.deepEqual(await users.query({ limit: 9 }), [
     { id: 1, code: '007=', level: 2, seen: new Date('2024-01-31'), photo: Uint8Array.of(255), tags: null },
   ])
+})
+
+test('describe formats defaults for display, and keeps the stored values in JSON attributes', async (t) => {
+  const { db, run } = await startCliNode(t)
+  await db.collections.create('posts', {
+    schema: { at: 'date', title: 'string' },
+    defaults: { at: new Date(1_000), title: '' },
+  })
+  assert.match(
+    (await run(['collections', 'describe', 'posts'])).out,
+    /default 1970-01-01T00:00:01Z.*default ""/s,
+  )
+  assert.match(
+    (await run(['collections', 'describe', 'posts', '--json'])).out,
+    /"attributes":\["default 1000000"\].*"attributes":\["default "\]/,
+  )
+})
+
+test('the browser pages through rows that are sorted by text longer than a URL', async (t) => {
+  const { db, dataDir } = await startCliNode(t)
+  const docs = await db.collections.create('docs', { schema: { body: 'string' } })
+  await docs.insert(Array.from({ length: 52 }, (_, id) => ({ id, body: 'é'.repeat(40_000) + (99 - id) })))
+  const url = `http://127.0.0.1:${(await readEndpointsJson(dataDir)).http.port}/data/api/rows?collection=docs&sort=body`
+  const { cursor } = (await (await fetch(url)).json()) as RowsView
+  const second = (await (await fetch(`${url}&cursor=${cursor}`)).json()) as RowsView
+  assert.deepEqual([second.rows.map(({ id }) => id), second.cursor], [['1', '0'], null])
+  for (const change of [() => docs.update([2], { body: 'a' }), () => docs.delete([2])]) {
+    await change()
+    assert.match(await (await fetch(`${url}&cursor=${cursor}`)).text(), /previous page has changed/)
+  }
 })
 
 test('pages shrink when small rows are followed by more than one result can hold', async (t) => {

@@ -22,6 +22,8 @@ export type FieldDescription = {
   readonly isVector: boolean
   /** For example `primary key` or `nullable`. */
   readonly attributes: readonly string[]
+  /** The same for display: a default timestamp is ISO 8601 text instead of microseconds, and an empty string is quoted. */
+  readonly declaredAttributes?: readonly string[]
   readonly description: string
   /** Null without an index, or if the caller may not see indexes. */
   readonly index: { readonly type: string; readonly metric: string | null } | null
@@ -78,16 +80,18 @@ function describeField(collection: Collection, field: Field, showsIndex: boolean
     field.isDynamic && 'dynamic fields',
     field.analyzerParams !== undefined && 'analyzed',
     bm25 !== undefined && `BM25 of ${schema.fields.find(({ id }) => id === bm25.input)?.name}`,
-    defaultValue !== null &&
-      `default ${type === DataType.timestamptz ? formatTimestamp(BigInt(defaultValue)) : defaultValue === '' ? '""' : defaultValue}`,
-  ]
+  ].filter((attribute) => attribute !== false)
+  const defaults = defaultValue === null ? [] : [String(defaultValue)]
+  const showDefault = (value: string): string =>
+    type === DataType.timestamptz ? formatTimestamp(BigInt(value)) : value || '""'
   return {
     name,
     type: `${typeName(type)}${elementType === null ? '' : `<${typeName(elementType)}>`}${size > 0 ? `(${size})` : ''}`,
     declaredType: declaredType(field).replace(/\??$/, showsSize ? `(${size})$&` : '$&'),
     isSortable: isComparable(type) && type !== DataType.json && type !== DataType.array,
     isVector: isVector(type),
-    attributes: attributes.filter((attribute) => attribute !== false),
+    attributes: [...attributes, ...defaults.map((value) => `default ${value}`)],
+    declaredAttributes: [...attributes, ...defaults.map((value) => `default ${showDefault(value)}`)],
     description,
     index:
       params === undefined

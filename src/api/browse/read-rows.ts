@@ -1,16 +1,19 @@
 /** Reads a page of rows, by default in primary key order. No page costs more than the first, because none uses an offset. */
 
+import { createHash } from 'node:crypto'
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { byIds, outputOf } from '../operations/read-options.ts'
-import { rowOperations } from '../operations/row-operations.ts'
+import { cursorOfRow, type RowOperations, rowOperations } from '../operations/row-operations.ts'
 import { afterKey } from '../operations/row-pages.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
 import { unpackRows } from '../packed-rows.ts'
 import type { OrderBy } from '../schema-types.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
+
+const CURSOR_CHARS_MAX = 2_048
 
 export type RowSelection = {
   readonly filter?: string | undefined
@@ -23,7 +26,7 @@ export type RowSelection = {
 export type RowsQuery = RowSelection & {
   readonly after?: string | undefined
   readonly id?: string | undefined
-  /** With an order, `after` and `next` are cursors of `page()`. */
+  /** With an order, `after` and `next` are opaque cursors. */
   readonly orderBy?: OrderBy | undefined
 }
 
@@ -44,16 +47,14 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
   checkStrings({ filter, after, id })
   checkLimit(limit)
   const { schema } = await call.describe(name)
-  if (orderBy !== undefined && id === undefined) {
-    const page = await rowOperations(call).page(name, {
+  if (orderBy !== undefined && id === undefined)
+    return readSortedPage(call, name, schema, {
       filter,
       limit,
       after,
       orderBy,
       fields: selectFields(schema, query),
     })
-    return { ...toTable(schema, unpackRows(page.rows)), next: page.next }
-  }
   const key = primaryKeyOf(schema).name
   const matching = after === undefined ? { filter } : afterKey({ filter }, key, parseId(schema, after))
   const rows = unpackRows(
@@ -65,6 +66,36 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
   )
   const next = rows.length > limit ? String(rows[limit - 1]?.[key] as Id) : null
   return { ...toTable(schema, rows.slice(0, limit)), next }
+}
+
+/**
+ * A cursor of `page()` contains the last row's sort value, which can be too long for a URL. Such a cursor is abbreviated to
+ * `HASH.ID` and recomputed from that row. The hash detects a changed value, which would skip or repeat rows.
+ */
+async function readSortedPage(
+  call: ServiceClient,
+  name: string,
+  schema: Schema,
+  query: Parameters<RowOperations['page']>[1] & { readonly orderBy: OrderBy },
+): Promise<RowsPage> {
+  let { after } = query
+  const [, hash, id] = /^([\w-]+)\.(.*)$/s.exec(after ?? '') ?? []
+  if (id !== undefined) {
+    after = await cursorOfRow(call, name, parseId(schema, id), query.orderBy)
+    if (after === null || hashOf(after) !== hash)
+      throw invalidArgument('the last row of the previous page has changed; open that page again')
+  }
+  const { rows: packed, next } = await rowOperations(call).page(name, { ...query, after })
+  const rows = unpackRows(packed)
+  if (next === null || next.length <= CURSOR_CHARS_MAX) return { ...toTable(schema, rows), next }
+  return {
+    ...toTable(schema, rows),
+    next: `${hashOf(next)}.${rows.at(-1)?.[primaryKeyOf(schema).name] as Id}`,
+  }
+}
+
+function hashOf(cursor: string): string {
+  return createHash('sha256').update(cursor).digest('base64url')
 }
 
 export function parseId(schema: Schema, text: string): Id {

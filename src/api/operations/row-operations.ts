@@ -167,6 +167,21 @@ async function runPage(call: Call, collection: Collection, options: OrderedQuery
   }
 }
 
+/** The cursor of a page that ends with this row, or null if the row does not exist. */
+export function cursorOfRow(
+  caller: Pick<ServiceClient, 'read'>,
+  name: string,
+  id: Id,
+  orderBy: OrderBy,
+): Promise<string | null> {
+  return caller.read('Query', name, async (call, collection) => {
+    const fields = [primaryKeyOf(collection.schema).name]
+    const plan = planQuery(collection, { ...byIds(collection.schema, [id]), fields, orderBy, limit: 1 })
+    const rows = await queryRows(call, collection, plan)
+    return rows.count === 0 ? null : cursorAt(collection, plan.orderBy, rows, 0)
+  })
+}
+
 function projectionOf(collection: Collection, options: OrderedQuery): Projection {
   const { schema, properties } = collection
   const order = orderOf(options.orderBy)

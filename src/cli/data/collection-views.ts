@@ -63,12 +63,12 @@ function renderDescription(collection: CollectionDescription, rows: number | nul
     .filter(([, value]) => value !== '')
     .map(([label, value]) => `${`${label}:`.padEnd(13)}${showText(value)}\n`)
   const fields = collection.fields.map(
-    ({ name, type, declaredType = type, index, attributes, description }) =>
+    ({ name, type, declaredType = type, index, attributes, declaredAttributes = attributes, description }) =>
       [
         name,
         declaredType,
         `${index?.type ?? ''} ${index?.metric ?? ''}`.trim(),
-        attributes.join(', '),
+        declaredAttributes.join(', '),
         description,
       ].map(showText),
   )
