@@ -9,6 +9,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
@@ -68,7 +69,11 @@ export class ShardDraft {
     this.collection = newestVersion(call, collection)
     this.number = number
     this.shard = shardId({ collection: collection.id, number })
-    this.staged = new StagedRows(this.collection.schema)
+    const expiry = expiryFieldOf(this.collection)
+    this.staged = new StagedRows(
+      this.collection.schema,
+      expiry && { field: expiry.id, nowMs: call.clock.wallMs() },
+    )
     this.#isSerializable = isSerializable
     this.#keyField = primaryKeyOf(collection.schema).id
   }

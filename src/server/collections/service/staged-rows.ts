@@ -25,7 +25,8 @@ import { joinBytes } from '../../../collections/values/joined-bytes.ts'
 import { makeFiller } from '../../../collections/values/spread-column.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
 import type { RowChange } from '../collection-writer.ts'
-import { PARTITION_FIELD } from '../view-messages.ts'
+import { unexpiredRows } from '../view/expired-rows.ts'
+import { type Expiry, PARTITION_FIELD } from '../view-messages.ts'
 import { JOINED_BYTES_MAX } from '../write-batcher.ts'
 
 /** An Int64 is a bigint only beyond the safe integers, so that equal keys are equal in a Map. */
@@ -34,13 +35,15 @@ type Place = { readonly change: RowChange; readonly row: number }
 
 export class StagedRows {
   readonly #schema: Schema
+  readonly #expiry: Expiry | null
   readonly #changes: RowChange[] = []
   /** The last change of each key in the first `#indexed` changes. A write that reads nothing never builds it. */
   readonly #places = new Map<Key, Place>()
   #values = new WatchIndex<Key>()
   #indexed = 0
 
-  constructor(schema: Schema) {
+  constructor(schema: Schema, expiry: Expiry | null) {
+    this.#expiry = expiry
     this.#schema = schema
   }
 
@@ -108,8 +111,18 @@ export class StagedRows {
     })
   }
 
-  /** The primary key and `fields` of the rows with these staged keys. Deleted rows are omitted. */
+  /** The primary key and `fields` of the rows with these staged keys. Deleted and expired rows are omitted, as in a view. */
   rows(keys: readonly Key[], fields: readonly number[]): Rows {
+    return this.#gather(this.#unexpired(keys), fields)
+  }
+
+  #unexpired(keys: readonly Key[]): readonly Key[] {
+    const expiry = this.#expiry
+    if (expiry === null || keys.length === 0) return keys
+    return keysOf(this.#schema, unexpiredRows(this.#gather(keys, [expiry.field]), expiry))
+  }
+
+  #gather(keys: readonly Key[], fields: readonly number[]): Rows {
     const wanted = this.#schema.fields.filter(({ id, isPrimaryKey }) => isPrimaryKey || fields.includes(id))
     const select = (change: RowChange & { readonly kind: 'upsert' }, rows: Uint32Array): Rows => {
       const columns = new Map(gatherRows(withFields(change.rows, wanted), rows).columns)
@@ -127,7 +140,8 @@ export class StagedRows {
 
   /** Those of the staged `keys` whose rows pass the filter, or exist if there is none. */
   matching(keys: readonly Key[], filter: Filter | null): Key[] {
-    if (filter === null) return keys.filter((key) => this.#index().get(key)?.change.kind === 'upsert')
+    if (filter === null)
+      return this.#unexpired(keys).filter((key) => this.#index().get(key)?.change.kind === 'upsert')
     const rows = this.rows(keys, filter.fields)
     if (rows.count === 0) return []
     const fields = this.#schema.fields.filter(({ id }) => rows.columns.has(id))
