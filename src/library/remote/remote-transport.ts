@@ -48,6 +48,7 @@ const VERSION_POLL_MS = 5_000
 /** A step of this host's wall clock beyond this makes the handle ask for the nodes' time again. */
 const CLOCK_STEP_MS = 60_000
 const UNKNOWN_OPERATION = { retry: 'unsafe', isOrdered: false } as const
+const COMMITS: ReadonlySet<string> = new Set(['commit', 'transact', 'transactGroup'])
 
 export class RemoteTransport implements Transport {
   readonly env: ClientEnv
@@ -72,6 +73,7 @@ export class RemoteTransport implements Transport {
   readonly #calls = new Set<Promise<unknown>>()
   #operations = new Map<string, Hello['operations'][string]>()
   #commands = new Map<string, NativeCommand>()
+  #relisting: Promise<unknown> | null = null
   #waits = 0
   /** The highest that a node has reported. */
   #clusterVersion = 0
@@ -228,7 +230,7 @@ export class RemoteTransport implements Transport {
     const bypasses = isUnordered(name, args)
     if (((isOrdered && !bypasses) || isOrderedCommit(name, args)) && retry !== 'idempotent')
       return this.#keys.add({ name, message: call, bytes: call.bytes, retry, isCheap: name === 'revision' })
-    const send = (): Promise<unknown> => this.#send(call, retry, signal)
+    const send = (): Promise<unknown> => this.#send(call, signal)
     // A lease renewal must not wait behind a burst of row calls.
     const result = bypasses ? send() : this.#admit(call.bytes, send)
     const forget = (): boolean => this.#calls.delete(result)
@@ -237,18 +239,35 @@ export class RemoteTransport implements Transport {
     return result
   }
 
-  async #send(call: EncodedCall, kind: Retry, signal?: AbortSignal): Promise<unknown> {
+  /** A rolling upgrade adds operations, which would otherwise have no retries until the application reconnects. */
+  async #relistOperations(): Promise<void> {
+    const send = (host: RemoteHost): Promise<Outcome> => host.call(controlCall('hello'), null)
+    this.#relisting ??= this.#run({
+      operation: 'hello',
+      kind: 'read',
+      send,
+      classify: classifyOutcome,
+    }).finally(() => (this.#relisting = null))
+    const { operations } = (await this.#relisting) as Hello
+    for (const [name, rules] of Object.entries(operations))
+      if (!this.#operations.has(name)) this.#operations.set(name, rules)
+  }
+
+  async #send(call: EncodedCall, signal?: AbortSignal): Promise<unknown> {
     const { operation } = call
+    if (!this.#operations.has(operation)) await this.#relistOperations()
+    const { retry: kind } = this.#operations.get(operation) ?? UNKNOWN_OPERATION
+    const classify = COMMITS.has(operation) ? classifyCommit : classifyOutcome
     const id = kind === 'once' ? this.#ids.next() : null
     const send = (host: RemoteHost): Promise<Outcome> => host.call(call, id, signal)
     try {
       if (kind === 'read' || kind === 'once')
-        return await this.#run({ operation, kind, send, classify: classifyOutcome, signal })
+        return await this.#run({ operation, kind, send, classify, signal })
       const limits = {
         deadlineMs: TIMER_MS_MAX,
         retryMs: this.#settings.retryMs ?? this.#settings.policy.deadlineMs,
       }
-      return await this.#run({ operation, kind, send, classify: classifyOutcome, signal, ...limits })
+      return await this.#run({ operation, kind, send, classify, signal, ...limits })
     } finally {
       id?.release()
     }
@@ -290,6 +309,12 @@ function classifyOutcome(result: PromiseSettledResult<Outcome>): Verdict {
   if (result.status === 'rejected') return classifyError(result.reason)
   const [verdict, fields] = result.value
   return verdict === 'rejected' && fields.isFinal ? 'answered' : verdict
+}
+
+/** A node returns an error such as NOPERM before deduplication, so an earlier attempt may still have committed. */
+function classifyCommit(result: PromiseSettledResult<Outcome>): Verdict {
+  const isRefused = result.status === 'fulfilled' && isError(result.value[1] as Reply)
+  return isRefused ? 'rejected' : classifyOutcome(result)
 }
 
 function classifyError(error: unknown): Verdict {
