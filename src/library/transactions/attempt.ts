@@ -31,6 +31,8 @@ const KEY_METHODS = [
 
 /** Later attempts preview every write, so a wrong prediction cannot repeat. */
 const STAGING_ATTEMPTS = 2
+/** So does an attempt closer than this to its deadline, because the error of a staged write reaches only a later attempt. */
+const STAGING_LEFT_MS_MIN = 1_000
 /** The errors of a commit that a preview of a staged write would have reported to the callback. */
 const PREVIEWED_CODES: readonly unknown[] = [
   'parameterInvalid',
@@ -59,7 +61,7 @@ export class Attempt {
   /** The calls that return no promise. One that fails rejects the commit. */
   readonly #unawaited: Promise<unknown>[] = []
 
-  constructor(transport: HandleTransport, keys: Keys, attempt: number) {
+  constructor(transport: HandleTransport, keys: Keys, attempt: number, leftMs: number) {
     this.#transport = transport
     this.#commit = new AtomicBuilder(transport)
     this.#shared = handles.get(transport) ?? {
@@ -71,7 +73,7 @@ export class Attempt {
       transport,
       this.touched,
       this.#shared.layouts,
-      attempt <= STAGING_ATTEMPTS,
+      attempt <= STAGING_ATTEMPTS && leftMs >= STAGING_LEFT_MS_MIN,
     )
     const changes = new KeyChanges(transport, keys, this.#commit, this.touched)
     const methods = KEY_METHODS.map((name) => [

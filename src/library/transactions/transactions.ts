@@ -84,7 +84,12 @@ async function runAttempts(
   try {
     for (let number = 1; ; number++) {
       const startedMs = clock.monotonicMs()
-      const attempt = new Attempt(transport, isReserving ? unorderedKeys(transport) : keys, number)
+      const attempt = new Attempt(
+        transport,
+        isReserving ? unorderedKeys(transport) : keys,
+        number,
+        untilMs - startedMs,
+      )
       const lease =
         turn && clock.setTimer(Math.min(TURN_LEASE_MS_MAX, TURN_LEASE_MS_MIN + 2 * attemptMs), endTurn)
       const [outcome] = await Promise.allSettled([unlessAborted(signal, () => attempt.run(run))])
