@@ -4,10 +4,15 @@ import { type TestContext, test } from 'node:test'
 import type { Collection, Database, Transaction } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { TransactionCollection } from '../../../src/api/transaction-types.ts'
+import type { Hello } from '../../../src/api/wire/protocol.ts'
+import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { CommitPlan } from '../../../src/server/collections/service/commit-plan.ts'
 import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import { RedisClient } from '../../cluster/redis-client.ts'
+import { REDIS_PORT } from '../../cluster/sim-node.ts'
+import { createSimClock } from '../../world/clock.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 type Body = (rows: TransactionCollection<Collection>, tx: Transaction) => Promise<unknown>
@@ -30,13 +35,17 @@ const TABLE = {
 const codeOf = (error: { code: string }): string => error.code
 
 /** Rows 1 to 4 have `n` = 0, and the handle has previewed each kind of write. */
-function scenario(title: string, script: (scenario: Scenario, t: TestContext) => Promise<void>): void {
+function scenario(
+  title: string,
+  script: (scenario: Scenario, t: TestContext) => Promise<void>,
+  connectHandle = ({ connect }: ConnectScenario, _t: TestContext): Promise<Database> => connect(),
+): void {
   test(title, (t) =>
     runConnected(
       { seed: title, nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } },
       async (connected) => {
         const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
-        const db = await connected.connect()
+        const db = await connectHandle(connected, t)
         const outside = (await connected.connect()).collections.get('rows')
         await db.collections.create('rows', TABLE)
         const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.collection('rows'), tx))
@@ -396,5 +405,106 @@ scenario(
     finish.resolve()
     await Promise.all([starving, results])
     assert.deepEqual(await values(), [5, 1, 0, 0])
+  },
+)
+
+/** The first `hello` does not list `transactGroup`, like that of release 0.6. */
+function connectBeforeUpgrade({ connect }: ConnectScenario, { mock }: TestContext): Promise<Database> {
+  const spy = mock.method(RemoteHost.prototype, 'call').mock
+  spy.mockImplementationOnce(async function (this: RemoteHost, ...args: Parameters<RemoteHost['call']>) {
+    spy.restore()
+    const outcome = await this.call(...args)
+    Reflect.deleteProperty((outcome[1] as Hello).operations, 'transactGroup')
+    return outcome
+  })
+  return connect()
+}
+
+scenario(
+  'a handle that connected before a rolling upgrade retries a group whose reply is lost',
+  async ({ group, values, loseNextReply }, t) => {
+    assert.deepEqual(await group([1, 2].map(addTo), () => beforeWrite(t, loseNextReply, 1)), [1, 1])
+    assert.deepEqual(await values(), [1, 1, 0, 0])
+  },
+  connectBeforeUpgrade,
+)
+
+async function setUser(
+  { network, scheduler, nodes }: ConnectScenario['cluster'],
+  host: string,
+  rules: string,
+): Promise<void> {
+  const operator = new RedisClient(network.attach(host, createSimClock(scheduler)))
+  await operator.connect(nodes[0]?.host ?? '', REDIS_PORT)
+  assert.deepEqual(await operator.call('ACL', 'SETUSER', 'app', ...rules.split(' ')), {
+    kind: 'status',
+    text: 'OK',
+  })
+}
+
+async function connectAsUser({ cluster, connect }: ConnectScenario): Promise<Database> {
+  await setUser(cluster, 'granting', 'on nopass +@all ~*')
+  for (const name of ['DatabaseAdmin', 'CollectionAdmin'])
+    await cluster.nodes[0]?.running?.milvus.execute('OperatePrivilegeV2', {
+      role: { name: 'public' },
+      grantor: { privilege: { name } },
+      type: 0,
+      db_name: 'default',
+      collection_name: '*',
+    })
+  return connect(undefined, { username: 'app', password: 'any' })
+}
+
+scenario(
+  'a committed group whose retry is denied is not sent again',
+  async ({ cluster, group, values, loseNextReply }, t) => {
+    const counting: Body = (rows, tx) => addTo(1)(rows, tx).then(() => tx.command('incr', 'count'))
+    const revoke = (): Promise<void> => setUser(cluster, 'revoking', '-incr').then(loseNextReply)
+    const results = await group([counting, addTo(2)], () => beforeWrite(t, revoke, 1))
+    assert.deepEqual(await values(), [1, 1, 0, 0])
+    assert.deepEqual(results, ['outcomeUnknown', 'outcomeUnknown'])
+  },
+  connectAsUser,
+)
+
+scenario('a member does not see a row that an earlier member has expired', async ({ db, group, outside }) => {
+  await db.collections.setExpiry('rows', 'at')
+  const redeem: Body = async (rows) =>
+    (await rows.count({ where: { id: 1 } })) === 0 ? 0 : rows.update([1], { at: new Date(0) })
+  assert.deepEqual(await group([redeem, redeem]), [1, 0])
+  const folded = await Promise.all(
+    [{ n: 1 }, { at: new Date(0) }, { at: null }].map((changes) => outside.update([2], changes)),
+  )
+  assert.deepEqual(folded, [1, 1, 0])
+})
+
+scenario('a transaction does not see a row that it has expired', async ({ db, run, values }) => {
+  await db.collections.setExpiry('rows', 'at')
+  const seen = await run(async (rows) => {
+    await rows.update([1], { name: 'token', at: new Date(0) })
+    await rows.insert([{ id: 5, n: 5, name: 'token' }], { onConflict: 'error' })
+    return Promise.all([rows.get([1]), rows.count({ where: { n: 0 } }), rows.update([1], { at: null })])
+  })
+  assert.deepEqual(
+    [seen, await values()],
+    [
+      [[], 3, 0],
+      [0, 0, 0, 5],
+    ],
+  )
+})
+
+scenario(
+  'a transaction without time for another attempt receives the errors of its writes',
+  async ({ db, outside }) => {
+    await outside.update([1], { n: Number.MAX_SAFE_INTEGER })
+    const overflow = async (tx: Transaction): Promise<unknown> => {
+      await tx.collection('rows').get([1])
+      return tx
+        .collection('rows')
+        .update([1], { n: increment(1) })
+        .catch(codeOf)
+    }
+    assert.equal(await db.transaction(overflow, { deadlineMs: 0 }), 'parameterInvalid')
   },
 )
