@@ -52,22 +52,21 @@ export function backfilled(field: Field, column: Column, revisions: ArrayLike<nu
 
 /**
  * The rows as a record batch stores them. An all-null column is omitted, unless readers would give it a default: null vectors would
- * take as much space as real ones. The schema revision is added if it protects a null from `backfilled`.
+ * take as much space as real ones. The schema revision protects a null from `backfilled`, and shows a view that its schema is behind.
  */
 export function storedRows({ fields, revision = 0 }: Schema, rows: Rows): Rows {
   const { count } = rows
   let columns: Map<number, Column> | undefined
   for (const { id, backfill } of fields) {
     const validity = rows.columns.get(id)?.validity ?? null
-    const valueCount = validity === null ? count : countBits(validity, count)
-    if (valueCount === count) continue
+    if (backfill !== undefined || validity === null || count === 0 || countBits(validity, count) > 0) continue
     columns ??= new Map(rows.columns)
-    if (backfill === undefined) {
-      if (valueCount === 0) columns.delete(id)
-    } else if (backfill.revision > 0) {
-      const values = new Int32Array(count).fill(revision)
-      columns.set(REVISION_FIELD, { kind: 'numbers', length: count, validity: null, values })
-    }
+    columns.delete(id)
+  }
+  if (revision > 0) {
+    const values = new Int32Array(count).fill(revision)
+    columns ??= new Map(rows.columns)
+    columns.set(REVISION_FIELD, { kind: 'numbers', length: count, validity: null, values })
   }
   return columns === undefined ? rows : { count, columns }
 }

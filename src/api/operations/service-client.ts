@@ -117,7 +117,7 @@ export class ServiceClient {
   }
 }
 
-/** Reads again if a field was added meanwhile: the view may have returned a newer row without its value for that field. */
+/** Reads again if a field was added or changed meanwhile: the view may have rows that the older schema misrepresents. */
 export async function readWithNewFields<Result>(
   call: Call,
   collection: Collection,
@@ -133,7 +133,8 @@ export async function readWithNewFields<Result>(
       if (!call.detectsNewFields || (error as Error | null)?.message !== UNKNOWN_FIELD) throw error
       // The field was committed before its rows, so this catalog has it, unless the collection is gone.
       await call.catalog.read()
-      call.detectsNewFields = newestVersion(call, used).nextFieldId > used.nextFieldId
+      const { nextFieldId, schema } = newestVersion(call, used)
+      call.detectsNewFields = nextFieldId > used.nextFieldId || schema.revision !== used.schema.revision
     }
   }
 }

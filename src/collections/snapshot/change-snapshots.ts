@@ -35,6 +35,8 @@ const PROBLEM_CHARS_MAX = 512
 /** The time allowed for capturing a snapshot. After it, the node that was creating the snapshot is presumed to have failed. */
 export const CAPTURE_TIMEOUT_MS = 60_000
 
+export const FIELDS_CHANGED = 'a field of the collection changed meanwhile; create the snapshot again'
+
 const NOT_FOUND = refuse('snapshotNotFound', 'snapshot not found: it was dropped, or its creation timed out')
 const COLLECTION_REBUILT = refuse(
   'collectionRebuilding',
@@ -102,6 +104,7 @@ function begin(
     name,
     description,
     collectionId,
+    ...(collection.schema.revision !== undefined && { schemaRevision: collection.schema.revision }),
     shardCount: collection.shardCount,
     phase: 'PENDING',
     isCaptured: false,
@@ -222,6 +225,9 @@ function capture({ state, collections }: ChangeContext, snapshot: CollectionSnap
   const collection = collectionWithId(collections, snapshot.collectionId)
   if (collection === null) return COLLECTION_DROPPED
   if (collection.temporary !== undefined) return COLLECTION_REBUILT
+  const { schemaRevision, ...captured } = snapshot
+  // The pinned rows may have nulls in a field that is now required.
+  if (collection.schema.revision !== schemaRevision) return refuse('invalid', FIELDS_CHANGED)
   const descriptor: CollectionDescriptor = {
     collection: withoutRebuild(collection),
     nextId: collections.nextId,
@@ -229,7 +235,7 @@ function capture({ state, collections }: ChangeContext, snapshot: CollectionSnap
   }
   return (
     refuseTakenName(state, collection, snapshot.name) ?? {
-      state: { ...state, snapshots: replaceById(state.snapshots, { ...snapshot, isCaptured: true }) },
+      state: { ...state, snapshots: replaceById(state.snapshots, { ...captured, isCaptured: true }) },
       descriptor: { snapshot: snapshot.id, value: utf8ToBytes(toWideJson(descriptor)) },
     }
   )

@@ -26,6 +26,8 @@ export type CollectionSnapshot = {
   readonly collectionId: number
   /** Set by a rebuild: the collection that has replaced `collectionId`, and owns the snapshot. */
   readonly ownerId?: number
+  /** Until the capture: the collection's `Schema.revision` before its shards were pinned. */
+  readonly schemaRevision?: number
   readonly shardCount: number
   readonly phase: SnapshotPhase
   /** Every shard is pinned and the descriptor is recorded. Until then clients do not see the snapshot. */

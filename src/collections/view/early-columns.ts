@@ -70,6 +70,6 @@ export function withBackfills({ fields, revision }: Schema, rows: Rows): Rows {
   return { count: rows.count, columns }
 }
 
-function revisionsIn(column: Column | undefined): NumberValues {
+export function revisionsIn(column: Column | undefined): NumberValues {
   return column?.kind === 'numbers' ? column.values : new Int32Array()
 }

@@ -15,7 +15,7 @@ import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { matchedFields } from '../filter/plan.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
-import { type PlainBatch, plainBatches, type StoredBatch } from '../record-batch.ts'
+import { type PlainBatch, plainBatches, REVISION_FIELD, type StoredBatch } from '../record-batch.ts'
 import { encodeRows } from '../rows-codec.ts'
 import {
   LARGE_BUILD_ROWS,
@@ -26,7 +26,7 @@ import {
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
 import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
-import { withBackfills } from './early-columns.ts'
+import { revisionsIn, withBackfills } from './early-columns.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
 import { gatherResult } from './result-size.ts'
@@ -56,6 +56,7 @@ export class ShardView {
   #sequence = 0
   #wasteCount = 0
   #lastFieldId = 0
+  #lastRevision = 0
   /** The number of applied rows that had each column. */
   readonly #valueCounts = new Map<number, number>()
   #wasteBytes = 0
@@ -162,6 +163,11 @@ export class ShardView {
   /** The highest field ID in the applied rows, which may be ahead of the schema. */
   get lastFieldId(): number {
     return this.#lastFieldId
+  }
+
+  /** The highest schema revision of the applied rows, which may also be ahead. */
+  get lastRevision(): number {
+    return this.#lastRevision
   }
 
   get memoryBytes(): number {
@@ -376,6 +382,8 @@ export class ShardView {
   }
 
   #insert(rows: Rows, partition: number): void {
+    for (const revision of revisionsIn(rows.columns.get(REVISION_FIELD)))
+      this.#lastRevision = Math.max(this.#lastRevision, revision)
     for (const id of rows.columns.keys()) {
       this.#lastFieldId = Math.max(this.#lastFieldId, id)
       this.#valueCounts.set(id, (this.#valueCounts.get(id) ?? 0) + rows.count)

@@ -8,6 +8,7 @@ import { collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
 import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
+import { FIELDS_CHANGED } from '../../../collections/snapshot/change-snapshots.ts'
 import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
 import {
   type CollectionSnapshot,
@@ -50,6 +51,7 @@ import {
 } from './snapshot-manifest.ts'
 
 const DESCRIPTION_CHARS_MAX = 1_024
+const CREATE_ATTEMPTS_MAX = 8
 const URL_CHARS_MAX = 2_048
 const PIN_SECONDS_MAX = 30 * 86_400
 
@@ -72,7 +74,7 @@ export class SnapshotApi {
   }
 
   /** Resolves once every shard is pinned. From then on the snapshot is durable; the export follows in the background. */
-  async create(ref: SnapshotRef, description: string): Promise<SnapshotInfo> {
+  async create(ref: SnapshotRef, description: string, attempt = 1): Promise<SnapshotInfo> {
     const { catalog, router, stores, logger } = this.#context
     checkName('snapshot', ref.name)
     if (description.length > DESCRIPTION_CHARS_MAX)
@@ -100,6 +102,8 @@ export class SnapshotApi {
         .catch((cause: unknown) =>
           logger.info('an incomplete snapshot is left to expire', { snapshot: id, error: cause }),
         )
+      if (error instanceof Error && error.message === FIELDS_CHANGED && attempt < CREATE_ATTEMPTS_MAX)
+        return this.create(ref, description, attempt + 1)
       throw error
     }
   }

@@ -480,7 +480,8 @@ function* answer(
   prepared: Prepared | undefined,
 ): Task<ViewReply> {
   const { view, indexes } = hosted
-  if (view.lastFieldId >= (request.nextFieldId ?? Number.POSITIVE_INFINITY))
+  const { nextFieldId, schemaRevision = 0 } = request
+  if (nextFieldId !== undefined && (view.lastFieldId >= nextFieldId || view.lastRevision > schemaRevision))
     return { kind: 'refused', message: UNKNOWN_FIELD }
   switch (request.kind) {
     case 'count':
