@@ -9,6 +9,7 @@ import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
 import { stagedIds } from '../../api/staged-writes.ts'
 import { partsOf } from '../../api/write-arguments.ts'
 import { toWideJson } from '../../base/wide-json.ts'
+import { namesOf } from '../../collections/schema.ts'
 import { WatchIndex } from '../../collections/shard/watch-index.ts'
 import type { Transport } from '../transport.ts'
 import type { Layouts } from './layouts.ts'
@@ -20,7 +21,7 @@ type OwnRows = { readonly rows: Map<string, OwnRow>; readonly index: WatchIndex<
 type Staged = {
   readonly changes: RowChange[]
   readonly ids: Set<string>
-  /** The fields that they assign, or `ALL_FIELDS` after an insert or upsert. */
+  /** All names of the fields that they assign, or `ALL_FIELDS` after an insert or upsert. */
   readonly fields: Set<string>
   previews?: Promise<void> | undefined
 }
@@ -111,6 +112,9 @@ export class TransactionRows {
     for (const id of ids) staged.ids.add(String(id))
     for (const field of isPut ? [ALL_FIELDS] : Object.keys(options.changes ?? {})) staged.fields.add(field)
     for (const [field] of options.increments ?? []) staged.fields.add(field)
+    for (const field of layout.schema.fields)
+      if (field.formerNames && namesOf(field).some((one) => staged.fields.has(one)))
+        for (const one of namesOf(field)) staged.fields.add(one)
     this.#recordWrite(change, collection, ids)
     return isPut ? ids : ids.length
   }
