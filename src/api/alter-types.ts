@@ -9,7 +9,7 @@ export interface SchemaChanges {
    *
    * @example
    * await db.collections.addField('notes', 'pinned', 'boolean', { default: false })
-   * @throws `collectionNotFound`; `parameterInvalid` if the field exists with another type.
+   * @throws `collectionNotFound`; `parameterInvalid` if the field exists with another type, or a renamed field had the name.
    */
   addField(
     name: string,

@@ -12,7 +12,7 @@ import { requiredNames } from './row-inputs.ts'
 
 /** Rows without a schema can have any number of different keys. */
 const CHECKED_NAMES_MAX = 256
-const NO_HISTORY: FieldHistory = { renamed: [], relaxed: [] }
+const NO_HISTORY: Pick<FieldHistory, 'renamed' | 'relaxed'> = { renamed: [], relaxed: [] }
 /** The node predates schema changes, or the user cannot describe the collection. The decoder then judges the rows as they are. */
 const UNAVAILABLE: readonly string[] = ['unimplemented', 'permissionDenied']
 

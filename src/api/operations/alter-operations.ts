@@ -1,6 +1,6 @@
 /**
- * Changes the fields of a collection for the library. A migration step may run twice, so a call on a field that a later call of the
- * step has renamed or dropped succeeds too.
+ * Changes the fields of a collection for the library. Calls may be repeated, so a change of a field that a later call has
+ * renamed or dropped succeeds too.
  */
 
 import { type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
@@ -42,6 +42,9 @@ import type { ServiceClient } from './service-client.ts'
 export type FieldHistory = {
   readonly renamed: readonly (readonly string[])[]
   readonly relaxed: readonly string[]
+  /** This and the next member serve migrations. A rebuild keeps the collection's creation time. */
+  readonly createdMs: number
+  readonly hasNamedPartitions: boolean
 }
 
 export type AlterOperations = Omit<SchemaChanges, 'dropField'> & {
@@ -91,13 +94,15 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         ),
       ),
     async fieldHistory(name) {
-      const { schema } = await caller.describe(name)
+      const { schema, createdMs, partitions, hasPartitionKey } = await caller.describe(name)
       // The caller may have read its rows just before a field was dropped.
       const dropped = (schema.dropped ?? []).filter((field) =>
         namesOf(field).every((one) => isDropped(schema, one)),
       )
       const fields = [...schema.fields, ...dropped]
       return {
+        createdMs,
+        hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
         renamed: fields.map(namesOf).filter(({ length }) => length > 1),
         relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
       }
@@ -135,6 +140,10 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
       invalidArgument(`cannot add field '${field.name}' to '${name}': ${reason}`)
     const { schema } = await describedCollection(call, target)
     const found = fieldNamed(schema, field.name)
+    if (found !== null && found.name !== field.name)
+      throw refusal(
+        `it is a former name of field '${found.name}'; choose another, or declare both in collections.rebuild()`,
+      )
     if (found !== null && hasSameType(found, field)) return
     if (found !== null)
       throw refusal(`it exists as '${declaredType(found)}'; collections.rebuild() changes a type`)

@@ -14,7 +14,7 @@ import { type Collection, collectionWithId, fieldWithId } from '../../collection
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
-import { DataType, type Field, fieldNamed, primaryKeyOf } from '../../collections/schema.ts'
+import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { parseRanges } from '../../collections/shard/given-keys.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
@@ -140,6 +140,7 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
     )
   const definition = parseDefinition(options)
   const wanted = schemaOf(name, definition, call.clusterVersion())
+  refuseFormerNames(source, wanted)
   const schema = {
     ...wanted,
     fields: wanted.fields.map((field) => withHints(field, fieldNamed(source.schema, field.name))),
@@ -179,6 +180,17 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
       field.type === DataType.timestamptz ? field.name : [],
     ),
     hasExpiry: expiryFieldOf({ schema, properties }) !== null,
+  }
+}
+
+/** Values, constraints and expiry are copied by current name, so a field that is declared by a former one would lose them. */
+function refuseFormerNames(source: Collection, wanted: Schema): void {
+  for (const { name } of wanted.fields) {
+    const current = fieldNamed(source.schema, name)?.name ?? name
+    if (fieldNamed(wanted, current) === null)
+      throw invalidArgument(
+        `field '${name}' of collection '${source.name}' was renamed; declare it as '${current}', or rename it back before the rebuild`,
+      )
   }
 }
 

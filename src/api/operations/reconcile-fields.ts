@@ -11,6 +11,7 @@ import {
   fieldNamed,
   isDropped,
   isVector,
+  namesOf,
   type Schema,
 } from '../../collections/schema.ts'
 import { isOptional } from '../../collections/values/spread-column.ts'
@@ -33,6 +34,11 @@ export async function reconcileFields(
     declared: column.declared,
     field: columnField(column, defaults),
   }))
+  refuseSharedFields(
+    name,
+    schema,
+    wanted.map(({ field }) => field.name),
+  )
   const warnings = wanted.flatMap(({ field, declared }) => compare(name, schema, field, declared) ?? [])
   for (const { field, declared } of wanted) {
     const existing = fieldNamed(schema, field.name)
@@ -51,6 +57,18 @@ export async function reconcileFields(
     ...undeclaredFields(name, schema, definition),
     ...(await reconcileExpiry(caller, name, found, definition)),
   ]
+}
+
+/** A write to what the application takes for a new field would overwrite the renamed one. */
+function refuseSharedFields(name: string, schema: Schema, declared: readonly string[]): void {
+  for (const field of schema.fields) {
+    const [first, second] = namesOf(field).filter((one) => declared.includes(one))
+    if (second !== undefined)
+      throw mismatchError(
+        `schema declares '${first}' and '${second}', which name one field of collection '${name}' since it was renamed`,
+        `Declare only '${first}', or separate them with collections.rebuild('${name}', options).`,
+      )
+  }
 }
 
 /** Whether `wanted` has a default, and the field never had one. */

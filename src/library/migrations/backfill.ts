@@ -12,6 +12,7 @@ import type { Where } from '../../api/where-types.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import type { Journal, MigratedDatabase, Position } from './journal.ts'
+import { historyOf, scopedKey } from './recorded-calls.ts'
 import { keepPrecision, mapRows, type RunningStep } from './running-step.ts'
 
 type Context = {
@@ -24,6 +25,9 @@ type Request = {
   readonly handle: { readonly name: string }
   readonly change: (row: Row) => unknown
   readonly conditions: readonly Where[]
+  /** All names of each renamed field. */
+  readonly renamed: readonly (readonly string[])[]
+  readonly hasNamedPartitions: boolean
 }
 
 const FIRST_BATCH_ROWS = 16
@@ -42,7 +46,17 @@ export function createBackfill(context: Context): MigrationStep['backfill'] {
     if (typeof handle?.name !== 'string' || typeof change !== 'function')
       throw invalidArgument('backfill() takes a collection and a function')
     const conditions = 'where' in options ? [options.where as Where] : []
-    await new Backfill(context, { handle, change: change as Request['change'], conditions }).run()
+    const key = context.step.nextKey('backfill', handle.name)
+    const history = await historyOf(context.transport, handle.name)
+    const request = {
+      handle,
+      change: change as Request['change'],
+      conditions,
+      renamed: [],
+      hasNamedPartitions: false,
+      ...history,
+    }
+    await new Backfill(context, request, scopedKey(key, history)).run()
   }
 }
 
@@ -54,10 +68,10 @@ class Backfill {
   readonly #untyped: Collection
   #batchRows = FIRST_BATCH_ROWS
 
-  constructor(context: Context, request: Request) {
+  constructor(context: Context, request: Request, key: string) {
     this.#context = context
     this.#request = request
-    this.#key = context.step.nextKey('backfill', request.handle.name)
+    this.#key = key
     this.#untyped = context.db.collections.get(request.handle.name)
   }
 
@@ -112,7 +126,7 @@ class Backfill {
       transport: { env },
       step,
     } = this.#context
-    const { handle, change, conditions } = this.#request
+    const { handle, change, conditions, renamed, hasNamedPartitions } = this.#request
     const untyped = tx.collection(this.#untyped)
     const stored = await untyped.get(ids)
     const byId = new Map(stored.map((row) => [row['id'], row]))
@@ -125,7 +139,7 @@ class Backfill {
     const changes = await mapRows(env, rows, step.signal, change)
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
-      changes[at] === null ? [] : [withChanges(row, changes[at])],
+      changes[at] === null ? [] : [withChanges(row, changes[at], renamed)],
     )
     const growth = Math.min(
       tx.attempt > 1 ? 0.5 : 2,
@@ -133,11 +147,13 @@ class Backfill {
       BATCH_BYTES / Math.max(sizeOf(stored), sizeOf(changed)),
     )
     this.#batchRows = Math.min(BATCH_ROWS_MAX, Math.ceil(ids.length * growth))
-    await untyped.upsert(changed)
+    // An upsert is faster, but would move the rows to the default partition.
+    if (hasNamedPartitions) for (const { id, ...values } of changed) await untyped.update([id as Id], values)
+    else await untyped.upsert(changed)
   }
 }
 
-function withChanges(stored: Row, changes: unknown): Row {
+function withChanges(stored: Row, changes: unknown, renamed: Request['renamed']): Row {
   if (
     !isPlainObject(changes) ||
     (changes['id'] ?? stored['id']) !== stored['id'] ||
@@ -147,8 +163,11 @@ function withChanges(stored: Row, changes: unknown): Row {
       `a backfill must return null or plain new values, and keep the ID, but did not for the row with ID ${String(stored['id'])}`,
     )
   const row = { ...stored }
-  for (const [name, value] of Object.entries(changes))
+  for (const [given, value] of Object.entries(changes)) {
+    const name =
+      renamed.find((names) => names.includes(given))?.find((one) => Object.hasOwn(stored, one)) ?? given
     if (value !== undefined) row[name] = keepPrecision(value, stored[name])
+  }
   return row
 }
 

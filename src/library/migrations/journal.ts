@@ -1,5 +1,5 @@
 /**
- * The collection in which a database records its migrations: the completed steps, the position of each backfill, and a lock.
+ * The collection in which a database records its migrations: the completed steps and schema changes, the position of each backfill, and a lock.
  * The lock needs no synchronized clocks: its holder counts up, and another process takes it once the count has stalled.
  */
 import type { Database, Id, Transaction } from '../../api/api.ts'
@@ -81,6 +81,14 @@ export class Journal {
       await rows.upsert([row])
       return true
     })
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.#rows.get([key])).length > 0
+  }
+
+  async add(key: string): Promise<void> {
+    await this.#rows.upsert([{ id: key, value: '', count: 0 }])
   }
 
   async position(key: string): Promise<Position> {

@@ -3,6 +3,7 @@
  *
  * Failure model: a step is recorded only after it has returned, so a failed or interrupted one runs again.
  */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import type { MigrateOptions, Migration, MigrationProgress } from '../../api/migration-types.ts'
@@ -98,14 +99,22 @@ async function runStep(
   const step: RunningStep = {
     signal,
     report: (progress) => onProgress({ step: migration.name, state: 'running', ...progress }),
-    nextKey(kind, collection) {
-      const call = `${kind} ${collection}`
+    hasEnded: false,
+    // Bound, because the journal is no part of a transaction whose callback makes the change.
+    isRecorded: AsyncLocalStorage.bind((key: string) => journal.has(key)),
+    record: AsyncLocalStorage.bind((key: string) => journal.add(key)),
+    nextKey(kind, subject) {
+      const call = `${kind} ${subject}`
       calls.set(call, (calls.get(call) ?? 0) + 1)
       return `${call} ${calls.get(call)} ${migration.name}`
     },
   }
   const backfill = createBackfill({ transport, db, journal, step })
-  await runningStep.run(step, () => migration.run({ signal, backfill }))
+  try {
+    await runningStep.run(step, () => migration.run({ signal, backfill }))
+  } finally {
+    step.hasEnded = true
+  }
 }
 
 function checkSteps(steps: unknown): void {

@@ -5,7 +5,11 @@ import { type ClientEnv, delay } from '../../client/client-env.ts'
 
 export type RunningStep = {
   /** Names the step's next call of this kind. It is the same in every run of the step. */
-  readonly nextKey: (kind: 'rebuild' | 'backfill', collection: string) => string
+  readonly nextKey: (kind: string, subject: string) => string
+  readonly isRecorded: (key: string) => Promise<boolean>
+  readonly record: (key: string) => Promise<void>
+  /** A timer or a worker that the step has started still has its context. */
+  hasEnded: boolean
   readonly signal: AbortSignal
   readonly report: (progress: RowProgress) => void
 }
