@@ -30,18 +30,19 @@ export class GroupBackoff {
     return this.#left-- > 0
   }
 
-  record(isCommitted: boolean): void {
+  /** Null if the group wrote nothing. A member that caused an error reports it when it is sent on its own. */
+  async outcomeOf(sent: Promise<CommitResult>): Promise<Extract<CommitResult, { kind: 'committed' }> | null> {
+    const result = await sent.catch((error: unknown) => {
+      if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
+      return null
+    })
+    const isCommitted = result?.kind === 'committed' && !result.isStale
     if (!isCommitted) this.#left = this.#commits
     this.#commits = isCommitted
       ? Math.max(BACKOFF_COMMITS_MIN, this.#commits / 2)
       : Math.min(BACKOFF_COMMITS_MAX, 2 * this.#commits)
+    return isCommitted ? result : null
   }
-}
-
-/** For `catch` on a group. A member that caused the error reports it when it is sent on its own. */
-export function nullIfUnwritten(error: unknown): null {
-  if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
-  return null
 }
 
 /** Checks and the filters of deletes see the state before their commit, so they would miss the earlier members. */
@@ -57,14 +58,13 @@ export function canJoinGroup([checks, commands, changes]: CommitArguments): bool
 /** Resolves with the result of each member, or with null if nothing was written and they must be sent separately. */
 export async function commitGroup(
   transport: Pick<Transport, 'call'>,
+  backoff: GroupBackoff,
   members: readonly CommitArguments[],
 ): Promise<CommitResult[] | null> {
   const commands = members.flatMap(([, ownCommands]) => ownCommands)
   const changes = members.flatMap(([, , ownChanges]) => ownChanges)
-  const result = await transport
-    .call('commit', NO_CHECKS, commands, changes, ...AS_GROUP)
-    .catch(nullIfUnwritten)
-  if (result?.kind !== 'committed' || result.isStale) return null
+  const result = await backoff.outcomeOf(transport.call('commit', NO_CHECKS, commands, changes, ...AS_GROUP))
+  if (result === null) return null
   const [allReplies, allResults] = [[...result.replies], [...(result.results ?? [])]]
   return members.map(([, ownCommands, ownChanges]) => {
     const replies = allReplies.splice(0, ownCommands.length)

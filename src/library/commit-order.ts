@@ -181,11 +181,8 @@ class CommitOrder {
   }
 
   async #commitGroup(group: readonly Held[]): Promise<void> {
-    const results = await commitGroup(
-      this.#transport,
-      group.map(({ member }) => member as CommitArguments),
-    )
-    this.#backoff.record(results !== null)
+    const members = group.map(({ member }) => member as CommitArguments)
+    const results = await commitGroup(this.#transport, this.#backoff, members)
     if (results === null) {
       this.#held.prepend(group)
       this.#ungroupHeld()

@@ -5,11 +5,12 @@
  */
 import type { Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
-import { GroupBackoff, nullIfUnwritten } from '../commit-groups.ts'
+import { GroupBackoff } from '../commit-groups.ts'
 import type { Transport } from '../transport.ts'
 
 type Arguments = Parameters<Operations['transact']>
 type Result = Awaited<ReturnType<Operations['transact']>>
+type GroupMember = Parameters<Operations['transactGroup']>[0][number]
 type Member = { readonly args: Arguments; readonly resolve: (result: Promise<Result>) => void }
 
 /** These keep a group within 2 MiB, and within the statements of one transaction. */
@@ -53,10 +54,8 @@ export class TransactionGroups {
     const members = this.#held.filter((one) => hasPriority(one) === hasPriority(first)).slice(0, MEMBERS_MAX)
     this.#held = this.#held.filter((one) => !members.includes(one))
     const { clock } = this.#transport.env
-    const [sentMs, sent] = [
-      clock.monotonicMs(),
-      this.#send(members, members.length > 1 && !hasPriority(first)),
-    ]
+    const sentMs = clock.monotonicMs()
+    const sent = this.#send(members, members.length > 1 && !hasPriority(first))
     const release = (): void => {
       if (this.#inFlight === sent) this.#sendHeld()
     }
@@ -71,28 +70,22 @@ export class TransactionGroups {
   }
 
   #send(members: readonly Member[], isGroup: boolean): Promise<unknown> {
-    const outcome = isGroup ? this.#staleMembers(members) : null
+    const outcome = isGroup
+      ? this.#backoff.outcomeOf(this.#transport.call('transactGroup', members.map(inGroup)))
+      : null
     const resultOf = async (args: Arguments, at: number): Promise<Result> => {
-      const stale = outcome && (await outcome)
-      if (stale === null) return this.#transport.call('transact', ...args)
-      return stale.includes(at) ? STALE : COMMITTED
+      const group = outcome && (await outcome)
+      if (group === null) return this.#transport.call('transact', ...args)
+      return group.staleMembers?.includes(at) ? STALE : COMMITTED
     }
     const results = members.map(({ args }, at) => resultOf(args, at))
     for (const [at, result] of results.entries()) members[at]?.resolve(result)
     return Promise.allSettled(results)
   }
+}
 
-  /** Null if nothing was written. */
-  async #staleMembers(members: readonly Member[]): Promise<readonly number[] | null> {
-    const sent = members.map(
-      ({ args: [, commands, statements, { isAborted }] }) =>
-        [commands, statements, isAborted === true] as const,
-    )
-    const result = await this.#transport.call('transactGroup', sent).catch(nullIfUnwritten)
-    const stale = result?.kind === 'committed' && !result.isStale ? (result.staleMembers ?? []) : null
-    this.#backoff.record(stale !== null)
-    return stale
-  }
+function inGroup({ args: [, commands, statements, { isAborted }] }: Member): GroupMember {
+  return [commands, statements, isAborted === true]
 }
 
 /** Such a transaction has or needs a reservation of its own. It is sent alone, but between groups, with which it would conflict. */

@@ -66,21 +66,16 @@ const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validate(call, request)
-  if (request.isGroup === true) return commitGroup(call, request)
-  const { outcome, note } = await new Committer(call, request).run()
-  if (outcome.kind === 'split' && request.members) return { isStale: true, ...NOTHING }
+  const joined = request.isGroup === true ? joinCompletions(request.commands) : null
+  const { commands } = joined && call.clusterVersion() >= FEATURE_VERSIONS.queueControls ? joined : request
+  const { outcome, note } = await new Committer(call, joined ? { ...request, commands } : request).run()
+  // After a lost reply, the client would report the error of a group as `outcomeUnknown`.
+  if (outcome.kind === 'split' && (joined || request.members)) return { isStale: true, ...NOTHING }
   if (outcome.kind === 'split') throw storageError('crossGroup')
-  return note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
-}
-
-async function commitGroup(call: Call, request: CommitRequest): Promise<CommitResult> {
-  const { commands, divide } = joinCompletions(request.commands)
-  const canJoin = call.clusterVersion() >= FEATURE_VERSIONS.queueControls
-  const { outcome, note } = await new Committer(call, canJoin ? { ...request, commands } : request).run()
-  // After a lost reply, the client would report an error as `outcomeUnknown`.
-  if (outcome.kind === 'split') return { isStale: true, ...NOTHING }
-  if (outcome.kind !== 'committed') return outcome
-  return { ...parseNote<Verdict>(note), ...outcome, replies: divide(outcome.replies) }
+  const result = note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  return joined && result.kind === 'committed'
+    ? { ...result, replies: joined.divide(result.replies) }
+    : result
 }
 
 /** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
