@@ -9,6 +9,7 @@ import { ABSENT_REVISION, type AtomicOutcome, outcomeOfReply } from './atomic-ou
 import type { AtomicCommand, DedupTag, ShardStep, WatchedKey } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
+import { kvCommands } from './command-table.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { PART_ELEMENTS } from './parts.ts'
 import { shardPrefix } from './record-keys.ts'
@@ -223,3 +224,24 @@ test('a duplicate is not executed after the checked keys have exceeded a memory 
         )
     assert.equal(client.call('get', 'key'), null)
   }))
+
+test('a cache miss of an earlier command does not run QCOMPLETE ALL speculatively', ({ mock }) => {
+  const client = createKvClient({ isCold: true })
+  const added = commit(client, {
+    commands: [
+      ['holdfast.qadd', 'jobs', 'a'],
+      ['holdfast.qclaim', 'jobs', '1', '1000'],
+    ],
+  })
+  assert(added?.kind === 'committed')
+  const [id, [, , token]] = added.replies as [string, number[]]
+  const commands = [
+    ['set', 'key', 'a'],
+    ['holdfast.qcomplete', 'jobs', 'all', id, String(token)],
+  ]
+  const [sets, completions] = commands.map(
+    ([name = '']) => mock.method(kvCommands.get(name) ?? assert.fail(), 'execute').mock,
+  )
+  assert.deepEqual(commit(client, { commands }), { kind: 'committed', shardReplies: [], replies: [OK, 1] })
+  assert(Number(completions?.callCount()) < Number(sets?.callCount()))
+})

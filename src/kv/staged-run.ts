@@ -92,12 +92,15 @@ export class StagedRun {
   speculate(first: number): Need {
     const { commands } = this.#list
     const scratch = { staged: new StagedView(this.staged), events: [] }
+    // A claim has just read the jobs, so their completion rarely misses. Once one has missed, the others are likely to.
+    const skipsCompletions = !completesJobs(commands[first - 1] ?? [])
     let left = this.#nextWindow()
     for (let ordinal = first; ordinal < commands.length; ordinal++) {
       const args = commands[ordinal] as readonly ByteString[]
       left -= args.length
       if (left < 0 || this.writeExcess(scratch.staged) !== null) break
       if (this.#policy === 'resumed' && splitCommand(args, this.#context.machineVersion) !== null) continue
+      if (skipsCompletions && completesJobs(args)) continue
       const reply = this.#attempt(wholeCommand(args), ordinal, scratch)
       if (reply === READ_LIMIT_EXCEEDED || reply === MEMORY_LIMIT_EXCEEDED) break
     }
@@ -189,6 +192,10 @@ export class StagedRun {
     for (const event of step.effects.events ?? []) events.push(event)
     return reply
   }
+}
+
+function completesJobs(args: readonly ByteString[]): boolean {
+  return args[0] === 'holdfast.qcomplete' && args[2] === 'all'
 }
 
 function wholeCommand(args: readonly ByteString[]): Part {
