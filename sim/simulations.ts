@@ -5,6 +5,7 @@
  */
 
 import { runCommits } from './commits/run-commits.ts'
+import { runInterference } from './library/run-interference.ts'
 import { runLibrary } from './library/run-library.ts'
 import { runLogCorruption } from './log/log-corruption.ts'
 import { runLogSeed } from './log/log-schedule.ts'
@@ -22,6 +23,7 @@ export const SIMULATION_NAMES = [
   'moves',
   'snapshots',
   'commits',
+  'interference',
   'ingestion',
   'migrations',
   'rows',
@@ -74,6 +76,8 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     case 'commits':
       await runCommits(seed)
       return
+    case 'interference':
+      return runInterference(seed)
     case 'ingestion':
     case 'migrations':
     case 'rows':

@@ -12,7 +12,7 @@ const GUARDS = 'src/collections/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
 function bug(
-  name: `${'transactions' | 'rows'}-${string}`,
+  name: `${'transactions' | 'interference' | 'rows'}-${string}`,
   source: string,
   ...change: Parameters<typeof edit>
 ): Mutant {
@@ -20,6 +20,41 @@ function bug(
 }
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
+  bug(
+    'interference-guard-ignores-catalog',
+    'a read is executed again after a change to the catalog',
+    READ_GUARDS,
+    'catalogVersion !== draft.call.catalog.known.version',
+    'false',
+  ),
+  bug(
+    'interference-guard-ignores-expiry',
+    'a read of rows that can expire is executed again',
+    READ_GUARDS,
+    'mayExpire || ',
+    '',
+  ),
+  bug(
+    'interference-guard-ignores-own-rows',
+    'a read that has seen the transaction’s own rows is executed again',
+    READ_GUARDS,
+    ' || !draft.staged.isEmpty',
+    '',
+  ),
+  bug(
+    'interference-staged-result-unchecked',
+    'a commit compares the result of a staged write with its prediction',
+    'src/api/operations/staged-statements.ts',
+    'count === this.#count',
+    'true',
+  ),
+  bug(
+    'interference-group-waits-for-reservation',
+    'a group that meets a reservation is declined',
+    COMMIT,
+    'this.#isDeclined && plan.open(statements).length > 0',
+    'false',
+  ),
   bug(
     'transactions-stale-result-commits',
     'a commit compares the result of each statement with what the callback saw',
