@@ -78,14 +78,15 @@ async function main(): Promise<number> {
   if (unknown.length > 0) throw new Error(`unknown mutant: ${unknown.join(', ')}`)
   const kills = readKills()
   const simulations = values.judges.split(',')
-  const isChosen = (name: string): boolean => {
+  const isChosen = ({ name, isDirectedOnly }: Mutant): boolean => {
     if (values.directed) return name in DIRECTED_TESTS
+    if (isDirectedOnly) return simulations.length === SIMULATION_NAMES.length
     const kill = kills[name]
     return !values.quick || kill === undefined || simulations.includes(kill.simulation)
   }
-  const chosen = MUTANTS.filter(({ name }) => names?.includes(name) ?? isChosen(name))
+  const chosen = MUTANTS.filter((mutant) => names?.includes(mutant.name) ?? isChosen(mutant))
   const attempts = (mutant: Mutant): readonly Attempt[] => {
-    if (values.directed) return directedAttempts(mutant)
+    if (values.directed || mutant.isDirectedOnly) return directedAttempts(mutant)
     if (values.quick) return quickAttempts(mutant, kills[mutant.name])
     return attemptsOf(mutant, numberOption('--effort', values.effort)).filter(({ simulation }) =>
       simulations.includes(simulation),
@@ -156,7 +157,7 @@ function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt
     ...attempt,
     budget: { ...attempt.budget, cpuSeconds: QUICK_CPU_SECONDS },
   }))
-  // Without a recorded kill, skip the directed test. It only stands in for a stale seed: random simulation must kill every mutant
+  // Without a recorded kill, skip the directed test. It only stands in for a stale seed: random simulation must kill this mutant
   // at least once.
   if (kill === undefined) return few
   return [

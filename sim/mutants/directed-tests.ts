@@ -7,6 +7,9 @@
 /** Selects the tests of `file` whose title contains `title`. */
 export type DirectedTest = { readonly file: string; readonly title: string }
 
+const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
+const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
+const READ_ONLY = 'sim/regressions/library/read-only.test.ts'
 const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
 
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
@@ -221,5 +224,23 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'wiped-first-node-bootstraps': {
     file: 'sim/regressions/cluster/bootstrap.test.ts',
     title: 'each node in turn is wiped and rejoins',
+  },
+  'callback-readers-take-turns': { file: CALLBACKS, title: 'only read an edited' },
+  'callback-writes-outside': { file: CALLBACKS, title: 'a strict handle' },
+  'callback-reads-behind-command': { file: CALLBACKS, title: 'a command hides' },
+  'claim-blocks-shard': { file: CONTENTION, title: 'delays no other tenant' },
+  'claim-bypassed-early': { file: CONTENTION, title: 'delays no other tenant' },
+  'claim-favours-younger': { file: CONTENTION, title: 'hot rows and hot keys' },
+  'claim-never-expires': { file: 'src/collections/shard/claims.test.ts', title: 'until its lease expires' },
+  'read-snapshot-ignores-catalog': { file: READ_ONLY, title: 'loses only' },
+  'read-snapshot-ignores-reload': { file: READ_ONLY, title: 'loses only' },
+  'read-snapshot-ignores-scope': { file: READ_ONLY, title: 'did not serve' },
+  'read-snapshot-without-read-index': { file: READ_ONLY, title: 'begins only' },
+  'read-snapshot-inside-command': { file: READ_ONLY, title: 'begins only' },
+  'read-snapshot-rows-expire': { file: READ_ONLY, title: 'do not expire' },
+  'read-snapshot-ignores-pressure': { file: READ_ONLY, title: 'frees its' },
+  'read-snapshot-exceeds-limit': {
+    file: 'src/server/collections/view/view-pins.test.ts',
+    title: 'beyond the memory limit',
   },
 }

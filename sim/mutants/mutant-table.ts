@@ -31,6 +31,7 @@ import { REPLICATION_MUTANTS } from './raft-replication.ts'
 import { READINESS_MUTANTS } from './readiness.ts'
 import { REBUILD_MUTANTS } from './rebuilds.ts'
 import { REPLICA_MUTANTS } from './replica.ts'
+import { SCRIPTED_MUTANTS } from './scripted.ts'
 import { SECOND_LOSS_MUTANTS } from './second-losses.ts'
 import { SERVER_MUTANTS } from './server.ts'
 import { SNAPSHOT_MUTANTS } from './snapshots.ts'
@@ -64,4 +65,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...FIELD_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
+  ...SCRIPTED_MUTANTS,
 ]

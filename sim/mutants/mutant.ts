@@ -16,6 +16,8 @@ export type Mutant = {
   readonly edits: readonly Edit[]
   /** What the simulated clusters need in order to expose the bug. */
   readonly extra?: Extra
+  /** Only its directed test judges it, so it has no recorded seed. */
+  readonly isDirectedOnly?: boolean
 }
 
 /** `find` must occur exactly once in the file. */

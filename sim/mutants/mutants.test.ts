@@ -35,10 +35,11 @@ test('every edit matches the sources exactly once, and the mutated files still p
   }
 })
 
-test('mutant names are unique, and kills.json has an entry for each mutant and no others', () => {
+test('mutant names are unique, and kills.json has an entry for each simulated mutant and no others', () => {
   const names = MUTANTS.map(({ name }) => name)
   assert.equal(new Set(names).size, names.length)
-  assert.deepEqual(Object.keys(KILLS), names)
+  const simulated = names.filter((name) => !(mutantNamed(name).isDirectedOnly && name in DIRECTED_TESTS))
+  assert.deepEqual(Object.keys(KILLS), simulated)
 })
 
 test('an edit that matches nowhere, or twice, is rejected', () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
+import { encodeScope, NO_PEER } from '../../../src/kv/slots/scope.ts'
 import { Group } from '../../../src/replica/group.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
 import { ViewPins } from '../../../src/server/collections/view/view-pins.ts'
@@ -168,3 +169,21 @@ test('cluster version 6 refuses a read-only transaction', () =>
       )
     },
   ))
+
+test('a snapshot refuses a shard that its group did not serve when it began', ({ mock }) =>
+  runConnected({ seed: 'scope', nodes: 1, node }, async ({ cluster, connect }) => {
+    const db = await connect()
+    await db.collections.create('first', { ...COUNTERS, hashTag: 'a' })
+    const { views } = cluster.nodes[0] ?? assert.fail()
+    const otherSlot = encodeScope([{ first: 0, last: 0, state: 'serving', move: 0, peer: NO_PEER }])
+    const pin = views.pin.bind(views)
+    // A snapshot records the scope right after it pins the views.
+    mock.method(views, 'pin', (...args: Parameters<typeof pin>) => {
+      pin(...args)
+      mock.getter(StateStore.prototype, 'scope', () => otherSlot, { times: 1 })
+    })
+    await assert.rejects(
+      countAfter(db, 'first', () => {}),
+      expired(/moved/),
+    )
+  }))

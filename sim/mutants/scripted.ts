@@ -1,0 +1,113 @@
+/** Bugs in the guards of callbacks, claims and read snapshots. No random simulation is required to find them. */
+import { edit, type Mutant } from './mutant.ts'
+
+const LIBRARY = 'src/library/transactions'
+const CLAIMS = 'src/collections/shard/claims.ts'
+const SNAPSHOTS = 'src/server/collections/read-snapshots.ts'
+const VIEW = 'src/server/collections/view'
+
+function bug(name: string, source: string, ...change: Parameters<typeof edit>): Mutant {
+  return { name, source, edits: [edit(...change)], isDirectedOnly: true }
+}
+
+export const SCRIPTED_MUTANTS: readonly Mutant[] = [
+  bug(
+    'callback-readers-take-turns',
+    'readers of a row do not exclude each other',
+    `${LIBRARY}/turns.ts`,
+    'isWrite: written.has(name)',
+    'isWrite: true',
+  ),
+  bug(
+    'callback-writes-outside',
+    'a strict handle refuses a write through db in a callback',
+    `${LIBRARY}/outside-writes.ts`,
+    'this.#transport.policy.isStrict',
+    'false',
+  ),
+  bug(
+    'callback-reads-behind-command',
+    'a callback cannot read a key that its pending command names',
+    `${LIBRARY}/transaction-keys.ts`,
+    '(await this.#keysOf(command)).has(name)',
+    'false',
+  ),
+  bug(
+    'claim-blocks-shard',
+    'a claim delays only the writes that affect its reads',
+    CLAIMS,
+    'affectsReads(reads, rows)',
+    'true',
+  ),
+  bug(
+    'claim-bypassed-early',
+    'a write waits for a long claim',
+    'src/collections/shard/guarded-write.ts',
+    'guards.waitedMs ?? claimMs',
+    'claimMs',
+  ),
+  bug(
+    'claim-favours-younger',
+    'a transaction waits only for older claims',
+    CLAIMS,
+    'compareAge(other, own) < 0',
+    'compareAge(other, own) > 0',
+  ),
+  bug('claim-never-expires', 'a claim ends with its lease', CLAIMS, ' && timeMs < untilMs', ''),
+  bug(
+    'read-snapshot-ignores-catalog',
+    'a snapshot loses an altered collection',
+    SNAPSHOTS,
+    'fingerprintOf(collection) !== use.fingerprint',
+    'false',
+  ),
+  bug(
+    'read-snapshot-ignores-reload',
+    'a snapshot loses a reloaded collection',
+    `${VIEW}/view-host.ts`,
+    'this.pins.invalidate(shard, RELOADED)',
+    '',
+  ),
+  bug(
+    'read-snapshot-ignores-scope',
+    'a snapshot covers only the slots that its group served when it began',
+    SNAPSHOTS,
+    ' || !isServed(held.scope, shard)',
+    '',
+  ),
+  bug(
+    'read-snapshot-without-read-index',
+    'a snapshot has every acknowledged write',
+    SNAPSHOTS,
+    '!(await this.#catchUp(group, shard))',
+    'false',
+  ),
+  bug(
+    'read-snapshot-inside-command',
+    'a snapshot begins between two commands',
+    SNAPSHOTS,
+    'group.store.isPartlyWritten',
+    'false',
+  ),
+  bug(
+    'read-snapshot-rows-expire',
+    'rows do not expire within a snapshot',
+    SNAPSHOTS,
+    'held.wallMs',
+    'clock.wallMs()',
+  ),
+  bug(
+    'read-snapshot-ignores-pressure',
+    'a snapshot frees its replaced rows under memory pressure',
+    `${VIEW}/view-host.ts`,
+    'this.pins.evict(true)',
+    '',
+  ),
+  bug(
+    'read-snapshot-exceeds-limit',
+    'snapshots pin a bounded amount of memory',
+    `${VIEW}/view-pins.ts`,
+    'this.#bytesMax = bytesMax',
+    'this.#bytesMax = Infinity',
+  ),
+]
