@@ -56,7 +56,7 @@ export type ConnectOptions = {
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */
   readonly hedgeAfterMs?: number
-  /** Recommended. As {@link OpenOptions.strict}. */
+  /** Recommended. As `OpenOptions.strict`. */
   readonly strict?: boolean | undefined
   /** Receives the handle's warnings, such as that of an ignored option. By default they are written to standard error. */
   readonly onLog?: (entry: LogEntry) => void
