@@ -115,4 +115,7 @@ export class IdealReplica implements MoveSource {
   resign(): boolean {
     throw new Error('leadership was not offered')
   }
+
+  /** An ideal replica has no stall timeout to extend. */
+  onCopied(): void {}
 }

@@ -238,6 +238,11 @@ export class Group<Command, Reply> {
     return !this.#isStopped && this.#replicaHealth.isWhole
   }
 
+  /** See `Stalls.onCopied`. */
+  onCopied(bytes: number): void {
+    this.#stalls.onCopied(bytes)
+  }
+
   /** `bytes`: the command's approximate size in the log. */
   propose(command: Command, bytes: number, responder: Responder<Reply>): void {
     if (this.#admission.propose(command, bytes, responder)) this.schedule()

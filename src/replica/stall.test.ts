@@ -70,7 +70,7 @@ test('leadership rotates among the voters that have all committed entries', () =
   assert.equal(bestSuccessor(raftOf(1, {})), null)
 })
 
-for (const large of ['entries', 'writes'])
+for (const large of ['entries', 'writes', 'copies'])
   test(`large ${large} postpone a leadership transfer in proportion to their size, up to a limit`, () => {
     const secondsUntilTransfer = (entryBytesAt: (tick: number) => number): number => {
       const state = { tick: 0, isStalled: false }
@@ -87,7 +87,10 @@ for (const large of ['entries', 'writes'])
       const stalls = new Stalls(parts, TICK_MS, () => {
         state.isStalled = true
       })
-      for (; !state.isStalled && state.tick < 60 * TICKS; state.tick++) stalls.tick(true)
+      for (; !state.isStalled && state.tick < 60 * TICKS; state.tick++) {
+        stalls.onCopied(bytesOf('copies'))
+        stalls.tick(true)
+      }
       return Math.round(state.tick / TICKS)
     }
     assert.equal(

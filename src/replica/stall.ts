@@ -10,7 +10,7 @@ import type { StateStore } from './state/state-store.ts'
 const STALL_MS = 1_000
 /**
  * Large entries extend the stall timeout. Every replica syncs, applies and flushes such an entry in single long steps, so a
- * leadership transfer would not help. Each `GRACE_BYTES` of the entry or of its writes add another `STALL_MS`: a short command can
+ * leadership transfer would not help. Each `GRACE_BYTES` of the entry or of the values that it writes or removes add another `STALL_MS`: a short command can
  * write much, and a long one can start its flush late. The extension ends once the replica has run for `GRACE_MS_MAX` without waiting.
  */
 const GRACE_BYTES = 512 * 1024
@@ -86,6 +86,7 @@ export class Stalls {
   readonly #store: StallParts['store']
   #graceMs = 0
   #graceAgeMs = 0
+  #copiedBytes = 0
 
   /** `onStall` receives a description of what has stalled on the leader. */
   constructor(
@@ -121,8 +122,18 @@ export class Stalls {
     return Math.max(this.#log.ticks, this.#applying.ticks) * this.#tickMs
   }
 
+  /** A large record of a slot move counts as a large entry: it slows every node, and a new leader would restart the copy. */
+  onCopied(bytes: number): void {
+    this.#copiedBytes = Math.max(this.#copiedBytes, bytes)
+  }
+
   tick(isLeader: boolean): void {
-    const bytes = Math.max(this.#persister.takeLargestEntryBytes(), this.#store.takeLargestWriteBytes())
+    const bytes = Math.max(
+      this.#persister.takeLargestEntryBytes(),
+      this.#store.takeLargestWriteBytes(),
+      this.#copiedBytes,
+    )
+    this.#copiedBytes = 0
     const allowanceMs = Math.floor(bytes / GRACE_BYTES) * STALL_MS
     if (this.behindMs === 0 && this.#compacting.ticks === 0) this.#graceAgeMs += this.#tickMs
     if (allowanceMs >= this.#graceMs || this.#graceAgeMs > GRACE_MS_MAX) {

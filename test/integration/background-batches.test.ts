@@ -5,6 +5,9 @@ import { FEATURE_VERSIONS } from '../../src/base/feature-versions.ts'
 import type { ShardExecutor } from '../../src/base/shard.ts'
 import { executeShardStep, parseDropped, ShardStep } from '../../src/collections/shard/execute-shard.ts'
 import { batchKey, EMPTY_HEAD, formatHead, HEAD_KEY } from '../../src/collections/shard/shard-records.ts'
+import { databasesAt } from '../../src/kv/databases.ts'
+import { companionRangesOfSlots, dataRangesOfSlots } from '../../src/kv/record-keys.ts'
+import { EmptyRanges } from '../../src/replica/state/empty-ranges.ts'
 import { createKvClient, type KvClient } from '../support/kv-client.ts'
 
 const VALUE = 'x'.repeat(1_500_000)
@@ -67,3 +70,15 @@ for (const [machineVersion, expected] of [
     )
   })
 }
+
+test('the emptied prefixes of all ranges of moved slots are remembered, so that no step rescans deleted values', () => {
+  const databases = databasesAt(FEATURE_VERSIONS.smallBatches)
+  const ranges = [...dataRangesOfSlots(0, 511, 1, databases), ...companionRangesOfSlots(0, 511, 1)]
+  const empty = new EmptyRanges()
+  for (const { from, to } of ranges) empty.learn(from, to)
+  for (const { from, to } of ranges) {
+    assert.equal(empty.beginOf(from, to), to)
+    empty.put(`${from}key`)
+    assert.equal(empty.beginOf(from, to), from)
+  }
+})

@@ -4,23 +4,27 @@
  * the start of the range would scan all of them, as well as the unflushed deletions.
  *
  * A range is remembered only after it was observed to be empty, and is forgotten when a record is written into it, so a
- * skipped range never holds a record. Only the few most recent ranges are kept.
+ * skipped range never holds a record. Only the most recent ranges are kept.
  */
 import type { ByteString } from '../../base/bytes.ts'
 
-const RANGES_MAX = 4
+/** Per first key byte, so that a write checks few ranges although the removal of moved slots reads about twenty at each step. */
+const RANGES_MAX = 8
+/** The bucket of the ranges whose bounds differ in their first byte. */
+const SPANNING = -1
 
 /** The state has no record in [from, to). Any engine records there have been deleted. */
 type EmptyRange = { readonly from: ByteString; readonly to: ByteString }
 
 export class EmptyRanges {
-  #emptyRanges: EmptyRange[] = []
+  readonly #buckets = new Map<number, readonly EmptyRange[]>()
 
   /** Notes that the state has no record in [from, to). */
   learn(from: ByteString, to: ByteString): void {
     if (to <= from) return
-    const others = this.#emptyRanges.filter((emptyRange) => emptyRange.from !== from)
-    this.#emptyRanges = [{ from, to }, ...others].slice(0, RANGES_MAX)
+    const bucket = from[0] === to[0] ? from.charCodeAt(0) : SPANNING
+    const others = this.#buckets.get(bucket)?.filter((emptyRange) => emptyRange.from !== from) ?? []
+    this.#buckets.set(bucket, [{ from, to }, ...others].slice(0, RANGES_MAX))
   }
 
   /**
@@ -28,24 +32,27 @@ export class EmptyRanges {
    * most `end`.
    */
   beginOf(from: ByteString, end: ByteString): ByteString {
-    const found = this.#emptyRanges.find((emptyRange) => emptyRange.from === from)
+    const findIn = (bucket: number): EmptyRange | undefined =>
+      this.#buckets.get(bucket)?.find((emptyRange) => emptyRange.from === from)
+    const found = findIn(SPANNING) ?? findIn(from.charCodeAt(0))
     if (found === undefined) return from
     return found.to < end ? found.to : end
   }
 
   /** Call before writing a record at `key`. */
   put(key: ByteString): void {
-    for (const { from, to } of this.#emptyRanges) {
-      if (key >= from && key < to) {
-        this.#emptyRanges = this.#emptyRanges.filter(
-          (emptyRange) => key < emptyRange.from || key >= emptyRange.to,
-        )
-        return
-      }
-    }
+    this.#forget(key.charCodeAt(0), key)
+    this.#forget(SPANNING, key)
+  }
+
+  #forget(bucket: number, key: ByteString): void {
+    const ranges = this.#buckets.get(bucket)
+    if (ranges === undefined) return
+    const isOutside = ({ from, to }: EmptyRange): boolean => key < from || key >= to
+    if (!ranges.every(isOutside)) this.#buckets.set(bucket, ranges.filter(isOutside))
   }
 
   clear(): void {
-    this.#emptyRanges = []
+    this.#buckets.clear()
   }
 }

@@ -55,7 +55,7 @@ export class StateMemory {
   #deletedBytes = 0
   #replacedBytes = 0
   #writtenBytes = 0
-  /** What the current log entry has written so far. */
+  /** What the current log entry has written or removed so far. */
   #entryBytes = 0
   #largestWriteBytes = 0
 
@@ -292,6 +292,7 @@ export class StateMemory {
     if (before !== null && isInHash) this.#hash.subtract(partition, key, before)
     if (value !== null && result === 'added') this.#hash.add(partition, key, value)
     this.#writtenBytes += value?.length ?? 0
+    this.#entryBytes += Math.max(0, (before?.length ?? 0) - (value?.length ?? 0))
     if (before !== null) this.#countGarbage(write, before)
     if (value !== null) this.#emptyRanges.put(key)
     this.#ranges.written(partition, key)

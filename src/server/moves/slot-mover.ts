@@ -36,7 +36,7 @@ import { EpochOver, type InTurn, RecordSender } from './record-sender.ts'
 /** The local replica of the source group. */
 export type MoveSource = Pick<
   Group<KvCommand, Reply>,
-  'store' | 'isLeader' | 'health' | 'handOver' | 'resign'
+  'store' | 'isLeader' | 'health' | 'handOver' | 'resign' | 'onCopied'
 > & {
   readonly raft: Pick<Raft, 'term' | 'isTransferring'>
 }
@@ -312,6 +312,7 @@ export class SlotMover {
     if (!this.move.isCancelled && isCancelled()) throw new Error('it was cancelled')
     if (source.store.applied.machineVersion !== this.#version)
       throw new Error('the version of the source group rose during the move')
+    if (command.kind === 'importRecords') source.onCopied(bytes)
     return ask(group, command, bytes)
   }
 }

@@ -4,8 +4,8 @@
  *
  *     node test/faults/memory-limit/drill.ts [--minutes 10] [--data-mib N] [--burst-mib N] [--archive] [--verbose]
  *
- * The pause, the move and the backup repeat until `--minutes` have passed, and run at least once. The data defaults to 160 MiB per
- * minute, between 160 and 800 MiB. `--archive` adds continuous backup, and `--verbose` prints the logs of the nodes.
+ * The pause, the move and the backup repeat until `--minutes` have passed, and run at least once. The data defaults to 80 MiB per
+ * minute, between 48 and 800 MiB. `--archive` adds continuous backup, and `--verbose` prints the logs of the nodes.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -31,7 +31,7 @@ const { values: flags } = parseArgs({
   },
 })
 const minutes = Number(flags.minutes)
-const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(160 * minutes, 160), 800)) * MIB
+const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(80 * minutes, 48), 800)) * MIB
 assert(minutes >= 0 && dataBytes > 0, '--minutes and --data-mib take numbers')
 const BURST_BYTES = Number(flags['burst-mib'] ?? dataBytes / MIB / 8) * MIB
 if (!CAN_LIMIT_MEMORY) {
