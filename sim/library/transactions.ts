@@ -85,7 +85,7 @@ export class Transactions implements LibraryWorkload {
       // A transaction with an unknown outcome may have committed between the reads.
       if ((await reader.readList(ORDER)).length > order.length) continue
       checkTransactions(this.#history, order, stored)
-      for (const application of this.#applications) await checkNotBlocked(application)
+      for (const application of this.#applications) await checkNotBlocked(application, () => ++this.#serial)
       await Promise.all(this.#applications.map((application) => application.close()))
       return order.length
     }
@@ -222,12 +222,12 @@ export class Transactions implements LibraryWorkload {
 }
 
 /** Rewrites every row, which the application's stuck callbacks must not prevent. */
-async function checkNotBlocked(application: Application): Promise<void> {
+async function checkNotBlocked(application: Application, nextSerial: () => number): Promise<void> {
   const db = await application.db
-  const rows = Array.from({ length: 5 }, (_, id) => ({ id, serial: -1 - id, team: 0 }))
-  await application.retry(() =>
-    db.transaction((tx) => Promise.all(TABLES.map((name) => tx.collection(name).upsert(rows)))),
-  )
+  await application.retry(() => {
+    const rows = Array.from({ length: 5 }, (_, id) => ({ id, serial: nextSerial(), team: 0 }))
+    return db.transaction((tx) => Promise.all(TABLES.map((name) => tx.collection(name).upsert(rows))))
+  })
 }
 
 export function rejectionOf(error: unknown): 'uniqueViolation' | 'refused' | 'unknown' {
