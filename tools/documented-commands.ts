@@ -11,8 +11,16 @@ const COMMAND_LINE = /(?<![\w@.:=-])holdfast +((?:(?! holdfast |[.,:] | [#|&>])[
 const OTHER_PROGRAM = /\b(helm|kubectl|systemctl|journalctl|useradd|install -D|docker)\b(?!.* -- )[^`]*$/
 /** Words that follow the package's name in a sentence. */
 const PROSE = /^(as|command|has|in|is)\b/
-/** The manual names these flags of npm, Helm, kubectl and the example application without their program. */
-const OTHER_FLAGS = ['--omit', '--no-hooks', '--cascade', '--url']
+/** The manual names these flags of Node.js, npm, Helm, kubectl and the example application without their program. */
+const OTHER_FLAGS = [
+  '--omit',
+  '--no-hooks',
+  '--cascade',
+  '--url',
+  '--expose-gc',
+  '--experimental-wasm-jspi',
+  '--max-old-space-size',
+]
 const NAME = /^[a-z][a-z-]*(?=['".,)]*$)/
 const FLAG = /(?<![\w-])--[a-z][a-z\d-]*/g
 

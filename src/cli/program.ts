@@ -45,7 +45,7 @@ export async function runProgram(words: readonly string[], context: CommandConte
   }
 }
 
-/** `holdfast import sqlite --collection NAME` imports a file or directory named `sqlite`, not a database. */
+/** With `--collection`, the word `postgres` or `sqlite` names a file or directory to import, not a kind of database. */
 function withFileImport(words: readonly string[]): readonly string[] {
   const [command, source = ''] = words
   const isAmbiguous = command === 'import' && ['postgres', 'sqlite'].includes(source) && existsSync(source)

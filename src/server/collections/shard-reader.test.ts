@@ -237,7 +237,7 @@ function feedOf(
     isLoaded: isLoading !== true,
     isCloseTo: () => isLoading !== true,
     hasReached: (next: number) => isLoading !== true && next <= reaches,
-    definition: { lifeSeconds: 10 },
+    definition: { lifeSeconds: 10, schema: { fields: [] } },
     reached: (next: number) =>
       next <= reaches
         ? Promise.resolve(true)

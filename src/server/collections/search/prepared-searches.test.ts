@@ -103,7 +103,13 @@ function createNode() {
   const reader = { nextSequence: async () => 1, ask: async () => hits }
   const access = createMemoryAccess()
   const calls = createCallDispatcher(
-    () => ({ catalog, reader, clock: { wallMs: () => 1 } }) as unknown as CollectionParts,
+    () =>
+      ({
+        catalog,
+        reader,
+        clock: { wallMs: () => 1 },
+        clusterVersion: () => 7,
+      }) as unknown as CollectionParts,
     access,
   )
   const service = createMilvusService(calls, access, console)
