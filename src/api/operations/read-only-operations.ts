@@ -62,7 +62,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           input,
         )
       const operations = rowOperations({ read })
-      if (!Object.hasOwn(operations, operation) || !Array.isArray(args))
+      if (typeof operation !== 'string' || !Object.hasOwn(operations, operation) || !Array.isArray(args))
         throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
       return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
     },
