@@ -239,6 +239,13 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'read-snapshot-inside-command': { file: READ_ONLY, title: 'begins only' },
   'read-snapshot-rows-expire': { file: READ_ONLY, title: 'do not expire' },
   'read-snapshot-ignores-pressure': { file: READ_ONLY, title: 'frees its' },
+  'callback-ignores-signal': { file: CALLBACKS, title: 'a stuck callback' },
+  'callback-shares-arguments': { file: CALLBACKS, title: 'copy their arguments' },
+  'read-snapshot-skips-loading': { file: READ_ONLY, title: 'waits for loading' },
+  'read-snapshot-before-upgrade': { file: READ_ONLY, title: 'version 6' },
+  'claim-before-upgrade': { file: CONTENTION, title: 'version 6' },
+  'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
+  'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'read-snapshot-exceeds-limit': {
     file: 'src/server/collections/view/view-pins.test.ts',
     title: 'beyond the memory limit',

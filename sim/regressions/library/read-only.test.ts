@@ -5,6 +5,7 @@ import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
 import { encodeScope, NO_PEER } from '../../../src/kv/slots/scope.ts'
 import { Group } from '../../../src/replica/group.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
+import { LoadQueue } from '../../../src/server/collections/load-queue.ts'
 import { ViewPins } from '../../../src/server/collections/view/view-pins.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -116,7 +117,7 @@ test('a snapshot begins only after a read index, and between two commands', ({ m
     assert.equal(await counted, 0)
   }))
 
-test('a snapshot waits for loading collections, and does not outlive its node', () =>
+test('a snapshot waits for loading collections, and does not outlive its node', ({ mock }) =>
   runConnected({ seed: 'restart', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()
     for (const name of ['first', 'second'])
@@ -125,6 +126,8 @@ test('a snapshot waits for loading collections, and does not outlive its node', 
       cluster.nodes[0]?.crash('reset', true)
       cluster.nodes[0]?.start()
     }
+    // Keep the loads queued until a read waits for them.
+    mock.method(LoadQueue.prototype, 'poll', () => {})
     restart()
     assert.equal(await countAfter(db, 'second', () => {}), 1)
     await assert.rejects(countAfter(db, 'second', restart), expired(/node is unavailable/))
