@@ -107,6 +107,8 @@ export const FEATURE_VERSIONS = {
   snapshotUpdates: 7,
   /** Changes to the fields of a collection, the library's defaults, and merges that erase dropped fields. */
   schemaChanges: 7,
+  /** Slots above the key slots, which hold the shards of sharded tables. */
+  buckets: 7,
   /** The write guards `claim` and `narrowed`. */
   claims: 7,
   /** Staging collections and frozen shards. */

@@ -2,6 +2,8 @@
  * The catalog: which nodes form the cluster and which slots each group owns. It is the state of the control
  * group, and is small enough to be one record.
  */
+
+import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
 import { FORMAT_VERSIONS, type VersionRange } from '../base/format-versions.ts'
@@ -49,8 +51,10 @@ export type NodeRecord = NodeFacts & {
 
 export type GroupRecord = {
   readonly group: GroupId
-  /** Inclusive slot ranges, ascending. */
+  /** Inclusive ranges of key slots, ascending. */
   readonly slots: readonly (readonly [number, number])[]
+  /** Bucket numbers, ascending. Absent if the group has never owned a bucket. */
+  readonly buckets?: readonly number[]
   /** The nodes that hold its replicas, ascending (replicas.ts). */
   readonly replicas: readonly ReplicaId[]
   /** Non-null while the group is being bootstrapped and has no slots. */
@@ -77,7 +81,7 @@ export type Retiring = {
  */
 export type GroupBootstrap = { readonly by: ReplicaId; readonly isMade: boolean }
 
-/** A slot range that is moving between groups (docs/internals/formats/moving-slots.md). */
+/** A range of key slots, or the slot of one bucket, that is moving between groups (docs/internals/formats/moving-slots.md). */
 export type SlotMove = {
   /** Sequential, and never reused. */
   readonly number: number
@@ -179,12 +183,23 @@ export function moveOfSlot({ moves }: Catalog, slot: number): SlotMove | undefin
 function slotOwners(catalog: Catalog): Uint32Array {
   let table = slotTables.get(catalog)
   if (table === undefined) {
-    table = new Uint32Array(SLOT_COUNT)
-    for (const { group, slots } of catalog.groups)
-      for (const [first, last] of slots) table.fill(group, first, last + 1)
+    table = new Uint32Array(SLOT_END)
+    for (const record of catalog.groups)
+      for (const [first, last] of allSlotsOf(record)) table.fill(record.group, first, last + 1)
     slotTables.set(catalog, table)
   }
   return table
+}
+
+/** The ranges of a group's key slots and bucket slots, ascending. */
+export function allSlotsOf(record: GroupRecord | undefined): GroupRecord['slots'] {
+  const bucketSlots = (record?.buckets ?? []).map((bucket) => FIRST_BUCKET_SLOT + bucket)
+  return [...(record?.slots ?? []), ...bucketSlots.map((slot) => [slot, slot] as const)]
+}
+
+/** Whether the buckets have owners, which they get with the cluster's first sharded table. */
+export function hasBuckets({ groups }: Catalog): boolean {
+  return groups.some(({ buckets }) => buckets !== undefined)
 }
 
 /** Gives each group one contiguous slot range. Their sizes differ by at most one. */
@@ -206,12 +221,15 @@ export function withGroups(catalog: Catalog, groups: readonly GroupRecord[]): Ca
   return { ...catalog, groups, configuration: catalog.configuration + 1 }
 }
 
-/** The group that owns all slots; null when there is none. */
-export function soleGroup({ groups }: Catalog): GroupId | null {
-  const [only] = groups
-  const [range] = only?.slots ?? []
-  const isWhole = groups.length === 1 && range !== undefined && range[0] === 0 && range[1] === SLOT_COUNT - 1
-  return only !== undefined && isWhole ? only.group : null
+/** The group that owns all key slots; null if there is none, or if key slots are moving. Other groups may own buckets. */
+export function soleGroup({ groups, moves }: Catalog): GroupId | null {
+  for (const { group, slots } of groups) {
+    const range = slots[0]
+    if (range === undefined) continue
+    const isWhole = range[0] === 0 && range[1] === SLOT_COUNT - 1
+    return isWhole && moves.every(({ first }) => isBucketSlot(first)) ? group : null
+  }
+  return null
 }
 
 /**

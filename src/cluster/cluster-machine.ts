@@ -25,7 +25,7 @@ import {
 } from './catalog.ts'
 import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from './groups.ts'
 import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
-import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
+import { assignBuckets, cancelMove, endMove, moveBuckets, moveSlots, rebalance } from './placement.ts'
 import {
   moveReplica,
   pauseBalancing,
@@ -103,6 +103,10 @@ export type ClusterCommand =
   /** Moves slots to another group. `rebalance` moves the fewest slots that give all groups equal shares. */
   | { readonly kind: 'moveSlots'; readonly first: number; readonly last: number; readonly to: GroupId }
   | { readonly kind: 'rebalance' }
+  /** `first` and `last` are bucket numbers. */
+  | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: GroupId }
+  /** Gives the buckets their first owners. It runs within the entry that creates a sharded table. */
+  | { readonly kind: 'assignBuckets' }
   | { readonly kind: 'cancelMove'; readonly move: number }
   /** The source group reports that the slots were handed over or, if not `isDone`, that it keeps them. */
   | { readonly kind: 'endMove'; readonly move: number; readonly isDone: boolean }
@@ -123,7 +127,7 @@ export type ClusterCommand =
 /** One assignment of slots to groups. */
 export type Configuration = {
   readonly configuration: number
-  readonly groups: readonly Pick<GroupRecord, 'group' | 'slots'>[]
+  readonly groups: readonly Pick<GroupRecord, 'group' | 'slots' | 'buckets'>[]
 }
 
 export type ClusterReply =
@@ -242,6 +246,10 @@ function decide(catalog: Catalog, command: Change): Decision {
       return moveSlots(catalog, command.first, command.last, command.to)
     case 'rebalance':
       return rebalance(catalog)
+    case 'moveBuckets':
+      return moveBuckets(catalog, command.first, command.last, command.to)
+    case 'assignBuckets':
+      return { catalog: assignBuckets(catalog) }
     case 'cancelMove':
       return cancelMove(catalog, command.move)
     case 'endMove':
@@ -261,7 +269,11 @@ function decide(catalog: Catalog, command: Change): Decision {
 
 function write(catalog: Catalog): Done<ClusterReply> {
   const { configuration } = catalog
-  const groups = catalog.groups.map(({ group, slots }) => ({ group, slots }))
+  const groups = catalog.groups.map(({ group, slots, buckets }) => ({
+    group,
+    slots,
+    ...(buckets && { buckets }),
+  }))
   const writes = [
     { partition: META_PARTITION, key: CATALOG_KEY, value: encodeCatalog(catalog) },
     // Other catalog changes rewrite this record with the same bytes, which is harmless.

@@ -8,7 +8,7 @@
  * Group numbers are never reused.
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, type ReplicaId } from '../base/ids.ts'
-import { type Catalog, type Decision, type GroupBootstrap, withGroups } from './catalog.ts'
+import { allSlotsOf, type Catalog, type Decision, type GroupBootstrap, withGroups } from './catalog.ts'
 import { dropGroups } from './members.ts'
 import { acceptsSlots, emptyLeavingGroups } from './placement.ts'
 import { chooseReplicas } from './replicas.ts'
@@ -93,6 +93,6 @@ export function hasEnded({ groups, nextGroup }: Catalog, group: GroupId): boolea
 /** The group is being removed, and has handed over all its slots. */
 export function isEmptied({ groups, moves }: Catalog, group: GroupId): boolean {
   const found = groups.find((one) => one.group === group)
-  if (found?.isLeaving !== true || found.slots.length > 0) return false
+  if (found?.isLeaving !== true || allSlotsOf(found).length > 0) return false
   return moves.every(({ from, to }) => from !== group && to !== group)
 }

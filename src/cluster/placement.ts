@@ -2,11 +2,20 @@
  * The assignment of slots to groups, and the control group's pure decisions about changing it.
  *
  * The catalog lists the moves in progress, and slots belong to their old group until the move is done. Each
- * configuration (an assignment of all slots) has a sequential number that is never reused.
+ * configuration (an assignment of all slots) has a sequential number that is never reused. Key slots and buckets are
+ * balanced separately, by the same planner.
  */
 import assert from 'node:assert/strict'
+import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../base/buckets.ts'
 import { type GroupId, SLOT_COUNT } from '../base/ids.ts'
-import { type Catalog, type Decision, type GroupRecord, type SlotMove, withGroups } from './catalog.ts'
+import {
+  type Catalog,
+  type Decision,
+  type GroupRecord,
+  hasBuckets,
+  type SlotMove,
+  withGroups,
+} from './catalog.ts'
 
 /**
  * The most slots per move. Clients wait for a move's final phase, which is short only if the move is small.
@@ -15,23 +24,103 @@ const MOVE_SLOTS_MAX = 512
 
 /** Moves every slot in [first, last] that another group owns to `to`. */
 export function moveSlots(catalog: Catalog, first: number, last: number, to: GroupId): Decision {
-  const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(last) && first >= 0 && first <= last
-  if (!isRange || last >= SLOT_COUNT)
+  if (!isRangeBelow(SLOT_COUNT, first, last))
     return {
       refusal: `${first}-${last} is not a valid slot range: slots are numbered from 0 to ${SLOT_COUNT - 1}`,
     }
+  return moveRange(catalog, 'slots', first, last, to)
+}
+
+/** Moves every bucket in [first, last] that another group owns to `to`. */
+export function moveBuckets(catalog: Catalog, first: number, last: number, to: GroupId): Decision {
+  if (!isRangeBelow(BUCKET_COUNT, first, last))
+    return {
+      refusal: `${first}-${last} is not a valid bucket range: buckets are numbered from 0 to ${BUCKET_COUNT - 1}`,
+    }
+  if (!hasBuckets(catalog))
+    return { refusal: 'there are no buckets to move: the cluster has no sharded table' }
+  const planned = moveRange(bucketView(catalog), 'buckets', first, last, to)
+  return 'refusal' in planned ? planned : { catalog: adoptMoves(catalog, planned.catalog, FIRST_BUCKET_SLOT) }
+}
+
+/**
+ * Spreads the buckets evenly over the groups, unless they have owners. They are still empty and no slot changes its owner, so
+ * this needs neither a move nor a new configuration.
+ */
+export function assignBuckets(catalog: Catalog): Catalog {
+  if (hasBuckets(catalog)) return catalog
+  const owners = catalog.groups.filter(acceptsSlots)
+  const all = Array.from({ length: BUCKET_COUNT }, (_, bucket) => bucket)
+  const shares = Map.groupBy(all, (bucket) => owners[Math.floor((bucket * owners.length) / BUCKET_COUNT)])
+  const groups = catalog.groups.map((one) => {
+    const buckets = shares.get(one)
+    return buckets === undefined ? one : { ...one, buckets }
+  })
+  return { ...catalog, groups }
+}
+
+/** The planner's input for key slots. */
+function keySlotView(catalog: Catalog): Catalog {
+  return { ...catalog, moves: catalog.moves.filter(({ first }) => !isBucketSlot(first)) }
+}
+
+/** The planner's input for buckets: bucket N appears as slot N. Each has its own range, and therefore its own move. */
+function bucketView(catalog: Catalog): Catalog {
+  return {
+    ...catalog,
+    groups: catalog.groups.map((one) => ({
+      ...one,
+      slots: (one.buckets ?? []).map((bucket) => [bucket, bucket]),
+    })),
+    moves: catalog.moves
+      .filter(({ first }) => isBucketSlot(first))
+      .map((move) => shift(move, -FIRST_BUCKET_SLOT)),
+  }
+}
+
+/** Adds the moves that were planned in a view of the catalog, whose slot 0 is `offset`. */
+function adoptMoves(catalog: Catalog, { moves, nextMove }: Catalog, offset: number): Catalog {
+  const added = moves.filter(({ number }) => number >= catalog.nextMove).map((move) => shift(move, offset))
+  return added.length === 0 ? catalog : { ...catalog, nextMove, moves: [...catalog.moves, ...added] }
+}
+
+function shift(move: SlotMove, offset: number): SlotMove {
+  return { ...move, first: move.first + offset, last: move.last + offset }
+}
+
+function planKeySlots(catalog: Catalog, plan: (view: Catalog) => Catalog): Catalog {
+  return adoptMoves(catalog, plan(keySlotView(catalog)), 0)
+}
+
+function planBuckets(catalog: Catalog, plan: (view: Catalog) => Catalog): Catalog {
+  return adoptMoves(catalog, plan(bucketView(catalog)), FIRST_BUCKET_SLOT)
+}
+
+function isRangeBelow(end: number, first: number, last: number): boolean {
+  return (
+    Number.isSafeInteger(first) && Number.isSafeInteger(last) && first >= 0 && first <= last && last < end
+  )
+}
+
+function moveRange(
+  catalog: Catalog,
+  unit: 'slots' | 'buckets',
+  first: number,
+  last: number,
+  to: GroupId,
+): Decision {
   const target = catalog.groups.find(({ group }) => group === to)
   if (target === undefined) {
     const known = catalog.groups.map(({ group }) => group).join(', ')
     return { refusal: `there is no data group ${to}; the data groups are ${known}` }
   }
   if (target.founding !== null) return { refusal: `group ${to} is being created; retry in a moment` }
-  if (target.isLeaving) return { refusal: `group ${to} is being removed and cannot take slots` }
+  if (target.isLeaving) return { refusal: `group ${to} is being removed and cannot take ${unit}` }
   const busy = catalog.moves.find((move) => move.first <= last && move.last >= first)
   if (busy !== undefined && isAlreadyRequested(catalog, first, last, to)) return { catalog }
   if (busy !== undefined)
     return {
-      refusal: `slots ${busy.first}-${busy.last} are already moving to group ${busy.to} (move ${busy.number}): wait for it, or cancel it`,
+      refusal: `${unit} ${busy.first}-${busy.last} are already moving to group ${busy.to} (move ${busy.number}): wait for it, or cancel it`,
     }
   return { catalog: withMoves(catalog, splitIntoMoves(catalog, first, last, to)) }
 }
@@ -100,10 +189,18 @@ export function endMove(catalog: Catalog, number: number, isDone: boolean): Cata
   const moves = catalog.moves.filter((candidate) => candidate !== move)
   if (!isDone) return emptyLeavingGroups({ ...catalog, moves })
   const groups = catalog.groups.map((one) => {
+    if (isBucketSlot(move.first)) return afterBucketMove(one, move)
     const others = one.slots.flatMap(([first, last]) => without(first, last, move))
     return { ...one, slots: one.group === move.to ? joined([...others, [move.first, move.last]]) : others }
   })
   return emptyLeavingGroups({ ...withGroups(catalog, groups), moves })
+}
+
+function afterBucketMove(record: GroupRecord, { first, from, to }: SlotMove): GroupRecord {
+  const { group, buckets = [] } = record
+  const moved = first - FIRST_BUCKET_SLOT
+  if (group === to) return { ...record, buckets: [...buckets, moved].sort((left, right) => left - right) }
+  return group === from ? { ...record, buckets: buckets.filter((bucket) => bucket !== moved) } : record
 }
 
 type SlotPair = readonly [first: number, last: number]
@@ -125,11 +222,12 @@ function joined(ranges: readonly SlotPair[]): readonly SlotPair[] {
 }
 
 /**
- * Moves the fewest slots that leave all groups within one slot of each other, and groups that are being
+ * Moves the fewest slots that leave all groups within one key slot and one bucket of each other, and groups that are being
  * removed with none. Moves in progress count as done. Deterministic, so every replica plans the same moves.
  */
-export function rebalance(catalog: Catalog): Decision {
-  return { catalog: level(catalog, () => true) }
+export function rebalance(catalog: Catalog, keepsKeySlots = false): Decision {
+  const plan = (view: Catalog): Catalog => level(view, () => true)
+  return { catalog: planBuckets(keepsKeySlots ? catalog : planKeySlots(catalog, plan), plan) }
 }
 
 /**
@@ -137,6 +235,10 @@ export function rebalance(catalog: Catalog): Decision {
  * removal began.
  */
 export function emptyLeavingGroups(catalog: Catalog): Catalog {
+  return planBuckets(planKeySlots(catalog, drain), drain)
+}
+
+function drain(catalog: Catalog): Catalog {
   const isDone = catalog.groups.every((one) => !one.isLeaving || countOfStaying(catalog, one) === 0)
   return isDone ? catalog : level(catalog, ({ isLeaving }) => isLeaving)
 }

@@ -29,6 +29,7 @@
  * was written by a newer build.
  */
 import assert from 'node:assert/strict'
+import { isBucketSlot } from '../base/buckets.ts'
 import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
 import type { ByteString } from '../base/bytes.ts'
@@ -192,7 +193,7 @@ export function decodeCommand(reader: ByteReader): KvCommand {
 function decodeAtomic(reader: ByteReader): KvCommand {
   const slot = reader.varint()
   const reusesTag = reader.u8()
-  if (slot >= SLOT_COUNT || reusesTag > 1)
+  if ((slot >= SLOT_COUNT && !isBucketSlot(slot)) || reusesTag > 1)
     throw new MalformedBytes(`atomic commit in slot ${slot} with flags ${reusesTag}`)
   const shards: ShardStep[] = []
   for (let left = reader.varint(); left > 0; left--) {

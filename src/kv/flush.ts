@@ -3,6 +3,7 @@
  * empty. Otherwise it deletes key by key, and refuses a database that is too large for one command.
  */
 
+import { isBucketSlot } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { KeyValue } from '../base/machine.ts'
@@ -65,9 +66,9 @@ function clear(transaction: KvTransaction): Reply | undefined {
       null,
     )
   }
-  // The flush also deleted the records that incoming slot migrations had imported, so reset their progress.
-  for (const { state, move } of transaction.scope?.ranges ?? [])
-    if (state === 'receiving') writeProgress(transaction, move, NOTHING_YET)
+  // The flush also deleted the records that incoming migrations of key slots had imported, so reset their progress.
+  for (const { state, move, first } of transaction.scope?.ranges ?? [])
+    if (state === 'receiving' && !isBucketSlot(first)) writeProgress(transaction, move, NOTHING_YET)
   return OK
 }
 

@@ -4,13 +4,14 @@
  * corruption and fails an assertion.
  */
 import assert from 'node:assert/strict'
+import { FIRST_BUCKET_SLOT, SLOT_END, slotOfShard } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
 import { type KeyRange, META_PARTITION, META_PREFIX } from '../base/machine.ts'
 import { SHARD_ID_BYTES } from '../base/shard.ts'
 import { DATABASE_COUNT } from './databases.ts'
 import { SCRIPT_SLOT } from './script/script-names.ts'
-import { hashKey, slotOf } from './slot.ts'
+import { hashKey } from './slot.ts'
 
 /** The first byte of a key record's key, indexed by database. All of these prefixes sort before member records. */
 const KEY_PREFIXES = 'dABCDEFGHIJKLMNO'
@@ -45,8 +46,9 @@ const SLOT_BYTES: readonly ByteString[] = Array.from({ length: SLOT_COUNT + 1 },
   String.fromCharCode(slot >>> 8, slot & 0xff),
 )
 
-/** Encodes a slot number, or SLOT_COUNT as the upper bound. */
+/** Encodes a slot number, or the upper bound of a range of key slots or buckets. */
 function slotBytes(slot: number): ByteString {
+  if (slot >= FIRST_BUCKET_SLOT && slot <= SLOT_END) return String.fromCharCode(slot >>> 8, slot & 0xff)
   const bytes = SLOT_BYTES[slot]
   return bytes ?? assert.fail(`not a slot: ${slot}`)
 }
@@ -370,7 +372,7 @@ export function scriptKey(kind: string, name: ByteString): ByteString {
 /** The common prefix of all records of a shard. */
 export function shardPrefix(shard: ByteString): ByteString {
   assert(shard.length === SHARD_ID_BYTES, 'a shard id has 10 bytes')
-  return SHARD_PREFIX + slotBytes(slotOf(shard)) + shard
+  return SHARD_PREFIX + slotBytes(slotOfShard(shard)) + shard
 }
 
 const VALUE_PREFIXES = [MEMBER_PREFIX, GARBAGE_PREFIX] as const

@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { slotOfShard } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { type KeyValue, META_PARTITION } from '../base/machine.ts'
@@ -12,7 +13,6 @@ import type { ShardCommand, ShardStep } from './command.ts'
 import { shardPrefix } from './record-keys.ts'
 import type { Reply } from './reply.ts'
 import { executeOnce } from './session.ts'
-import { slotOf } from './slot.ts'
 import type { KvTransaction } from './transaction.ts'
 
 /** The executor of a state machine that was created without shard support. */
@@ -25,7 +25,7 @@ export function executeShard(
 ): Reply | undefined {
   const records = new RecordsOfShard(transaction, shard)
   const run = (): ByteString | undefined => execute(records, args, false)
-  return session === null ? run() : executeOnce(transaction, session, slotOf(shard), run)
+  return session === null ? run() : executeOnce(transaction, session, slotOfShard(shard), run)
 }
 
 /**

@@ -3,6 +3,7 @@
  * a request that has already been applied succeeds without changing anything.
  */
 
+import { serialOf } from '../../base/buckets.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import { DataType, FIRST_FIELD_ID, type Field, fieldNamed, withDefault } from '../schema.ts'
 import { refuseAnotherCollection } from './catalog-limits.ts'
@@ -204,7 +205,7 @@ function createCollection(
   const names = hasPartitionKey
     ? Array.from({ length: partitionCount }, (_, at) => `${DEFAULT_PARTITION}_${at}`)
     : [DEFAULT_PARTITION]
-  const partitions = names.map((partition, at) => ({ id: id + 1 + at, name: partition, createdMs }))
+  const partitions = names.map((partition, at) => ({ id: serialOf(id) + 1 + at, name: partition, createdMs }))
   const created: Collection = {
     id,
     database,
@@ -226,7 +227,7 @@ function createCollection(
   return {
     collections: {
       ...collections,
-      nextId: id + 1 + partitions.length,
+      nextId: serialOf(id) + 1 + partitions.length,
       collections: [...collections.collections, created],
     },
   }

@@ -3,6 +3,8 @@
  * shard's slot is a hash of its collection's ID, so the allocator skips IDs until one hashes to that slot: 16,384 IDs on
  * average.
  */
+
+import { BUCKETED_ID_OFFSET, FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { slotOf } from '../../base/key-slot.ts'
 import { shardId } from '../shard/shard-records.ts'
@@ -32,6 +34,7 @@ export function placementOf(properties: Properties, shardCount: number): { reado
 /** The lowest unused ID whose first shard is in `slot`, or in any slot if that is undefined. */
 export function allocateCollectionId({ nextId }: Collections, slot: number | undefined): number | Refusal {
   if (slot === undefined) return nextId
+  if (slot === FIRST_BUCKET_SLOT) return BUCKETED_ID_OFFSET + nextId
   for (let block = nextId - (nextId % BLOCK_IDS); block < PLACED_ID_MAX; block += BLOCK_IDS) {
     const shard = firstShardOf(block)
     // A CRC is linear, so the slot of `block + byte` is the XOR of the two slots, unless a brace starts a hash tag within the ID.

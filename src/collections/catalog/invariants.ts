@@ -6,6 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { serialOf } from '../../base/buckets.ts'
 import { namesOf } from '../schema.ts'
 import type { Collection, Collections } from './collections.ts'
 
@@ -15,7 +16,7 @@ export function assertCatalogChange(before: Collections, after: Collections): vo
   assert(after.nextRowId >= before.nextRowId, 'the catalog would reuse a generated primary key')
   const ids = new Set<number>()
   for (const { id } of [...after.collections, ...after.dropped]) {
-    assert(id < after.nextId && !ids.has(id), `collection ID ${id} is unallocated, or in use twice`)
+    assert(serialOf(id) < after.nextId && !ids.has(id), `collection ID ${id} is unallocated, or in use twice`)
     ids.add(id)
   }
   const live = new Map(after.collections.map((collection) => [collection.id, collection]))

@@ -5,6 +5,7 @@
  * catalog or adds it to the dropped collections, whose shards are then emptied and reject late imports.
  */
 
+import { serialOf } from '../../base/buckets.ts'
 import { exceededSize, refuseAnotherCollection } from '../catalog/catalog-limits.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
 import { notFound } from '../catalog/change-collections.ts'
@@ -39,7 +40,7 @@ export function beginRestore(
   const job: RestoreJob = { ...newJob(id, timeMs), source, sourceName, target, collectionId, shardCount }
   return {
     state: { ...state, jobs: [...state.jobs, job] },
-    collections: { ...collections, nextId: collectionId + 1 },
+    collections: { ...collections, nextId: serialOf(collectionId) + 1 },
   }
 }
 

@@ -3,6 +3,7 @@
  * records, which is in import-records.ts.
  */
 import assert from 'node:assert/strict'
+import { isBucketSlot } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'
 import { unreachable } from '../../base/unreachable.ts'
@@ -13,13 +14,13 @@ import type { KvTransaction } from '../transaction.ts'
 import { importRecords } from './import-records.ts'
 import { moveFloor, NOTHING_YET, progressOf, writeMoveFloor, writeProgress } from './move-progress.ts'
 import {
-  bootstrapScope,
   changeSlots,
   formatSlots,
   NO_PEER,
   rangeOfMove,
   type Scope,
   type SlotRange,
+  scopeForMove,
 } from './scope.ts'
 import {
   type BeginMove,
@@ -65,7 +66,7 @@ function receive(transaction: KvTransaction, command: BeginMove): Reply | undefi
   const [progress, floor] = [progressOf(transaction, move), moveFloor(transaction)]
   if (progress === undefined || floor === undefined) return undefined
   if (progress !== null) return progress.state === 'given up' ? Refusal.wrongState : 'ok'
-  const scope = transaction.scope ?? bootstrapScope(command.founded)
+  const scope = scopeForMove(transaction.scope, first, command.founded)
   const isFree = scope.ranges.every((range) => range.last < first || range.first > last)
   // A stalled leader that missed the end of the move must not restart it.
   if (move < floor || !isFree) return Refusal.wrongState
@@ -81,7 +82,7 @@ function send(transaction: KvTransaction, command: BeginMove): Reply | undefined
   const { move, first, last, peer } = command
   const [progress, floor] = [progressOf(transaction, move), moveFloor(transaction)]
   if (progress === undefined || floor === undefined) return undefined
-  const scope = transaction.scope ?? bootstrapScope(command.founded)
+  const scope = scopeForMove(transaction.scope, first, command.founded)
   const known = rangeOfMove(scope, move)
   if (known !== null) return known.state
   if (progress?.state === 'taken') return 'gone'
@@ -197,6 +198,8 @@ function isHashForEach({ first, last }: SlotRange, hashes: ByteString): boolean 
 
 /** The slots whose hashes differ from `hashes`, as text; empty if none does. */
 function differences(transaction: KvTransaction, { first, last }: SlotRange, hashes: ByteString): ByteString {
+  // A bucket has only shard and session records, which the hashes of slots do not cover.
+  if (isBucketSlot(first)) return ''
   const own = transaction.hashes(first, last + 1)
   assert(hashes.length === own.length, 'expected one hash per slot')
   const differing: (readonly [number, number])[] = []

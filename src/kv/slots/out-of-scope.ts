@@ -2,6 +2,8 @@
  * A group's reply to commands for slots that it no longer serves or does not serve yet. The gateway retries
  * at the owning group, so clients see this error only if that takes too long.
  */
+
+import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type GroupId, makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
 import type { KvCommand } from '../command.ts'
@@ -33,7 +35,7 @@ const ALL_SLOTS = formatSlots([[0, SLOT_COUNT - 1]])
 /** Returns null if the group serves every slot that the command touches. */
 export function outOfScope(scope: Scope, command: KvCommand): ErrorReply | null {
   if (command.kind === 'client') return refusalOf(scope, command.args)
-  if (command.kind === 'shard') return refusalOfSlot(scope, slotOf(command.shard))
+  if (command.kind === 'shard') return refusalOfSlot(scope, slotOfShard(command.shard))
   if (command.kind !== 'transaction') return null
   for (const { key } of command.watches) {
     const refusal = refusalOfSlot(scope, slotOf(key))
@@ -45,7 +47,7 @@ export function outOfScope(scope: Scope, command: KvCommand): ErrorReply | null 
   }
   if (command.atomic === undefined) return null
   for (const { shard } of command.atomic.shards) {
-    const refusal = refusalOfSlot(scope, slotOf(shard))
+    const refusal = refusalOfSlot(scope, slotOfShard(shard))
     if (refusal !== null) return refusal
   }
   return refusalOfSlot(scope, command.atomic.slot)
@@ -68,8 +70,9 @@ function refusalOf(scope: Scope, args: readonly ByteString[]): ErrorReply | null
 
 function servesExactly(scope: Scope, slots: string): boolean {
   // Frozen records must not change after the target has compared them, so no whole-keyspace command may run, even one that covers
-  // only other slots.
-  return scope.ranges.every(({ state }) => state !== 'frozen') && servedSlots(scope) === slots
+  // only other slots. No such command changes a bucket.
+  const isFrozen = scope.ranges.some(({ state, first }) => state === 'frozen' && !isBucketSlot(first))
+  return !isFrozen && servedSlots(scope) === slots
 }
 
 /** Checks the slots from the cursor's position to the scan's end. */

@@ -1,9 +1,11 @@
 /**
  * A group's slots and their states. They are stored as the state machine's scope (base/machine.ts), so that
  * every command has them without a read. The scope is empty until the first move; the group then still has
- * its initial slots and needs no check. docs/internals/formats/moving-slots.md describes the states.
+ * its initial slots and needs no check. Likewise, it lists buckets only from the group's first bucket move on.
+ * docs/internals/formats/moving-slots.md describes the states.
  */
 import assert from 'node:assert/strict'
+import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 
@@ -21,13 +23,19 @@ export type SlotRange = {
 }
 
 export type Scope = {
-  /** Ascending and disjoint. Slots outside all ranges belong to other groups. */
+  /** Ascending and disjoint. Key slots outside all ranges belong to other groups, as do buckets once they are listed. */
   readonly ranges: readonly SlotRange[]
   /** For each slot, whether this group executes its commands. */
   readonly serves: Uint8Array
 }
 
 export const NO_PEER = 0 as GroupId
+
+/**
+ * A pseudo-slot whose range marks a scope that lists its buckets, even if the group has none left. It is adjacent to no slot,
+ * so its range is never merged.
+ */
+const LISTS_BUCKETS = FIRST_BUCKET_SLOT - 2
 
 export function encodeScope(ranges: readonly SlotRange[]): ByteString {
   return JSON.stringify(ranges.map(({ first, last, state, move, peer }) => [first, last, state, move, peer]))
@@ -56,10 +64,36 @@ export function bootstrapScope(slots: readonly (readonly [number, number])[]): S
   return makeScope(slots.map(([first, last]) => ({ first, last, state: 'serving', move: 0, peer: NO_PEER })))
 }
 
+/** The scope at the start of a move of `slot`. `initial` holds the group's initial key slots and buckets, ascending. */
+export function scopeForMove(
+  stored: Scope | null,
+  slot: number,
+  initial: readonly (readonly [number, number])[],
+): Scope {
+  const scope = stored ?? bootstrapScope(initial.filter(([first]) => !isBucketSlot(first)))
+  if (!isBucketSlot(slot) || listsBuckets(scope.ranges)) return scope
+  const buckets = initial.filter(([first]) => isBucketSlot(first))
+  return makeScope([...scope.ranges, ...bootstrapScope([[LISTS_BUCKETS, LISTS_BUCKETS], ...buckets]).ranges])
+}
+
+function listsBuckets(ranges: readonly SlotRange[]): boolean {
+  return ranges.some(({ first }) => first === LISTS_BUCKETS)
+}
+
+/** Whether the group serves exactly these buckets, or still has its initial ones. */
+export function servesBuckets({ ranges, serves }: Scope, buckets: readonly number[]): boolean {
+  return (
+    !listsBuckets(ranges) ||
+    serves.subarray(FIRST_BUCKET_SLOT).every((served, bucket) => (served === 1) === buckets.includes(bucket))
+  )
+}
+
 function makeScope(ranges: readonly SlotRange[]): Scope {
-  const serves = new Uint8Array(SLOT_COUNT)
+  const serves = new Uint8Array(SLOT_END)
+  // Until the group takes part in a bucket move, no catalog routes another group's bucket to it.
+  if (!listsBuckets(ranges)) serves.fill(1, FIRST_BUCKET_SLOT)
   for (const { first, last, state } of ranges) {
-    assert(first <= last && last < SLOT_COUNT, 'invalid slot range')
+    assert(first <= last && last < SLOT_END, 'invalid slot range')
     if (isServed(state)) serves.fill(1, first, last + 1)
   }
   return { ranges, serves }
@@ -77,9 +111,10 @@ export function rangeOfMove({ ranges }: Scope, move: number): SlotRange | null {
   return ranges.find((range) => range.move === move) ?? null
 }
 
-/** The served slots in canonical text form, such as `0-99,200-16383`. */
+/** The served key slots in canonical text form, such as `0-99,200-16383`. */
 export function servedSlots({ ranges }: Scope): string {
-  return formatSlots(ranges.filter(({ state }) => isServed(state)).map(({ first, last }) => [first, last]))
+  const served = ranges.filter(({ first, state }) => first < SLOT_COUNT && isServed(state))
+  return formatSlots(served.map(({ first, last }) => [first, last]))
 }
 
 /** `ranges` must be ascending. Adjacent ranges are merged. */

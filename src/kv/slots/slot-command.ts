@@ -15,7 +15,7 @@ export type BeginMove = {
   readonly first: number
   readonly last: number
   readonly peer: GroupId
-  /** The group's initial slots, which become its scope if it has none yet. */
+  /** The group's initial key slots and buckets, which its scope adopts if it does not list them yet. */
   readonly founded: readonly (readonly [number, number])[]
 }
 

@@ -13,14 +13,16 @@ export class ChangedRecords {
   #isUnknown = false
   readonly stop: () => void
 
+  /** `tracksData` is false if only metadata records are tracked, which clearing the data does not change. */
   constructor(
     store: StateStore,
     isTracked: (key: ByteString) => boolean,
     bytesMax: number = Number.POSITIVE_INFINITY,
+    tracksData = true,
   ) {
     const onWrites: WriteWatcher['onWrites'] = (writes, clearsData) => {
       const isFull = this.#bytes > bytesMax
-      this.#isUnknown ||= clearsData || isFull
+      this.#isUnknown ||= (clearsData && tracksData) || isFull
       if (isFull) return
       for (const { key } of writes) {
         if (!isTracked(key) || this.#keys.has(key)) continue

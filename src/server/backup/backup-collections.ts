@@ -1,5 +1,6 @@
 /** Reads collections out of a backup, fetching only the chunks that hold them. */
 
+import { slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -17,7 +18,6 @@ import {
   type ShardHead,
 } from '../../collections/shard/shard-records.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
-import { slotOf } from '../../kv/slot.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { Run } from '../../storage/objects/run-records.ts'
@@ -56,7 +56,10 @@ export async function openBackupShard(
   shard: ByteString,
 ): Promise<BackupShard> {
   const catalog = await readValue(source, runsOf(manifest, CONTROL_GROUP), CATALOG_KEY)
-  const runs = runsOf(manifest, catalog === null ? null : groupOfSlot(decodeCatalog(catalog), slotOf(shard)))
+  const runs = runsOf(
+    manifest,
+    catalog === null ? null : groupOfSlot(decodeCatalog(catalog), slotOfShard(shard)),
+  )
   const prefix = shardPrefix(shard)
   const stored = await readValue(source, runs, prefix + HEAD_KEY)
   const head = stored === null ? EMPTY_HEAD : parseHead(stored)

@@ -5,7 +5,7 @@ import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { decodeSnapshotState } from '../../collections/snapshot/snapshot-state.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
-import { formatSlots, scopeOf, servedSlots } from '../../kv/slots/scope.ts'
+import { formatSlots, scopeOf, servedSlots, servesBuckets } from '../../kv/slots/scope.ts'
 import { decodeApplied } from '../../replica/state/engine-records.ts'
 import type { StateSource } from '../../storage/backup/write-group.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
@@ -129,12 +129,13 @@ export function areSlotsSteady(
     before.moves.length === 0 &&
     catalog.moves.length === 0 &&
     catalog.nextMove === before.nextMove &&
-    catalog.groups.every(({ group, slots, founding }) => {
+    catalog.groups.every(({ group, slots, buckets = [], founding }) => {
       if (founding !== null) return true
       // A group without a state was added, or became ready, after the groups to freeze were chosen.
       const stored = storedScopeOf(group)
       if (stored === undefined) return false
       const scope = scopeOf(stored)
+      if (scope !== null && !servesBuckets(scope, buckets)) return false
       const isQuiescent =
         scope?.ranges.every(({ state: range }) => range === 'serving' || range === 'leaving') !== false
       return isQuiescent && (scope === null || servedSlots(scope) === formatSlots(slots))

@@ -6,6 +6,7 @@
  * Failure model: a failed removal is retried at the next poll.
  */
 
+import { serialOf } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
@@ -54,7 +55,7 @@ export class AbandonedIndexes {
     const known = collections()
     const { collection: id } = parseShardId(shard)
     // The local catalog does not know this collection yet.
-    if (id >= known.nextId) return false
+    if (serialOf(id) >= known.nextId) return false
     if (collectionWithId(known, id) === null) return true
     const group = groupOf(shard)
     return group !== null && !isHolder(group)

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
+import { serialOf } from '../../base/buckets.ts'
 import { PersistentMap } from '../../base/persistent-map.ts'
 import { type CatalogUpdate, catalogOf } from '../../collections/catalog/catalog-records.ts'
 import {
@@ -161,5 +162,5 @@ function qualified(database: string, name: string): string {
 }
 
 function ascendingId(left: { readonly id: number }, right: { readonly id: number }): number {
-  return left.id - right.id
+  return serialOf(left.id) - serialOf(right.id)
 }

@@ -3,6 +3,8 @@
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
+
+import { slotOfShard } from '../../base/buckets.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { type AtomicOutcome, outcomeOfReply } from '../../kv/atomic-outcome.ts'
 import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../kv/command.ts'
@@ -49,7 +51,7 @@ export async function sendCommit(
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
-  for (const { shard } of shards) slots.add(slotOf(shard))
+  for (const { shard } of shards) slots.add(slotOfShard(shard))
   // The session must move with the data, so it is kept in the slot of the first key or shard.
   const [slot = 0] = slots
   const commands = omits === undefined ? kept : []

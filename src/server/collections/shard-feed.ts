@@ -11,6 +11,7 @@
 
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
+import { slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { StorageError } from '../../base/errors/errors.ts'
 import type { Write } from '../../base/machine.ts'
@@ -35,7 +36,6 @@ import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Memory } from '../../env/memory.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
-import { slotOf } from '../../kv/slot.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { bytesOf } from '../../replica/state/engine-fetch.ts'
@@ -544,13 +544,13 @@ function extractAll(batches: readonly Sequenced[]): Uint8Array<ArrayBuffer>[] {
 /** Whether the group is deleting its records of the shard, or has deleted them. */
 function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
   const scope = scopeOf(scopeText)
-  if (scope === null) return false
-  const state = rangeOfSlot(scope, slotOf(shard))?.state ?? 'leaving'
+  if (scope === null || isServed(scopeText, shard)) return false
+  const state = rangeOfSlot(scope, slotOfShard(shard))?.state ?? 'leaving'
   return state === 'leaving' || state === 'receiving'
 }
 
 /** Whether the group serves the shard. If not, its records of the shard may be a mix of old and new state. */
 export function isServed(scopeText: ByteString, shard: ByteString): boolean {
   const scope = scopeOf(scopeText)
-  return scope === null || scope.serves[slotOf(shard)] === 1
+  return scope === null || scope.serves[slotOfShard(shard)] === 1
 }

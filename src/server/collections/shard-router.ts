@@ -5,6 +5,7 @@
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 import assert from 'node:assert/strict'
+import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -13,7 +14,6 @@ import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand, WatchedKey } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
-import { slotOf } from '../../kv/slot.ts'
 import { isOutOfScope, peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
 import { shardsGainingRows } from '../machines.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
@@ -51,7 +51,7 @@ export class ShardRouter {
   /** Null if no group owns the slot, or this node does not know the owner. */
   groupOf(shard: ByteString): GroupId | null {
     const catalog = this.#world.catalog()
-    return catalog === null ? null : groupOfSlot(catalog, slotOf(shard))
+    return catalog === null ? null : groupOfSlot(catalog, slotOfShard(shard))
   }
 
   /** Whether one group has always owned all slots, so that an ordered session orders its writes across slots. */
@@ -65,7 +65,7 @@ export class ShardRouter {
     const immediate = isWrite ? null : this.#readImmediately(shard, args)
     if (immediate !== null) return immediate
     const command: KvCommand = { kind: 'shard', shard, args, session: null }
-    const sent = await this.#route([slotOf(shard)], command, isWrite, false)
+    const sent = await this.#route([slotOfShard(shard)], command, isWrite, false)
     assert(sent.kind === 'reply', 'one slot has one owner')
     if (isWrite) await this.throttle(command)
     return bytesOf(sent.reply)
@@ -97,6 +97,11 @@ export class ShardRouter {
     let named: GroupId | null = null
     for (;;) {
       const group = named ?? this.#ownerOf(slots)
+      // A node can learn of the cluster's first sharded table before it learns the owners of the buckets.
+      if (group === null && slots.some(isBucketSlot) && clock.monotonicMs() < untilMs) {
+        await sleep(clock, PAUSE_MS)
+        continue
+      }
       if (group === null) throw this.#giveUp(command, isTagged, 'slotNotServed')
       if (group === 'several') return { kind: 'split', command }
       const { reply, tagged } = await this.#submit(group, command, isWrite, isTagged)

@@ -12,6 +12,7 @@ import {
   mapGrants,
 } from '../../auth/access-machine.ts'
 import { AccessRefused } from '../../auth/edits.ts'
+import { FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Context, Done, Machine, MachineView, Need } from '../../base/machine.ts'
 import {
@@ -78,16 +79,25 @@ const MISDIRECTED = refused(refuse('invalid', 'a catalog read was sent as a writ
 
 export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
+  const execute: Machine<ControlCommand, ControlReply>['execute'] = (view, command, context) => {
+    if (isAccessCommand(command)) return executeAccess(view, command, context)
+    if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
+    if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
+    if (!isOfCollections(command)) return cluster.execute(view, command, context)
+    return command.kind === 'changeCollections' ? change(view, command, context) : MISDIRECTED
+  }
   return {
     ...cluster,
     // All commands are JSON, and the cluster codec does not inspect them.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
-      if (isAccessCommand(command)) return executeAccess(view, command, context)
-      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
-      if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
-      if (!isOfCollections(command)) return cluster.execute(view, command, context)
-      return command.kind === 'changeCollections' ? change(view, command, context) : MISDIRECTED
+      const outcome = execute(view, command, context)
+      if (outcome.kind !== 'done' || outcome.writes.length === 0 || !createsShardedTable(command))
+        return outcome
+      const assigned = execute(view, { kind: 'assignBuckets' }, context)
+      return assigned.kind === 'done'
+        ? { ...outcome, writes: [...assigned.writes, ...outcome.writes] }
+        : assigned
     },
     query: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
@@ -97,6 +107,12 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
       return command.kind === 'readCollections' ? readCatalog(view, command, context.scope) : MISDIRECTED
     },
   }
+}
+
+export function createsShardedTable(command: ControlCommand): boolean {
+  if (command.kind !== 'changeCollections' && command.kind !== 'changeSnapshots') return false
+  const creation = command.change.kind === 'beginRebuild' ? command.change.creation : command.change
+  return 'slot' in creation && creation.slot === FIRST_BUCKET_SLOT
 }
 
 function isOfCollections(command: ControlCommand): command is CollectionsCommand {

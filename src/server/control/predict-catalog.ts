@@ -15,7 +15,7 @@ import { decodePayload } from '../../replica/entry-payload.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
 import type { AppliedRecord } from '../../replica/state/engine-records.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
-import type { ControlCommand, ControlReply } from './control-machine.ts'
+import { type ControlCommand, type ControlReply, createsShardedTable } from './control-machine.ts'
 
 /** `stored`: the catalog of the state that `applied` describes. */
 export function predictCatalog(
@@ -27,7 +27,7 @@ export function predictCatalog(
   const { position, timeMs, scope } = applied
   let { machineVersion } = applied
   let encoded = stored
-  // Commands on collections need other records, and are skipped.
+  // Commands on collections need other records, and are skipped, except for their assignment of the buckets.
   const view = {
     get: (key: ByteString) => (key === CATALOG_KEY ? encoded : undefined),
     range: () => undefined,
@@ -44,7 +44,8 @@ export function predictCatalog(
       // missing here.
       machineVersion = Math.max(machineVersion, machine.minimumVersion?.(command) ?? 1)
       if (machineVersion > machine.version) break
-      const outcome = machine.execute(view, command, { timeMs, seed: payload.seed, machineVersion, scope })
+      const change: ControlCommand = createsShardedTable(command) ? { kind: 'assignBuckets' } : command
+      const outcome = machine.execute(view, change, { timeMs, seed: payload.seed, machineVersion, scope })
       const written =
         outcome.kind === 'done' ? outcome.writes.find(({ key }) => key === CATALOG_KEY) : undefined
       encoded = written?.value ?? encoded

@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
+import { allSlotsOf, type Catalog, type SlotMove } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import { Latches } from '../../env/latches.ts'
@@ -126,7 +126,7 @@ export class MoveService {
           )
         },
         inTurn: (copyPage) => this.#pageCopies.run([String(to)], copyPage),
-        slotsOf: (group) => this.#options.catalog()?.groups.find((one) => one.group === group)?.slots ?? [],
+        slotsOf: (group) => allSlotsOf(this.#options.catalog()?.groups.find((one) => one.group === group)),
         isCancelled: () => this.#isCancelled(number),
         nextEpoch: (term) => {
           this.#epochs += 1

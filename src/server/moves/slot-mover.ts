@@ -6,6 +6,7 @@
  * target is responding and little is left to send.
  */
 
+import { isBucketSlot } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Term } from '../../base/log-entry.ts'
@@ -137,10 +138,11 @@ export class SlotMover {
   async #transfer(): Promise<void> {
     const { source } = this.#world
     const { first, last, from, number } = this.move
-    const changed = new ChangedRecords(source.store, (key) => {
+    const isMoving = (key: ByteString): boolean => {
       const slot = slotOfMovingRecord(key)
       return slot !== null && slot >= first && slot <= last
-    })
+    }
+    const changed = new ChangedRecords(source.store, isMoving, Number.POSITIVE_INFINITY, !isBucketSlot(first))
     try {
       for (;;) {
         try {
@@ -290,6 +292,7 @@ export class SlotMover {
 
   #hashes(): string {
     const { first, last } = this.move
+    if (isBucketSlot(first)) return '\0'.repeat(this.#hashBytes)
     return this.#world.source.store.hashes(first, last + 1)
   }
 

@@ -49,7 +49,7 @@ import { ANYWHERE, type Destination, MovedCommands } from './moved-commands.ts'
 import { PositionGate } from './position-gate.ts'
 import type { MessageBus } from './pubsub/message-bus.ts'
 import { ReadAhead } from './read-ahead.ts'
-import { mergeReplies, type RequestRoute, routeOf } from './request-route.ts'
+import { mergeReplies, type RequestRoute, routeOf, touchesBucket } from './request-route.ts'
 
 export type RedisServiceOptions = {
   readonly clock: Clock
@@ -388,7 +388,7 @@ export class RedisService {
     }
     const request = to === ANYWHERE ? command.request : withoutStaleRead(command.request)
     this.#options.onRequest(request)
-    const sole = to.peer ?? soleGroup(catalog)
+    const sole = to.peer ?? (touchesBucket(request) ? null : soleGroup(catalog))
     if (sole === null) this.#route(command, routeOf(catalog, request), router, lanes, to.tagged)
     // The common case: the target group is known, so no slot is computed and the request may use any keys.
     else router.submit(operationOf(request, command.isWrite, sole, lanes, to.tagged), command)

@@ -6,6 +6,8 @@
  * groups. SCAN visits the groups in turn, because its cursor is a position in the slot space. A KEYS or SCAN whose
  * pattern fixes the slot goes only to that slot's group.
  */
+
+import { isBucketShard, isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
@@ -15,7 +17,7 @@ import { type ErrorReply, error, isError, OK, type Reply } from '../../kv/reply.
 import { parseCursor, parseScanOptions } from '../../kv/scan.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { isAboutAllKeys, isScan, slotOfCursor, slotsOfCommand } from '../../kv/slots/command-slots.ts'
-import { OF_SLOTS } from '../../kv/slots/out-of-scope.ts'
+import { OF_SLOTS, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
 import { formatSlots } from '../../kv/slots/scope.ts'
 import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
 
@@ -40,7 +42,7 @@ const MERGES: ReadonlyMap<string, Merge> = new Map<string, Merge>([
 
 export const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
 
-/** `catalog` must have more than one data group. Null: no group serves a slot of the request. */
+/** Null: no group serves a slot of the request. */
 export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | null {
   if (request.kind === 'command') {
     if (isAboutAllKeys(request.info)) return toAll(catalog, request)
@@ -50,7 +52,8 @@ export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | 
   for (const slot of slotsOf(request)) {
     if (slot === 'all') return { kind: 'refused', reply: ALL_IN_TRANSACTION }
     const group = groupOfSlot(catalog, slot)
-    if (group === null) return null
+    // A bucket lacks an owner only in a stale catalog. This reply makes the gateway retry.
+    if (group === null) return isBucketSlot(slot) ? { kind: 'refused', reply: SLOTS_ARE_ELSEWHERE } : null
     if (owner !== null && owner !== group) return { kind: 'refused', reply: CROSS_SLOT }
     owner = group
   }
@@ -121,8 +124,16 @@ function skipToPatternSlot(args: readonly ByteString[], optionsAt: number): read
 export function* slotsOf(request: DataRequest): Iterable<number | 'all'> {
   if (request.kind === 'transaction') {
     for (const { key } of request.watches) yield slotOf(key)
-    for (const { shard } of request.atomic?.shards ?? []) yield slotOf(shard)
+    for (const { shard } of request.atomic?.shards ?? []) yield slotOfShard(shard)
     for (const command of request.commands) yield* slotsOf(command)
   } else if (isAboutAllKeys(request.info) || isScan(request.info)) yield 'all'
   else yield* slotsOfCommand(request.info, request.args)
+}
+
+/** Whether the request writes to a bucket, which the owner of all key slots may not have. */
+export function touchesBucket(request: DataRequest): boolean {
+  return (
+    request.kind === 'transaction' &&
+    request.atomic?.shards.some(({ shard }) => isBucketShard(shard)) === true
+  )
 }

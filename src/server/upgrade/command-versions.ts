@@ -6,6 +6,7 @@
  * in their own table (kv/command-spec.ts).
  */
 
+import { isBucketShard, isBucketSlot } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { CollectionsChange } from '../../collections/catalog/change.ts'
@@ -17,7 +18,7 @@ import { namesDatabases } from '../../kv/command-codec.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
 import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
-import type { ControlCommand } from '../control/control-machine.ts'
+import { type ControlCommand, createsShardedTable } from '../control/control-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)
 type Table<Command extends { readonly kind: string }> = {
@@ -124,6 +125,8 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   endGroup: 1,
   moveSlots: 1,
   rebalance: 1,
+  moveBuckets: FEATURE_VERSIONS.buckets,
+  assignBuckets: FEATURE_VERSIONS.buckets,
   cancelMove: 1,
   endMove: 1,
   moveReplica: 3,
@@ -148,11 +151,22 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
 }
 
 export function dataCommandVersion(command: KvCommand): number {
-  return lookUp(DATA_COMMANDS, command)
+  return Math.max(lookUp(DATA_COMMANDS, command), namesBucket(command) ? FEATURE_VERSIONS.buckets : 1)
+}
+
+function namesBucket(command: KvCommand): boolean {
+  if (command.kind === 'shard') return isBucketShard(command.shard)
+  if (command.kind === 'receiveSlots' || command.kind === 'sendSlots')
+    return isBucketSlot(command.first) || command.founded.some(([first]) => isBucketSlot(first))
+  if (command.kind !== 'transaction' || command.atomic === undefined) return false
+  return isBucketSlot(command.atomic.slot) || command.atomic.shards.some(({ shard }) => isBucketShard(shard))
 }
 
 export function controlCommandVersion(command: ControlCommand): number {
-  return lookUp(CONTROL_COMMANDS, command)
+  return Math.max(
+    lookUp(CONTROL_COMMANDS, command),
+    createsShardedTable(command) ? FEATURE_VERSIONS.buckets : 1,
+  )
 }
 
 function redisVersion(args: readonly ByteString[]): number {

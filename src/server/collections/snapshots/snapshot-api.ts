@@ -4,6 +4,7 @@
  * Failure model: rejects with `ChangeRefused` for a bad request, and otherwise with a `StorageError`.
  */
 
+import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
@@ -331,5 +332,6 @@ export class SnapshotApi {
 }
 
 function layoutOf({ collection }: CollectionDescriptor): Pick<ResolvedOrigin, 'shardCount' | 'slot'> {
+  if (isBucketed(collection.id)) return { shardCount: collection.shardCount, slot: FIRST_BUCKET_SLOT }
   return { shardCount: collection.shardCount, ...placementOf(collection.properties, collection.shardCount) }
 }

@@ -3,6 +3,7 @@
  * key rewrites its key record, so the watch covers all commands, scripts and expiry.
  */
 import type { ByteString } from '../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
 import type { Write } from '../../../base/machine.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { KvCommand } from '../../../kv/command.ts'
@@ -90,5 +91,6 @@ export class ReplicaWatch {
 }
 
 function countServed(scope: ByteString): number | null {
-  return scopeOf(scope)?.serves.reduce((sum, isServed) => sum + isServed, 0) ?? null
+  const keySlots = scopeOf(scope)?.serves.subarray(0, SLOT_COUNT)
+  return keySlots?.reduce((sum, isServed) => sum + isServed, 0) ?? null
 }

@@ -1,0 +1,42 @@
+/**
+ * Buckets: the slots of sharded tables (docs/internals/formats/moving-slots.md#buckets). They lie above the key slots, so they
+ * replicate and migrate like any slot, but no Redis key hashes to one. These constants are part of record keys on disk.
+ */
+import type { ByteString } from './bytes.ts'
+import type { Slot } from './ids.ts'
+import { slotOf } from './key-slot.ts'
+
+export const BUCKET_COUNT = 16
+export const FIRST_BUCKET_SLOT = 0x5000
+/** The exclusive upper bound of all slot numbers. */
+export const SLOT_END: number = FIRST_BUCKET_SLOT + BUCKET_COUNT
+
+/**
+ * Added to the ID of a collection whose shard N is in bucket N. A data group has no catalog, so the shard ID alone must
+ * determine the slot.
+ */
+export const BUCKETED_ID_OFFSET: number = 2 ** 40
+/** The leading bytes of such an ID as a big-endian u64. */
+const BUCKETED_SHARD_PREFIX = '\x00\x00\x01'
+
+export function isBucketSlot(slot: number): boolean {
+  return slot >= FIRST_BUCKET_SLOT && slot < SLOT_END
+}
+
+export function isBucketed(collectionId: number): boolean {
+  return collectionId >= BUCKETED_ID_OFFSET
+}
+
+/** The value that the catalog's ID counter had when it allocated this collection ID. */
+export function serialOf(collectionId: number): number {
+  return collectionId % BUCKETED_ID_OFFSET
+}
+
+export function isBucketShard(shard: ByteString): boolean {
+  return shard.startsWith(BUCKETED_SHARD_PREFIX)
+}
+
+export function slotOfShard(shard: ByteString): Slot {
+  if (!isBucketShard(shard)) return slotOf(shard)
+  return (FIRST_BUCKET_SLOT + (shard.charCodeAt(shard.length - 1) % BUCKET_COUNT)) as Slot
+}
