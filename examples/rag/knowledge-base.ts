@@ -16,30 +16,14 @@ import {
   type TypedCollection,
 } from 'holdfast'
 import { splitChunks } from './chunks.ts'
+import { highlight, type Span } from './highlight.ts'
+import { CHUNKS, countWords, DOCUMENTS, migrationsOf, originalKey } from './schema.ts'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
   /** How well the passage answers the question; higher is better. */
   readonly score: (question: string, passage: string) => Promise<number>
 }
-
-/** The hash tag keeps the collections in one group with the keys `{rag}:…`, however the cluster grows. */
-const DOCUMENTS = {
-  id: 'string',
-  hashTag: 'rag',
-  schema: { owner: 'string', name: 'string', status: 'string', chunks: 'integer', embedded: 'integer' },
-  unique: [['owner', 'name']],
-} as const
-export const CHUNKS = {
-  id: 'string',
-  hashTag: 'rag',
-  dimension: 384,
-  optionalVector: true,
-  analyzer: 'english',
-  schema: { owner: 'string', name: 'string' },
-  indexes: [['owner', 'name']],
-} as const
-const originalKey = (document: string): string => `{rag}:original:${document}`
 
 const CHUNKS_MAX = 10_000
 const NAME_CHARS_MAX = 255
@@ -51,7 +35,12 @@ const LEASE_MS = 10_000
 export type Document = RowOf<typeof DOCUMENTS>
 /** The final job of a document has no chunk. */
 type Step = { readonly document: string; readonly chunk?: string }
-type Passage = { readonly name: string; readonly text: string; readonly score: number }
+type Passage = {
+  readonly name: string
+  readonly text: string
+  readonly spans: Span[]
+  readonly score: number
+}
 
 /** An error whose message is meant for the user. */
 export class InvalidInput extends Error {}
@@ -64,8 +53,7 @@ export class KnowledgeBase {
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
-    await db.collections.create('rag_documents', DOCUMENTS)
-    await db.collections.create('rag_chunks', CHUNKS)
+    await db.migrate(migrationsOf(db))
     return new KnowledgeBase(db, models)
   }
 
@@ -84,12 +72,13 @@ export class KnowledgeBase {
     const rows = splitChunks(original).map((text, at) => ({ id: `${id}#${at}`, owner, name, text }))
     if (rows.length === 0) throw new InvalidInput('The file has no text.')
     if (rows.length > CHUNKS_MAX) throw new InvalidInput(`The file has more than ${CHUNKS_MAX} passages.`)
+    const words = countWords(original)
     const steps = rows.map((row) => ({ document: id, chunk: row.id }))
     await this.#db.transaction(async (tx) => {
       await this.#delete(tx, owner, name)
       await tx
         .collection(this.#documents)
-        .insert([{ id, owner, name, status: 'embedding', chunks: rows.length, embedded: 0 }])
+        .insert([{ id, owner, name, words, status: 'embedding', chunks: rows.length, embedded: 0 }])
       await tx.collection(this.#chunks).insert(rows)
       await tx.keys.set(originalKey(id), original)
       // Groups take turns, so one user's large upload does not delay the others.
@@ -124,7 +113,12 @@ export class KnowledgeBase {
       fields: ['name', 'text'],
     })
     const passages: Passage[] = []
-    for (const { row } of hits) passages.push({ ...row, score: await this.#models.score(question, row.text) })
+    for (const { row } of hits)
+      passages.push({
+        ...row,
+        spans: highlight(row.text, question),
+        score: await this.#models.score(question, row.text),
+      })
     return passages.sort((left, right) => right.score - left.score).slice(0, limit)
   }
 

@@ -2,6 +2,7 @@
 const POLL_MS = 1_000
 const FILE_MIB_MAX = 5
 const UPLOAD_ATTEMPTS = 300
+const SAMPLES = ['equipment.md', 'expenses.md', 'time-off.md', 'travel.md']
 
 const find = (selector) => document.querySelector(selector)
 const pause = () => new Promise((resolve) => setTimeout(resolve, POLL_MS))
@@ -50,6 +51,24 @@ async function upload(file) {
   }
 }
 
+async function uploadAll(files) {
+  for (const [at, file] of files.entries()) {
+    find('#uploading').textContent = `Uploading ${file.name} (${at + 1} of ${files.length})…`
+    await upload(file).catch((error) => report(`${file.name}: ${error.message}`))
+  }
+  find('#uploading').textContent = ''
+}
+
+async function fetchSample(name) {
+  const response = await fetch(`samples/${name}`)
+  if (!response.ok) throw new Error(`${name}: the download failed with status ${response.status}.`)
+  return new File([await response.blob()], name)
+}
+
+function renderSpan({ text, isMatch }) {
+  return isMatch ? Object.assign(document.createElement('mark'), { textContent: text }) : new Text(text)
+}
+
 function createCard(template, name) {
   const card = find(template).content.firstElementChild.cloneNode(true)
   Object.assign(card.querySelector('a'), { href: pathOf(name), textContent: name })
@@ -59,9 +78,12 @@ function createCard(template, name) {
 /** Updates the cards in place, so that they keep the keyboard focus. */
 async function showDocuments() {
   const [list, documents] = [find('#documents'), await call('/api/documents')]
+  // Only a user without documents is offered the samples, because an upload replaces a document of the same name.
+  find('#empty').hidden = documents.length > 0
+  find('#suggestions').hidden = !SAMPLES.every((sample) => documents.some(({ name }) => name === sample))
   const ids = new Set(documents.map(({ id }) => id))
   for (const card of list.querySelectorAll('li')) if (!ids.has(card.id)) card.remove()
-  for (const [at, { id, name, status, chunks, embedded }] of documents.entries()) {
+  for (const [at, { id, name, words, status, chunks, embedded }] of documents.entries()) {
     let card = document.getElementById(id)
     if (card === null) {
       card = list.insertBefore(Object.assign(createCard('#document', name), { id }), list.children.item(at))
@@ -71,10 +93,14 @@ async function showDocuments() {
         card.remove()
       })
     }
-    Object.assign(card.querySelector('progress'), { max: chunks, value: embedded })
+    Object.assign(card.querySelector('progress'), {
+      max: chunks,
+      value: embedded,
+      hidden: status !== 'embedding',
+    })
     const labels = {
       embedding: `Embedded ${embedded} of ${chunks}`,
-      ready: 'Ready',
+      ready: words ? `Ready · ${words.toLocaleString('en')} ${words === 1 ? 'word' : 'words'}` : 'Ready',
       failed: 'Failed; upload it again',
     }
     card.querySelector('small').textContent = labels[status]
@@ -90,12 +116,16 @@ on(find('#sign-out'), 'click', () => changeSession('sign-out', {}))
 on(find('#files'), 'change', async ({ target }) => {
   const files = Array.from(target.files)
   target.value = ''
-  for (const [at, file] of files.entries()) {
-    find('#uploading').textContent = `Uploading ${file.name} (${at + 1} of ${files.length})…`
-    await upload(file).catch((error) => report(`${file.name}: ${error.message}`))
-  }
-  find('#uploading').textContent = ''
+  await uploadAll(files)
 })
+on(find('#add-samples'), 'click', async () => uploadAll(await Promise.all(SAMPLES.map(fetchSample))))
+
+for (const suggestion of find('#suggestions').children)
+  on(suggestion, 'click', async () => {
+    if (find('#search button').disabled) return
+    find('#search input').value = suggestion.textContent
+    find('#search').requestSubmit()
+  })
 
 on(find('#search'), 'submit', async ({ target }) => {
   const [results, button] = [find('#results'), target.querySelector('button')]
@@ -106,8 +136,11 @@ on(find('#search'), 'submit', async ({ target }) => {
     results.replaceChildren()
   })
   results.textContent = passages.length === 0 ? 'No passages found.' : 'The closest passages, best first:'
-  for (const { name, text } of passages)
-    results.appendChild(createCard('#passage', name)).querySelector('p').textContent = text
+  for (const { name, spans } of passages)
+    results
+      .appendChild(createCard('#passage', name))
+      .querySelector('p')
+      .append(...spans.map(renderSpan))
 })
 
 const session = await call('/api/auth/get-session').catch((error) => report(error.message))

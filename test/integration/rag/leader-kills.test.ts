@@ -4,7 +4,8 @@ import { createHash } from 'node:crypto'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { splitChunks } from '../../../examples/rag/chunks.ts'
-import { CHUNKS, KnowledgeBase } from '../../../examples/rag/knowledge-base.ts'
+import { KnowledgeBase } from '../../../examples/rag/knowledge-base.ts'
+import { CHUNKS } from '../../../examples/rag/schema.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 
@@ -39,7 +40,9 @@ test('the key, rows and jobs of every document stay consistent through five lead
   const cluster = await startCluster({ nodes: 3 })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
-  const handles = await Promise.all(Array.from({ length: APPLICATIONS }, () => connect(url)))
+  const handles = await Promise.all(
+    Array.from({ length: APPLICATIONS }, () => connect(url, { strict: true })),
+  )
   t.after(() => Promise.all(handles.map((db) => db.close())))
   const texts: Texts = new Map()
   let [serial, isWriting, hasWritten] = [0, true, false]

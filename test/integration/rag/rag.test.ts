@@ -6,16 +6,16 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { after, before, type TestContext, test } from 'node:test'
+import { after, before, test } from 'node:test'
 import type { Page } from 'playwright-core'
 import { splitChunks } from '../../../examples/rag/chunks.ts'
 import type { Document } from '../../../examples/rag/knowledge-base.ts'
 import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 import { openPage, shows } from '../dashboard/browser.ts'
-import { startHoldfast } from '../holdfast-process.ts'
 import { readManualProgram } from '../library-manual.ts'
 import { createProject, ROOT, run, writeSource } from '../package/consumer-project.ts'
 import { PINNED, pack, scratch, shellIn } from '../package/installations.ts'
+import { addSamples, enter, startApplication } from './application.ts'
 
 const SHELL = shellIn('example', PINNED)
 const CORPUS = readdirSync(join(import.meta.dirname, 'corpus')).map((name) =>
@@ -42,19 +42,6 @@ type Upload = { name: string; mimeType: string; buffer: Buffer }
 
 function fileOf(name: string, content: string | Buffer): Upload {
   return { name, mimeType: 'text/markdown', buffer: Buffer.from(content) }
-}
-
-async function startApplication(t: TestContext, ...flags: string[]) {
-  const started = startHoldfast(t, flags, { main: 'rag/main.ts', cwd: SHELL.cwd })
-  const origin = (await started.waitForOutput(/^Open .*\n/)).slice('Open '.length).trim()
-  return { ...started, origin }
-}
-
-async function enter(page: Page, action: 'Sign in' | 'Sign up', email: string): Promise<void> {
-  await page.getByLabel('Email').fill(email)
-  await page.getByLabel('Password').fill('a long passphrase')
-  await page.getByRole('button', { name: action }).click()
-  await shows(page.locator('header'), email)
 }
 
 /** The first line of each passage. */
@@ -93,6 +80,9 @@ async function checkEncodings(page: Page): Promise<void> {
     await search(page, question)
     assert.deepEqual(await page.locator('article p').allTextContents(), Array(3).fill(`Menu\n\n${body}`))
   }
+  await search(page, '<img onerror>')
+  const elements = page.locator('article p').first().locator('*')
+  assert.deepEqual(await elements.allTextContents(), ['img', 'onerror'])
   const headers = (await page.request.get(`${page.url()}api/documents/0.html`)).headers()
   assert.match(
     `${headers['content-type']}, ${headers['cache-control']}`,
@@ -120,7 +110,7 @@ before(async () => {
 after(() => rmSync(scratch, { recursive: true, force: true }))
 
 test('a user uploads through kill -9, loses nothing, and alone finds the answers', async (t) => {
-  const first = await startApplication(t, '--port', '0')
+  const first = await startApplication(t, ['--port', '0'], SHELL)
   const { page, violations } = await openPage(t, first.origin, {})
   await page.goto(first.origin)
   await page.getByLabel('Email').waitFor()
@@ -137,7 +127,7 @@ test('a user uploads through kill -9, loses nothing, and alone finds the answers
   await page.getByText('The server is not responding').waitFor()
   await shows(page.getByRole('status'), 'Uploading')
   await screenshot(page, 'killed')
-  const second = await startApplication(t, '--port', new URL(first.origin).port)
+  const second = await startApplication(t, ['--port', new URL(first.origin).port], SHELL)
   await verify(page, [...CORPUS, long])
 
   const missed: string[] = []
@@ -171,11 +161,33 @@ test('a user uploads through kill -9, loses nothing, and alone finds the answers
   assert.equal((await second.exited).code, 0, second.err())
 })
 
+test('a new user adds the samples, and each suggested question finds its answer', async (t) => {
+  const { origin } = await startApplication(t, ['--port', '0', '--data-dir', 'samples-data'], SHELL)
+  const { page, violations } = await openPage(t, origin, {})
+  await page.goto(origin)
+  await enter(page, 'Sign up', 'sales@example.com')
+  await page.getByText('no documents yet').waitFor()
+  await screenshot(page, 'empty')
+  await addSamples(page)
+  assert(await page.getByText('Add sample documents').isHidden())
+  const answers = { laptop: 'Lost or stolen', vacation: 'Annual leave', hotels: 'Hotels' }
+  for (const [name, heading] of Object.entries(answers)) {
+    await page.getByRole('button', { name }).click()
+    await shows(page.locator('article'), heading)
+  }
+  assert.deepEqual(await page.locator('article').first().locator('mark').allTextContents(), [
+    'Hotels',
+    'Book',
+    'hotel',
+  ])
+  assert.deepEqual(violations, [])
+})
+
 test('the same application runs on three nodes, through the loss of their leader', async (t) => {
   const cluster = await startCluster({ nodes: 3 })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
-  const application = await startApplication(t, '--port', '0', '--url', url)
+  const application = await startApplication(t, ['--port', '0', '--url', url], SHELL)
   const origin = application.origin.replace('localhost', '127.0.0.1')
   const { page, violations } = await openPage(t, origin, {
     viewport: { width: 390, height: 1_200 },
