@@ -228,22 +228,24 @@ export class HoldfastSaver extends BaseCheckpointSaver {
   ): Promise<CheckpointTuple | undefined> {
     const { checkpoints, blocks } = await this.#tables()
     const ids = [...new Set(row.channels.flatMap((channel) => channel.blocks))]
-    const [found, pendingWrites] = await Promise.all([
+    const [found, pendingWrites, parentWrites] = await Promise.all([
       blocks.get(ids, { fields: ['value'] }),
       this.#readWrites(row, row.checkpoint),
+      header.v < FORMAT_WITH_SENDS && row.parent !== null ? this.#readWrites(row, row.parent) : null,
     ])
-    if (found.length < ids.length) {
-      if ((await checkpoints.count({ where: { id: row.id } })) === 0) return undefined
+    // Writes and blocks are never deleted before their checkpoint, so the reads above are complete if it still exists.
+    const [current] = await checkpoints.get([row.id], { fields: ['id'] })
+    if (current === undefined) return undefined
+    if (found.length < ids.length)
       throw new Error(`checkpoint ${row.checkpoint} refers to rows that are missing from ${blocks.name}`)
-    }
     const contents = new Map(found.map(({ id, value }) => [id, value]))
     const checkpoint: Checkpoint = { ...header, channel_values: {} }
     for (const channel of row.channels) {
       const bytes = new Uint8Array(Buffer.concat(channel.blocks.map((id) => contents.get(id) as Uint8Array)))
       checkpoint.channel_values[channel.name] = await this.serde.loadsTyped(channel.type, bytes)
     }
-    if (checkpoint.v < FORMAT_WITH_SENDS && row.parent !== null) {
-      const sends = (await this.#readWrites(row, row.parent)).filter(([, channel]) => channel === TASKS)
+    if (parentWrites !== null) {
+      const sends = parentWrites.filter(([, channel]) => channel === TASKS)
       const versions = Object.values(checkpoint.channel_versions)
       checkpoint.channel_values[TASKS] = sends.map(([, , send]) => send)
       checkpoint.channel_versions[TASKS] = versions.length > 0 ? maxChannelVersion(...versions) : 1

@@ -9,6 +9,7 @@ import {
   START,
   StateGraph,
 } from '@langchain/langgraph'
+import { emptyCheckpoint } from '@langchain/langgraph-checkpoint'
 import { expect, test } from 'vitest'
 import { HoldfastSaver } from '../../../src/adapters/langgraph.ts'
 import { startDatabase } from './database.mjs'
@@ -141,4 +142,41 @@ test('prune deletes nothing if a thread has a DeltaChannel', async () => {
   await expect(saver.prune(['plain', 'delta'])).rejects.toMatchObject({ threadIds: ['delta'] })
   expect(await countOf('checkpoints', 'plain')).toBe(3)
   expect((await graph.getState(threadOf('delta'))).values.lines).toEqual(['first', 'reply'])
+})
+
+/** Saves a checkpoint with one pending write. It has no blocks, whose absence would reveal its deletion. */
+async function saveStep(parent, id) {
+  const config = await saver.put(
+    parent,
+    { ...emptyCheckpoint(), id },
+    { source: 'loop', step: 0, parents: {} },
+    {},
+  )
+  await saver.putWrites(config, [['lines', id]], 'task')
+  return config
+}
+
+test('getTuple returns the next checkpoint, with its writes, if a prune deletes the one that it is reading', async () => {
+  const first = await saveStep(threadOf('raced'), 'a')
+  let pruned
+  // The reader deserializes the checkpoint's row before it reads the writes.
+  const serde = {
+    async loadsTyped(type, bytes) {
+      pruned ??= saveStep(first, 'b').then(() => saver.prune(['raced']))
+      await pruned
+      return saver.serde.loadsTyped(type, bytes)
+    },
+  }
+  const { checkpoint, pendingWrites } = await new HoldfastSaver(db, { serde }).getTuple(threadOf('raced'))
+  expect([checkpoint.id, pendingWrites]).toEqual(['b', [['task', 'lines', 'b']]])
+})
+
+test('list skips the checkpoints that a prune deletes during the iteration', async () => {
+  await saveStep(await saveStep(threadOf('listed'), 'a'), 'b')
+  const seen = []
+  for await (const { pendingWrites } of saver.list(threadOf('listed'))) {
+    seen.push(pendingWrites)
+    await saver.prune(['listed'])
+  }
+  expect(seen).toEqual([[['task', 'lines', 'b']]])
 })
