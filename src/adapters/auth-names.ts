@@ -39,9 +39,11 @@ export function storedSchema(schema: Schema): Schema {
   }))
 }
 
-/** Translates the names in the arguments and results of `methods`, which use the stored names. */
-export function translateNames(schema: Schema, methods: CustomAdapter): CustomAdapter {
-  const originals = new Map(
+/** For each model, maps the stored name of a field to its name in Better Auth. */
+export type FieldNames = ReadonlyMap<string, ReadonlyMap<string, string>>
+
+export function fieldNamesOf(schema: Schema): FieldNames {
+  return new Map(
     Object.values(schema).map(({ modelName, fields }) => [
       modelName,
       originalNames(
@@ -50,6 +52,10 @@ export function translateNames(schema: Schema, methods: CustomAdapter): CustomAd
       ),
     ]),
   )
+}
+
+/** Translates the names in the arguments and results of `methods`, which use the stored names. */
+export function translateNames(originals: FieldNames, methods: CustomAdapter): CustomAdapter {
   const untyped = methods as unknown as Record<string, (query: Query) => Promise<unknown>>
   return mapValues(untyped, (method) => async (query: Query) => {
     const { model, modelKey = model, where = [] } = query

@@ -7,7 +7,7 @@
 import * as authContext from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
-import { columnName, storedSchema, translateNames } from './auth-names.ts'
+import { columnName, type FieldNames, fieldNamesOf, storedSchema, translateNames } from './auth-names.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
 import { type AuthContext, describeTables } from './auth-tables.ts'
 import { createOnce } from './create-once.ts'
@@ -28,9 +28,11 @@ export function holdfastAdapter(
   checkVersion()
   // The schemas are known only at run time, so the rows are untyped.
   const create = createOnce(db) as unknown as AuthStore['create']
-  const adapterIn =
-    (tx?: Transaction): DBAdapterInstance =>
-    (options) =>
+  return (options) => {
+    // Each transaction has its own adapter. The schema depends only on `options`, so these adapters share its translation.
+    let tables: AuthStore['tables'] | undefined
+    let fieldNames: FieldNames | undefined
+    const adapterIn = (tx?: Transaction): ReturnType<DBAdapterInstance> =>
       createAdapterFactory({
         config: {
           adapterId: 'holdfast',
@@ -39,15 +41,16 @@ export function holdfastAdapter(
           supportsArrays: true,
           customTransformInput: ({ data, field, fieldAttributes: { type, references } }) =>
             field === 'id' || references ? data : coerce(data, type),
-          transaction:
-            tx === undefined && ((callback) => transact(db, (next) => callback(adapterIn(next)(options)))),
+          transaction: tx === undefined && ((callback) => transact(db, (next) => callback(adapterIn(next)))),
         },
         adapter: (context) => {
-          const tables = describeTables({ ...context, schema: storedSchema(context.schema) }, hashTag)
-          return translateNames(context.schema, methodsOf(context, new AuthRows({ db, create, tables }, tx)))
+          tables ??= describeTables({ ...context, schema: storedSchema(context.schema) }, hashTag)
+          fieldNames ??= fieldNamesOf(context.schema)
+          return translateNames(fieldNames, methodsOf(context, new AuthRows({ db, create, tables }, tx)))
         },
       })(options)
-  return adapterIn()
+    return adapterIn()
+  }
 }
 
 function checkVersion(): void {
