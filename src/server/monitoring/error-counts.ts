@@ -50,6 +50,8 @@ export class ErrorCounts {
   #count({ name, code, type }: StorageError): void {
     const key = `${name} ${type}`
     this.#counts.set(key, { name, code, type, count: (this.#counts.get(key)?.count ?? 0) + 1 })
+    // A rebuild refuses writes by design, so these refusals must not raise the rates that alerts watch.
+    if (name === 'collectionRebuilding') return
     const recent = this.#recent.get(type)
     const nowMs = this.#nowMs()
     recent?.minute.add(nowMs)

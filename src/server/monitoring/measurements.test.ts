@@ -54,6 +54,14 @@ test('rates are per minute and per hour, and older errors drop out', () => {
   assert.deepEqual(read(), [1, 1])
 })
 
+test('writes that a rebuild refuses count in the totals, but not in the rates that alerts watch', () => {
+  const { errors } = setUp()
+  for (let count = 0; count < 20; count++) errors.answered(storageError('collectionRebuilding'))
+  errors.answered(storageError('rebuildAborted'))
+  assert.partialDeepStrictEqual(errors.all(), [{ name: 'collectionRebuilding', count: 20 }])
+  assert.partialDeepStrictEqual(errors.recent(), [{ type: 'temporary', perMinute: 1, perHour: 1 }])
+})
+
 test('a recent count covers its period and at most one more bucket', () => {
   const recent = new RecentCount(60, 12)
   const times: number[] = []

@@ -117,12 +117,12 @@ export function measuredMetrics({ errors, openCalls }: Measurements): readonly M
     },
     gauge(
       'holdfast_errors_per_minute',
-      'Errors handled within the last minute, by type',
+      'Errors handled within the last minute, by type, except `collectionRebuilding`',
       recent.map(({ type, perMinute }) => ({ labels: { type }, value: perMinute })),
     ),
     gauge(
       'holdfast_errors_per_hour',
-      'Errors handled within the last hour, by type',
+      'Errors handled within the last hour, by type, except `collectionRebuilding`',
       recent.map(({ type, perHour }) => ({ labels: { type }, value: perHour })),
     ),
     gauge(
