@@ -6,17 +6,18 @@ export type Words = readonly (string | Buffer)[]
 
 /** name, arity, flags, first key, last key, step, categories, tips, key specifications, subcommands */
 type Description = [
-  Buffer,
-  number,
-  Buffer[],
-  number,
-  number,
-  number,
-  unknown,
-  unknown,
-  unknown,
-  Description[]?,
+  name: Buffer,
+  arity: number,
+  flags: Buffer[],
+  firstKey: number,
+  lastKey: number,
+  keyStep: number,
+  categories: unknown,
+  tips: unknown,
+  keySpecifications: unknown,
+  subcommands?: Description[],
 ]
+const SUBCOMMANDS_AT = 9
 
 const HARMLESS = new Set(['ping', 'echo', 'time', 'info', 'command'])
 /** Read-only commands that lack the `readonly` flag. */
@@ -47,7 +48,8 @@ export class CommandKinds {
 
   constructor(reply: unknown) {
     for (const description of reply as Description[])
-      for (const one of [description, ...(description[9] ?? [])]) this.#kinds.set(String(one[0]), kindOf(one))
+      for (const one of [description, ...(description[SUBCOMMANDS_AT] ?? [])])
+        this.#kinds.set(String(one[0]), kindOf(one))
   }
 
   get hasRequestIds(): boolean {
@@ -61,12 +63,12 @@ export class CommandKinds {
   }
 }
 
-function kindOf(description: Description): CommandKind {
-  const name = String(description[0])
-  const flags = description[2].map(String)
+function kindOf([rawName, , rawFlags, firstKey]: Description): CommandKind {
+  const name = String(rawName)
+  const flags = rawFlags.map(String)
   if (HARMLESS.has(name) || READS.has(name) || flags.includes('readonly')) return 'read'
   if (name === 'script|load') return 'idempotent'
   if (SCRIPTS.has(name)) return 'once'
-  const hasKeys = description[3] > 0 || flags.includes('movablekeys')
+  const hasKeys = firstKey > 0 || flags.includes('movablekeys')
   return flags.includes('write') && hasKeys && !flags.includes('blocking') ? 'once' : 'unsafe'
 }

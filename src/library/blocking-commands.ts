@@ -30,7 +30,8 @@ async function block(
   let args = given
   // Resolve XREAD's `$` to an ID now, so that it means the last entry at this call's position in the call order.
   if (/^xread$/i.test(given[0] as ByteString) && given.includes('$')) {
-    const resolved = await transport.call('wait', given, true)
+    const isBrief = true
+    const resolved = await transport.call('wait', given, isBrief)
     if (isError(resolved)) return resolved
     if (Array.isArray(resolved)) args = resolved as ByteString[]
   }

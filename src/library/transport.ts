@@ -52,6 +52,6 @@ export function messageOf(reply: RespReply): readonly [channel: ByteString, payl
 }
 
 /** Whether a key call bypasses the call order of its handle. */
-export function isUnordered(operation: string, args: readonly unknown[]): boolean {
-  return operation === 'unorderedCommand' || (operation === 'revision' && args[1] === true)
+export function isUnordered(operation: string, [, skipsOrder]: readonly unknown[]): boolean {
+  return operation === 'unorderedCommand' || (operation === 'revision' && skipsOrder === true)
 }

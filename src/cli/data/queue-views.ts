@@ -9,6 +9,7 @@ import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   describeLimits,
   JOB_STATES,
+  parseFailure,
   parseSettings,
   parseStats,
   type QueueCounts,
@@ -56,7 +57,8 @@ export async function showQueue(
     ]
     for (const [schedule, cron, timeZone, nextMs, data, , failed] of page) {
       const nextAt = new Date(Number(nextMs)).toISOString()
-      const failure = failed ? { id: failed[0], attempt: Number(failed[1]), error: toJson(failed[2]) } : null
+      const parsed = failed ? parseFailure(failed) : null
+      const failure = parsed && { ...parsed, error: toJson(parsed.error) }
       schedules.push({
         name: toJson(schedule),
         cron: toJson(cron),

@@ -32,8 +32,9 @@ export type JobReply = [
   runAtMs: number,
   error: string | null,
   group?: string | null,
-  batch?: [total: number, completed: number, failed: number, removed: number] | null,
+  batch?: BatchReply | null,
 ]
+type BatchReply = [total: number, completed: number, failed: number, removed: number]
 /** The cluster's time, and the earliest time at which a claim has work to do. */
 export type Outlook = { readonly timeMs: number; readonly nextMs: number | null }
 
@@ -70,8 +71,12 @@ export function jobInfoOf([
     runAt: new Date(runAtMs),
     error,
     ...(group && { group }),
-    ...(batch && { batch: { total: batch[0], completed: batch[1], failed: batch[2], removed: batch[3] } }),
+    ...(batch && { batch: batchOf(batch) }),
   }
+}
+
+function batchOf([total, completed, failed, removed]: BatchReply): NonNullable<JobInfo<unknown>['batch']> {
+  return { total, completed, failed, removed }
 }
 
 /** A Redis client can add data that is not JSON. It reads as a string, so that it stops neither a scan nor a worker. */

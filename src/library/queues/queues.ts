@@ -9,6 +9,7 @@ import { parseId } from '../../kv/types/queue/job-ids.ts'
 import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   JOB_STATES,
+  parseFailure,
   parseSettings,
   parseStats,
   type ScheduleReply,
@@ -182,7 +183,7 @@ function scheduleInfoOf(reply: ScheduleReply): ScheduleInfo<unknown> {
     ...(attempts && { maxAttempts: Number(attempts) }),
     ...(priority && { priority: Number(priority) }),
     ...(group && { group }),
-    ...(failure && { failure: { id: failure[0], attempt: failure[1], error: failure[2] } }),
+    ...(failure && { failure: parseFailure(failure) }),
   }
 }
 

@@ -38,7 +38,10 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
 
   /** Copies the arguments of a call that runs later, so that the caller can reuse them. */
   bind(name: keyof TransactionKeys, given: readonly unknown[]): () => Promise<unknown> {
-    if (name === 'setJson') return this.bind('set', [given[0], toJsonText(given[1], 'the value'), given[2]])
+    if (name === 'setJson') {
+      const [key, value, options] = given
+      return this.bind('set', [key, toJsonText(value, 'the value'), options])
+    }
     const copyBytes = (value: unknown): unknown => (ArrayBuffer.isView(value) ? copyOf(value) : value)
     const args = given.map((one) =>
       isPlainObject(one)
@@ -173,11 +176,12 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
  * reservation, so they keep only their own order.
  */
 export function unorderedKeys(transport: HandleTransport): Keys {
+  const isUnordered = true
   let idle: Promise<unknown> = Promise.resolve()
   const call = (operation: 'revision' | 'command', argument: never): Promise<unknown> => {
     const reply = idle.then(() =>
       operation === 'revision'
-        ? transport.call(operation, argument, true)
+        ? transport.call(operation, argument, isUnordered)
         : transport.call('unorderedCommand', argument),
     )
     idle = Promise.allSettled([reply])

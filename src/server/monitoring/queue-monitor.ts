@@ -19,6 +19,7 @@ import {
   describeLimits,
   HANDLER_TIMEOUT,
   JOB_STATES,
+  parseFailure,
   parseSettings,
   parseStats,
   type ScheduleReply,
@@ -137,7 +138,9 @@ export class QueueMonitor {
       const [next, page] = reply as unknown as [string, ScheduleReply[]]
       this.#scheduleBudget -= page.length
       for (const [name, cron, timeZone, nextMs, , , failure] of page) {
-        const error = failure ? showText(copyString(bytesToUtf8(failure[2]), ERROR_LENGTH_MAX)) : null
+        const error = failure
+          ? showText(copyString(bytesToUtf8(parseFailure(failure).error), ERROR_LENGTH_MAX))
+          : null
         views.push({
           name: copyString(showBytes(name)),
           cron: copyString(showBytes(cron)),

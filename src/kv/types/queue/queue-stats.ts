@@ -53,8 +53,17 @@ export type ScheduleReply = [
   nextMs: number,
   data: string,
   options?: string[],
-  failure?: [id: string, attempt: number, error: string] | null,
+  failure?: FailureReply | null,
 ]
+type FailureReply = [id: string, attempt: number, error: string]
+
+export function parseFailure([id, attempt, error]: FailureReply): {
+  id: string
+  attempt: number
+  error: string
+} {
+  return { id, attempt: Number(attempt), error }
+}
 
 /** The start of the error with which a worker releases a job after `timeoutMs`. */
 export const HANDLER_TIMEOUT = 'the handler timed out after'

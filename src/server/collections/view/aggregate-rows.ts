@@ -220,7 +220,7 @@ export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): 
 export function aggregateBytes(groups: readonly AggregateGroup[]): number {
   let bytes = groups.length * GROUP_BYTES
   for (const [values, , subtotals] of groups)
-    for (const value of [...values, ...subtotals.map((subtotal) => subtotal[3])])
+    for (const value of [...values, ...subtotals.map(([, , , extreme]) => extreme)])
       bytes += GROUP_BYTES + charsOf(value)
   return bytes
 }
