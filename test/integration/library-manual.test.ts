@@ -7,9 +7,6 @@ import { test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { readManualProgram } from './library-manual.ts'
 
-/** The deployed application runs until it receives a signal. */
-const STOP = "process.kill(process.pid, 'SIGTERM')"
-
 for (const page of [
   'keys.md',
   'tables.md',
@@ -34,8 +31,7 @@ for (const page of [
     const source = JSON.stringify(new URL('../../src/index.ts', import.meta.url))
     writeFileSync(
       join(cwd, 'manual.mts'),
-      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`) +
-        (page === 'deploying.md' ? STOP : ''),
+      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`),
     )
     const backups = join(cwd, 'backups')
     mkdirSync(backups)

@@ -1,6 +1,7 @@
 /** A project outside the checkout that uses Holdfast through npm and npx, under a chosen Node.js version. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { globSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -55,6 +56,13 @@ export function run({ cwd, nodeBin, variables }: Shell, command: string, ...args
 /** `--no` keeps npx from fetching an unrelated package of the same name if the installation is broken. */
 export function holdfast(shell: Shell, ...args: readonly string[]) {
   return run(shell, 'npx', '--no', '--', 'holdfast', ...args)
+}
+
+/** Compiles the files that match the glob pattern, with the project's own TypeScript. */
+export function compile(shell: Shell, pattern: string) {
+  const flags =
+    '--strict --module nodenext --target es2024 --lib esnext --types node --rewriteRelativeImportExtensions'
+  return run(shell, 'node_modules/.bin/tsc', ...flags.split(' '), ...globSync(pattern, { cwd: shell.cwd }))
 }
 
 export async function writeSource({ cwd }: Shell, file: string, text: string): Promise<void> {

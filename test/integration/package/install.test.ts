@@ -22,7 +22,7 @@ import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 import { checkDashboard } from '../dashboard/check-dashboard.ts'
 import { milvusAddress, succeeded } from '../milvus-client.ts'
 import { checkBundles, checkOtherRuntimes, checkWithoutAddons } from './client-hosts.ts'
-import { holdfast, run, withServer, writeSource } from './consumer-project.ts'
+import { compile, holdfast, run, withServer, writeSource } from './consumer-project.ts'
 import { clientOnly, installed, MANIFEST, OLDEST, PINNED, scratch } from './installations.ts'
 import { checkNext } from './next-application.ts'
 import { checkJest, checkVitest } from './runner-recipes.ts'
@@ -65,14 +65,7 @@ describe('the installed package', { concurrency: 3 }, () => {
   it('the API suite compiles, and passes against open(), one server and three nodes', async (t) => {
     const shell = await installed(OLDEST)
     cpSync(join(import.meta.dirname, '../api'), join(shell.cwd, 'api'), { recursive: true })
-    const flags =
-      '--strict --module nodenext --target es2024 --lib esnext --types node --rewriteRelativeImportExtensions'
-    await run(
-      shell,
-      'node_modules/.bin/tsc',
-      ...flags.split(' '),
-      ...globSync('api/*.ts', { cwd: shell.cwd }),
-    )
+    await compile(shell, 'api/*.ts')
     await run(shell, 'node', 'api/main.js')
     const program = join(shell.cwd, 'node_modules/holdfast/dist/cli/main.js')
     for (const nodes of [1, 3]) {

@@ -1,36 +1,24 @@
 /** The guide's programs and the API suite of the previous release compile and pass with the installed package. */
-import { cpSync, globSync, mkdirSync, rmSync } from 'node:fs'
+import { cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { checkoutOf, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { readManualProgram } from '../library-manual.ts'
-import { run, withServer, writeSource } from './consumer-project.ts'
+import { compile, run, withServer, writeSource } from './consumer-project.ts'
 import { installed, PINNED, scratch } from './installations.ts'
 
 const PAGES =
   'atomic deploying errors indexes keys library queries queues schema-changes search tables testing transactions'
-const FLAGS =
-  '--strict --module nodenext --target es2024 --lib esnext --types node --rewriteRelativeImportExtensions'
-/** The deployed application runs until it receives a signal. */
-const STOP = "process.kill(process.pid, 'SIGTERM')"
 
 after(() => rmSync(scratch, { recursive: true, force: true }))
 const release = checkoutOf(LATEST_RELEASE.name)
 const shell = await installed(PINNED)
 
-function compile(pattern: string): Promise<unknown> {
-  return run(shell, 'node_modules/.bin/tsc', ...FLAGS.split(' '), ...globSync(pattern, { cwd: shell.cwd }))
-}
-
 for (const page of PAGES.split(' '))
   test(`${page}.md of ${LATEST_RELEASE.name} compiles, and gives the results that it shows`, async () => {
-    await writeSource(
-      shell,
-      `${page}/main.ts`,
-      readManualProgram(`${page}.md`, release) + (page === 'deploying' ? STOP : ''),
-    )
-    await compile(`${page}/main.ts`)
+    await writeSource(shell, `${page}/main.ts`, readManualProgram(`${page}.md`, release))
+    await compile(shell, `${page}/main.ts`)
     const backups = join(shell.cwd, page, 'backups')
     mkdirSync(backups)
     await run(
@@ -42,7 +30,7 @@ for (const page of PAGES.split(' '))
 
 test(`the API suite of ${LATEST_RELEASE.name} compiles, and passes against open() and connect()`, async () => {
   cpSync(join(release, 'test/integration/api'), join(shell.cwd, 'api'), { recursive: true })
-  await compile('api/*.ts')
+  await compile(shell, 'api/*.ts')
   await run(shell, 'node', 'api/main.js')
   await withServer(shell, join(scratch, 'server'), async ({ options }) => {
     await run(shell, 'node', 'api/main.js', `holdfast://${options.host}:${options.port}`)
