@@ -165,6 +165,16 @@ groups:
             may be serving.
           action: Run `holdfast doctor`. A majority of the replicas must be running, reach each other and
             complete WAL writes.
+      - alert: HoldfastCrossGroupCalls
+        expr: holdfast_recent_cross_group_calls > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Library calls fail because their data is in several groups
+          description: The calls fail with `crossGroup` or `CROSSSLOT` and write nothing. Jobs that make them
+            wait, and use no attempt.
+          action: Move all key slots to one group with `holdfast cluster move 0-16383 GROUP`. `holdfast
+            doctor` names the group.
       - alert: HoldfastSlotMoveStuck
         expr: holdfast_slot_move_stalled_seconds > 120
         labels:

@@ -80,10 +80,11 @@ export class SlotOperator {
   }
 
   #draw(): readonly string[] {
-    if (this.#random.chance(REBALANCE_SHARE)) return ['REBALANCE']
+    if (this.#random.chance(REBALANCE_SHARE))
+      return this.#lastMove % 2 === 0 ? ['REBALANCE'] : ['REBALANCE', 'FORCE']
     if (this.#groups.length < GROUPS_MAX && this.#random.chance(ADD_GROUP_SHARE)) return ['ADDGROUP']
     if (this.#random.chance(REMOVE_GROUP_SHARE))
-      return ['REMOVEGROUP', String(this.#random.pick(this.#groups))]
+      return ['REMOVEGROUP', String(this.#random.pick(this.#groups)), 'FORCE']
     if (
       this.#clock.monotonicMs() < this.#workload.removalsUntilMs &&
       this.#random.chance(REMOVE_NODE_SHARE)
@@ -97,7 +98,7 @@ export class SlotOperator {
     const to = String(this.#random.pick(this.#groups))
     const slot = slotOf(this.#random.pick(this.#workload.keys))
     const length = this.#random.chance(LARGE_SHARE) ? this.#random.below(4_000) : this.#random.below(3)
-    return ['MOVE', String(slot), String(Math.min(slot + length, SLOT_COUNT - 1)), to]
+    return ['MOVE', String(slot), String(Math.min(slot + length, SLOT_COUNT - 1)), to, 'FORCE']
   }
 
   #learn(reply: ClientReply): void {

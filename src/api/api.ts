@@ -96,7 +96,7 @@ export interface Database extends AsyncDisposable {
    * Starts a set of checks, key commands and row changes that commit together or not at all.
    *
    * @example
-   * await db.atomic().set('{app}:order:7', 'paid').enqueue(mail, { to: 'ada' }).commit()
+   * await db.atomic().set('order:7', 'paid').enqueue(mail, { to: 'ada' }).commit()
    */
   atomic(): AtomicOperation
   /**

@@ -71,7 +71,7 @@ export interface AtomicOperation {
    * Updates rows as `update` does, and sees the commit's earlier changes. The result's `updated` has their number.
    *
    * @example
-   * await db.atomic().updateRows(notes, [1], { views: increment(1) }).set('{app}:last', 1).commit()
+   * await db.atomic().updateRows(notes, [1], { views: increment(1) }).set('last', 1).commit()
    */
   updateRows<C extends string | { readonly name: string }>(
     collection: C,
@@ -83,7 +83,7 @@ export interface AtomicOperation {
    * A filter matches the rows as they were before the commit, so it never deletes a row that the commit writes.
    *
    * @example
-   * await db.atomic().deleteRows(books, [7]).delete('{app}:book:7').commit()
+   * await db.atomic().deleteRows(books, [7]).delete('book:7').commit()
    */
   deleteRows<C extends string | { readonly name: string }>(
     collection: C,
@@ -94,7 +94,7 @@ export interface AtomicOperation {
    * Adds a job; its reply is the job's ID. Pass a queue handle instead of a name to have the data type-checked.
    *
    * @example
-   * await db.atomic().set('{app}:order:7', 'paid').enqueue(mail, { to: 'ada' }, { delayMs: 60_000 }).commit()
+   * await db.atomic().set('order:7', 'paid').enqueue(mail, { to: 'ada' }, { delayMs: 60_000 }).commit()
    * @throws `valueTooLarge` above 1 MiB of JSON.
    */
   enqueue<T = unknown>(
@@ -117,7 +117,7 @@ export interface AtomicOperation {
    * Completes the job of a handler. If its lease is lost, `commit` rejects with `leaseLost` and writes nothing.
    *
    * @example
-   * mail.work((job) => db.atomic().command('INCR', '{app}:sent').complete(job).commit())
+   * mail.work((job) => db.atomic().command('INCR', 'sent').complete(job).commit())
    */
   complete(job: Job<unknown>): this
   /**

@@ -5,10 +5,10 @@ import type { ReadOptions } from './value-types.ts'
 
 export interface Queues {
   /**
-   * `name` is the queue's key, such as `{app}:embed`. The first job, schedule or setting creates it.
+   * `name` is the queue's key, such as `embed`. The first job, schedule or setting creates it.
    *
    * @example
-   * const mail = db.queues.get<{ to: string }>('{app}:mail')
+   * const mail = db.queues.get<{ to: string }>('mail')
    * @throws `parameterInvalid` unless the name has 1 to 1,024 bytes.
    */
   get<T = Json>(name: string): Queue<T>

@@ -24,7 +24,7 @@ export function hasCommitResult([method]: Positions): boolean {
   return method === 'Insert' || method === 'Update'
 }
 
-/** The last arguments of `commit`. */
+/** The flags of `commit`. */
 export const IN_CALL_ORDER: readonly [isOrdered: true] = [true]
 export const AS_GROUP: readonly [isOrdered: true, isGroup: true] = [true, true]
 

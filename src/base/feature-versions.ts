@@ -111,6 +111,8 @@ export const FEATURE_VERSIONS = {
   buckets: 7,
   /** The write guards `claim` and `narrowed`. */
   claims: 7,
+  /** The record of cross-slot calls, and the watermark of ordered sessions in a group that has moved slots. */
+  pinnedKeySlots: 7,
   /** Staging collections and frozen shards. */
   rebuilds: 7,
 } as const

@@ -48,3 +48,6 @@ export function makeGroupId(value: number): GroupId {
     assert.fail(`not a group id: ${value}`)
   return value as GroupId
 }
+
+/** The name of the collection in which the library records its migrations, and the prefix of its copies in other slots. */
+export const MIGRATION_JOURNAL = 'holdfast_migrations'

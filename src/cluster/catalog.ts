@@ -117,6 +117,8 @@ export type Catalog = {
   /** The voters of the control group, ascending. Absent until one of them has moved. */
   readonly controlVoters?: readonly ReplicaId[]
   readonly isBalancingPaused?: true
+  /** Names two keys or collections in different slots that one library call has used (key-slots.ts). */
+  readonly crossSlotCall?: string
 }
 
 /** A command's effect on the catalog, or why it was rejected. */

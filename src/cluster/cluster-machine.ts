@@ -24,6 +24,7 @@ import {
   type NodeFacts,
 } from './catalog.ts'
 import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from './groups.ts'
+import { pinReason, recordCrossSlotCall, unlessPinned } from './key-slots.ts'
 import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
 import { assignBuckets, cancelMove, endMove, moveBuckets, moveSlots, rebalance } from './placement.ts'
 import {
@@ -94,15 +95,21 @@ export type ClusterCommand =
    */
   | { readonly kind: 'groupMade'; readonly group: GroupId }
   | { readonly kind: 'groupFounded'; readonly group: GroupId }
-  | { readonly kind: 'removeGroup'; readonly group: GroupId }
+  | { readonly kind: 'removeGroup'; readonly group: GroupId; readonly isForced?: boolean }
   /**
    * A group's leader reports that it has handed over all its data, and that no request can still be routed to
    * it.
    */
   | { readonly kind: 'endGroup'; readonly group: GroupId }
   /** Moves slots to another group. `rebalance` moves the fewest slots that give all groups equal shares. */
-  | { readonly kind: 'moveSlots'; readonly first: number; readonly last: number; readonly to: GroupId }
-  | { readonly kind: 'rebalance' }
+  | {
+      readonly kind: 'moveSlots'
+      readonly first: number
+      readonly last: number
+      readonly to: GroupId
+      readonly isForced?: boolean
+    }
+  | { readonly kind: 'rebalance'; readonly isForced?: boolean }
   /** `first` and `last` are bucket numbers. */
   | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: GroupId }
   /** Gives the buckets their first owners. It runs within the entry that creates a sharded table. */
@@ -120,6 +127,8 @@ export type ClusterCommand =
     }
   | { readonly kind: 'replicaDeleted'; readonly group: GroupId; readonly move: number }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
+  /** Pins the key slots, so that a command moves them only if it `isForced`. Null unpins them. */
+  | { readonly kind: 'recordCrossSlotCall'; readonly example: string | null }
   | { readonly kind: 'read' }
   /** A read-only query for an earlier slot assignment, by its number. */
   | { readonly kind: 'readConfiguration'; readonly configuration: number }
@@ -239,13 +248,17 @@ function decide(catalog: Catalog, command: Change): Decision {
     case 'groupFounded':
       return { catalog: groupBootstrapped(catalog, command.group) }
     case 'removeGroup':
-      return removeGroup(catalog, command.group)
+      return unlessPinned(catalog, removeGroup(catalog, command.group), command.isForced)
     case 'endGroup':
       return { catalog: endGroup(catalog, command.group) }
     case 'moveSlots':
-      return moveSlots(catalog, command.first, command.last, command.to)
+      return unlessPinned(
+        catalog,
+        moveSlots(catalog, command.first, command.last, command.to),
+        command.isForced,
+      )
     case 'rebalance':
-      return rebalance(catalog)
+      return rebalance(catalog, command.isForced !== true && pinReason(catalog) !== null)
     case 'moveBuckets':
       return moveBuckets(catalog, command.first, command.last, command.to)
     case 'assignBuckets':
@@ -260,6 +273,8 @@ function decide(catalog: Catalog, command: Change): Decision {
       return { catalog: replicaRemoved(catalog, command.group, command.move, command.voters) }
     case 'replicaDeleted':
       return { catalog: replicaDeleted(catalog, command.group, command.move) }
+    case 'recordCrossSlotCall':
+      return { catalog: recordCrossSlotCall(catalog, command.example) }
     case 'pauseBalancing':
       return { catalog: pauseBalancing(catalog, command.isPaused) }
     default:

@@ -16,6 +16,10 @@ export function commandKeys(info: CommandInfo, args: readonly ByteString[]): rea
   return keys
 }
 
+export function mayHaveSeveralKeys({ findKeys, keys }: CommandInfo): boolean {
+  return findKeys !== undefined || keys?.first !== keys?.last
+}
+
 export function arityFits(info: CommandInfo, argumentCount: number): boolean {
   return info.arity < 0 ? argumentCount >= -info.arity : argumentCount === info.arity
 }

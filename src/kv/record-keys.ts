@@ -36,6 +36,7 @@ const EXPIRY_COUNTS_KEYS = KEY_COUNT_KEYS.map(
 const HAS_DATABASE = 0x8000
 
 const MOVE_PREFIX = `${META_PREFIX}i`
+export const SLOTS_RESUMED_KEY: ByteString = `${META_PREFIX}o`
 export const MOVE_FLOOR_KEY: ByteString = `${META_PREFIX}j`
 
 export const SESSION_ID_BYTES = 16

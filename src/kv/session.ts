@@ -18,6 +18,8 @@ import type { DedupTag } from './command.ts'
 import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from './ordered-session.ts'
 import {
   parseSessionIdleKey,
+  readU64,
+  SLOTS_RESUMED_KEY,
   sessionIdleKey,
   sessionIdleRange,
   sessionKey,
@@ -45,6 +47,8 @@ export const SESSION_IDLE_MAX_MS = 24 * HOUR_MS
 export const SESSION_CLOCK_TOLERANCE_MS = HOUR_MS
 /** How far the idle index may lag, so that few commands have to update it. */
 const IDLE_INDEX_LAG_MS = 60_000
+/** How long after a move of key slots a redirected write may still arrive. */
+const REDIRECT_MS_MAX = 60_000
 
 export const SESSION_EXPIRED = error(
   'SESSIONEXPIRED the session is unknown here and too old to be opened: the command was not executed now and may ' +
@@ -81,6 +85,8 @@ type Watermark = {
   readonly id: ByteString
   readonly key: ByteString
   readonly record: DedupSessionRecord | null
+  /** The sequence to which the running command raises it. */
+  readonly next: number
 }
 
 export type DedupVerdict =
@@ -113,14 +119,19 @@ export function beginDedupSession(
   const isOrdered =
     transaction.machineVersion >= FEATURE_VERSIONS.orderedSessions && tag.id.startsWith(ORDERED_PREFIX)
   if (!isOrdered || verdict?.kind === 'answer') return verdict
-  // Once slots can move, only each slot is ordered: a redirected write reaches its group after later writes to other slots.
-  const watermark = transaction.scope === null ? readWatermark(transaction, tag) : null
+  const watermark = hasWatermark(transaction, slot) ? readWatermark(transaction, tag) : null
   if (verdict === undefined || watermark === undefined) return undefined
   const { record, isNew } = verdict.session
   const isOvertaken =
     countFrom(record.runs, tag.sequence) > 0 || (watermark?.record?.lowest ?? 0) > tag.sequence
   if (isOvertaken) return { kind: 'answer', reply: SESSION_OVERTAKEN }
   return watermark === null ? verdict : { kind: 'execute', session: { tag, slot, record, isNew, watermark } }
+}
+
+/** Slots in different groups, and buckets, are ordered only singly: a redirected write arrives after later writes to other slots. */
+function hasWatermark({ scope, machineVersion }: KvTransaction, slot: number): boolean {
+  if (scope === null) return true
+  return machineVersion >= FEATURE_VERSIONS.pinnedKeySlots && scope.servesAllKeys && slot <= SLOT_COUNT
 }
 
 /** Memoizes the watermark's ID and key, because consecutive commands usually share a session. */
@@ -134,9 +145,13 @@ function readWatermark(transaction: KvTransaction, tag: DedupTag): Watermark | u
   }
   const { id, key } = lastWatermark
   const stored = transaction.get(key)
-  return stored === undefined
-    ? undefined
-    : { id, key, record: stored === null ? null : parseDedupSession(stored) }
+  const resumed = transaction.scope === null ? null : transaction.get(SLOTS_RESUMED_KEY)
+  if (stored === undefined || resumed === undefined) return undefined
+  const record = stored === null ? null : parseDedupSession(stored)
+  // Just after a move, fence only the writes that the client no longer awaits. That suffices for a group of commits, which runs alone.
+  const isSettling = resumed !== null && transaction.timeMs < readU64(resumed, 0) + REDIRECT_MS_MAX
+  const next = isSettling ? Math.max(record?.lowest ?? 0, tag.lowestUnacknowledged) : tag.sequence
+  return { id, key, record, next }
 }
 
 function deduplicate(transaction: KvTransaction, tag: DedupTag, slot: number): DedupVerdict | undefined {
@@ -186,12 +201,12 @@ export function finishDedupSession(
   const indexedMs = updateIdleIndex(transaction, slot, tag.id, session.isNew ? null : record)
   const after = { lowest, activeMs: timeMs, indexedMs, runs }
   transaction.write(META_PARTITION, sessionKey(slot, tag.id), formatDedupSession(after))
-  if (watermark !== undefined) raiseWatermark(transaction, watermark, tag.sequence)
+  if (watermark !== undefined) raiseWatermark(transaction, watermark)
 }
 
-function raiseWatermark(transaction: KvTransaction, { id, key, record }: Watermark, sequence: number): void {
+function raiseWatermark(transaction: KvTransaction, { id, key, record, next }: Watermark): void {
   const indexedMs = updateIdleIndex(transaction, SLOT_COUNT, id, record)
-  const after = { lowest: sequence, activeMs: transaction.timeMs, indexedMs, runs: [] }
+  const after = { lowest: next, activeMs: transaction.timeMs, indexedMs, runs: [] }
   transaction.write(META_PARTITION, key, formatDedupSession(after))
 }
 

@@ -63,7 +63,10 @@ export async function commitGroup(
 ): Promise<CommitResult[] | null> {
   const commands = members.flatMap(([, ownCommands]) => ownCommands)
   const changes = members.flatMap(([, , ownChanges]) => ownChanges)
-  const result = await backoff.outcomeOf(transport.call('commit', NO_CHECKS, commands, changes, ...AS_GROUP))
+  const sizes = members.map(([, ownCommands, ownChanges]) => [ownCommands.length, ownChanges.length] as const)
+  const result = await backoff.outcomeOf(
+    transport.call('commit', NO_CHECKS, commands, changes, ...AS_GROUP, sizes),
+  )
   if (result === null) return null
   const [allReplies, allResults] = [[...result.replies], [...(result.results ?? [])]]
   return members.map(([, ownCommands, ownChanges]) => {

@@ -7,7 +7,7 @@ import type { BlockedCommand, BlockingRequest } from './blocking-request.ts'
 import type { CallHandlerFactory } from './call-handler.ts'
 import type { CommandTable, TableEntry } from './command-table.ts'
 import type { ConnectionMemory, MemoryLimits } from './connection-memory.ts'
-import type { DataRequest, ReservePosition } from './data-request.ts'
+import type { DataRequest, ParsedCommand, ReservePosition } from './data-request.ts'
 import type { ImmediateReads } from './immediate-answers.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
@@ -29,6 +29,8 @@ export type RedisConnectionOptions = {
   readonly awaitData?: (request: BlockingRequest, signal: AbortSignal) => Promise<Reply>
   /** Returns the factory for HOLDFAST.CALL handlers, or null until the node is ready to serve. */
   readonly callHandlers?: () => CallHandlerFactory | null
+  /** Called for the plain data commands of `connect()`, whose connections all begin with a HOLDFAST.CALL. */
+  readonly onLibraryCommand?: (command: ParsedCommand) => void
   /**
    * Serves reads synchronously, if that is currently possible. Valid until the connection executes another
    * request or returns.

@@ -421,6 +421,7 @@ class Connection implements RedisConnection {
     // Allow no stale reads for a client that watches or caches keys, because it relies on its later reads being current.
     const mayBeStale = takesOldReads && entry.isRead && transaction.watchedKeys === 0 && tracker === null
     const command = commandOf(entry, args, this.session.database, mayBeStale)
+    if (this.#calls !== null) this.#options.onLibraryCommand?.(command)
     const blocking = entry.mayBlock ? blockingRequestOf(command) : null
     if (blocking !== null) {
       this.#block(request, blocking)

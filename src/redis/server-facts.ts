@@ -110,12 +110,20 @@ export type SnapshotSubcommand =
 export type UpgradeAction = 'status' | 'hold' | 'release'
 
 export type PlacementChange =
-  | { readonly kind: 'move'; readonly first: number; readonly last: number; readonly to: number }
-  | { readonly kind: 'rebalance' }
+  /** `isForced`: moves key slots even if they are pinned. */
+  | {
+      readonly kind: 'move'
+      readonly first: number
+      readonly last: number
+      readonly to: number
+      readonly isForced?: boolean
+    }
+  | { readonly kind: 'rebalance'; readonly isForced?: boolean }
+  | { readonly kind: 'unpin' }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
   | { readonly kind: 'cancel'; readonly move: number }
   | { readonly kind: 'addGroup' }
-  | { readonly kind: 'removeGroup'; readonly group: number }
+  | { readonly kind: 'removeGroup'; readonly group: number; readonly isForced?: boolean }
   /** `isForced`: removes the node even if that leaves groups under-replicated. */
   | { readonly kind: 'removeNode'; readonly nodeId: string; readonly isForced: boolean }
   /** Must be sent to the node that leads the group. */

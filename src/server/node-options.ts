@@ -34,6 +34,7 @@ import type { MilvusService } from './collections/milvus/milvus-service.ts'
 import type { CallDispatcher } from './collections/service/call-dispatcher.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import type { SnapshotOptions } from './collections/snapshots/snapshot-options.ts'
+import type { CrossSlotCalls } from './control/cross-slot-calls.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import type { Machines } from './machines.ts'
 import type { Measurements } from './monitoring/measurements.ts'
@@ -211,6 +212,7 @@ export interface RunningNode extends NodeStatusSource {
   clusterVersion(): number
   openKeySession(): KeySession
   readonly keyReservations: Pick<KeyReservations, 'reserve' | 'wait'>
+  readonly crossSlotCalls: CrossSlotCalls
   /** Resolves once messages are delivered. */
   subscribe(subscription: LocalSubscription): Promise<void>
   /** Serves a Redis connection as `root`, without a login. */

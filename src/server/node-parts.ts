@@ -142,6 +142,7 @@ export class NodeParts implements RunningNode {
       snapshots: this.snapshots,
       scrubber: this.#scrubber,
       queues: this.#queues,
+      crossSlotCalls: this.crossSlotCalls,
       status: () => this.status(),
       resumeStorage: () => this.#resumeStorage(),
     })
@@ -311,6 +312,7 @@ export class NodeParts implements RunningNode {
       syncLatency: this.#node.world.measurements.openCalls.recent('log-append'),
       engines: this.#space.monitor.budget.latest?.engines,
       commits: this.#commits,
+      crossGroupCalls: this.crossSlotCalls.refused,
       replicaMoves: this.#replicaMoves,
       progressOf: (move) => this.#node.moves?.progressOf(move) ?? null,
       logFailure: this.#node.logFailure,
@@ -344,6 +346,10 @@ export class NodeParts implements RunningNode {
 
   openKeySession(): KeySession {
     return this.#redis.service.openKeySession()
+  }
+
+  get crossSlotCalls(): RunningNode['crossSlotCalls'] {
+    return this.#collections.crossSlotCalls
   }
 
   get keyReservations(): RunningNode['keyReservations'] {

@@ -64,7 +64,7 @@ test('large values and bytes', async (t) => {
   })
 
   await t.test('survive slot moves', async () => {
-    for (const group of ['2', '1']) await holdfast('cluster', 'move', '0-16383', group, '--wait')
+    for (const group of ['2', '1']) await holdfast('cluster', 'move', '0-16383', group, '--force', '--wait')
     await check(db, 'files')
   })
 

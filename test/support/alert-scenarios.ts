@@ -123,6 +123,13 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     bad: 20,
   },
   {
+    alert: 'HoldfastCrossGroupCalls',
+    metric: 'holdfast_recent_cross_group_calls',
+    labels: {},
+    good: 0,
+    bad: 3,
+  },
+  {
     alert: 'HoldfastSlotMoveStuck',
     metric: 'holdfast_slot_move_stalled_seconds',
     labels: {},

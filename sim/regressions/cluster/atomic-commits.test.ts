@@ -247,7 +247,7 @@ test('after keys and rows move to separate groups, a retry gets its first result
   for (const next of [null, { ...tag, sequence: 2 }])
     await assert.rejects(world.commit({ ...second, tag: next }), {
       name: 'crossGroup',
-      hint: /hashTag: 'app'/,
+      hint: /cluster move 0-16383/,
     })
   assert.deepEqual([await world.rows(), await world.jobs()], [rowsOfVersion(0, 1), 1])
 })

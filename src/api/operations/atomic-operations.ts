@@ -12,6 +12,7 @@ import {
 } from '../../redis/data-request.ts'
 import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
 import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
+import type { MemberTargets } from '../../server/collections/service/observe-commit.ts'
 import { invalidArgument } from '../arguments.ts'
 import { hasCommitResult } from '../write-arguments.ts'
 import type { OperationContext } from './context.ts'
@@ -23,6 +24,8 @@ import { type RowChange, requestOf, resultOf } from './write-operations.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
 
+type MemberSize = readonly [commands: number, changes: number]
+
 /** The maximum number of row changes per commit. Each may read its collection. */
 const ROW_CHANGES_MAX = 1_024
 
@@ -31,7 +34,7 @@ export type AtomicOperations = {
   revision(key: ByteString, isUnordered?: boolean): Promise<Reply>
   /**
    * `isOrdered`: the commit takes its position among the caller's key commands. `isGroup`: it consists of several commits, and is
-   * refused unless it has the same effect as they would have in turn.
+   * refused unless it has the same effect as they would have in turn. Clients before release 0.7 send no `sizes` of its members.
    */
   commit(
     checks: readonly Check[],
@@ -39,6 +42,7 @@ export type AtomicOperations = {
     changes: readonly RowChange[],
     isOrdered?: boolean,
     isGroup?: boolean,
+    sizes?: readonly MemberSize[],
   ): Promise<CommitResult>
 }
 
@@ -49,7 +53,9 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
       return readRevision(keys, key, requestId)
     },
-    async commit(checks, given, changes, isOrdered, isGroup) {
+    async commit(checks, given, changes, isOrdered, isGroup, sizes = []) {
+      if (!Array.isArray(sizes) || !sizes.every(isMemberSize))
+        throw invalidArgument('each member of a group has a number of commands and of row changes')
       if (!Array.isArray(changes)) throw invalidArgument('a commit takes an array of row changes')
       if (changes.length > ROW_CHANGES_MAX)
         throw invalidArgument(
@@ -68,8 +74,17 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
         ([method, , selection]) => method === 'Insert' || !Array.isArray(selection),
       )
       const bytes = sizeOf([given, changes])
+      const listMembers = joined === null ? undefined : () => membersOf(parsed.commands, changes, sizes)
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
-        const commit = { rows, hasFilter, isGroup: joined !== null, tag: requestId, position, ...parsed }
+        const commit = {
+          rows,
+          hasFilter,
+          isGroup: joined !== null,
+          listMembers,
+          tag: requestId,
+          position,
+          ...parsed,
+        }
         const result = collections.commit(commit, bytes)
         return joined === null ? result : result.then(joined.divide)
       }
@@ -77,6 +92,22 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       return isOrdered === true && keys.reserve !== undefined ? keys.reserve(send, bytes) : send()
     },
   }
+}
+
+function isMemberSize(size: unknown): boolean {
+  return Array.isArray(size) && size.length === 2 && size.every(Number.isSafeInteger)
+}
+
+function membersOf(
+  commands: CommitRequest['commands'],
+  changes: readonly RowChange[],
+  sizes: readonly MemberSize[],
+): readonly MemberTargets[] {
+  const [commandsLeft, namesLeft] = [[...commands], changes.map(([, name]) => name)]
+  return sizes.map(([commandCount, changeCount]) => ({
+    commands: commandsLeft.splice(0, commandCount),
+    names: namesLeft.splice(0, changeCount),
+  }))
 }
 
 function watchOf(check: Check): WatchedKey {

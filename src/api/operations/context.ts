@@ -15,6 +15,7 @@ export type OperationContext = AuthenticatedCall & {
   readonly collections: ServiceClient
   /** Checks no privilege. */
   readonly keyReservations: RunningNode['keyReservations']
+  readonly crossSlotCalls: RunningNode['crossSlotCalls']
   /** Needs no privilege. */
   health(): Promise<HealthProblem[]>
 }

@@ -92,6 +92,10 @@ class Context implements OperationContext {
     return checkHealth(this.#node)
   }
 
+  get crossSlotCalls(): RunningNode['crossSlotCalls'] {
+    return this.#node.crossSlotCalls
+  }
+
   get keyReservations(): RunningNode['keyReservations'] {
     return this.#node.keyReservations
   }

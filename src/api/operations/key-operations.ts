@@ -1,6 +1,6 @@
 /** Executes the library's Redis commands in order, as one connection would. */
 import type { ByteString } from '../../base/bytes.ts'
-import { commandKeys } from '../../kv/command-keys.ts'
+import { commandKeys, mayHaveSeveralKeys } from '../../kv/command-keys.ts'
 import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { blockingRequestOf } from '../../redis/blocking-request.ts'
@@ -26,15 +26,22 @@ export type KeyOperations = {
   wait(args: ByteString[], isBrief?: boolean): Promise<Reply>
 }
 
-export function keyOperations({ keys, requestId, signal }: OperationContext): KeyOperations {
+export function keyOperations({ keys, requestId, signal, crossSlotCalls }: OperationContext): KeyOperations {
   const submit = (request: DataRequest): Promise<Reply> =>
     keys.execute(requestId === null ? request : { ...request, tag: requestId })
+  const observed = async (commands: readonly ParsedCommand[], sent: Promise<Reply>): Promise<Reply> => {
+    const reply = await sent
+    // A denied or malformed call must not pin the key slots.
+    if (crossSlotCalls.isObserving && (!isError(reply) || reply.text.startsWith('CROSSSLOT')))
+      crossSlotCalls.observe(commands.flatMap(({ info, args }) => commandKeys(info, args)))
+    return reply
+  }
   const command: KeyOperations['command'] = async (args) => {
     const entry = resolveCommand(args)
     if (entry.kind === 'error') return entry
-    return isDeduplicated(entry) || isCheapRead(entry.info.name, args)
-      ? submit(parseCommand(entry, args))
-      : keys.execute(parseCommand(entry, args))
+    const [{ info }, parsed] = [entry, parseCommand(entry, args)]
+    const sent = isDeduplicated(entry) || isCheapRead(info.name, args) ? submit(parsed) : keys.execute(parsed)
+    return mayHaveSeveralKeys(info) ? observed([parsed], sent) : sent
   }
   return {
     command,
@@ -66,7 +73,9 @@ export function keyOperations({ keys, requestId, signal }: OperationContext): Ke
         const queued = limits.add(entry, args)
         if (isError(queued)) return queued
       }
-      return commands.length === 0 ? [] : submit({ kind: 'transaction', watches: [], commands })
+      return commands.length === 0
+        ? []
+        : observed(commands, submit({ kind: 'transaction', watches: [], commands }))
     },
   }
 }

@@ -23,7 +23,13 @@ import type { ServiceClient } from './service-client.ts'
 const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
 
 /** `name` and `collection` are those of the first read, which chose the group. */
-export type ReadToken = { readonly id: string; readonly name: string; readonly collection: number }
+export type ReadToken = {
+  readonly id: string
+  readonly name: string
+  readonly collection: number
+  /** Set by a caller that recovers from `crossGroup`, so that its reads do not pin the key slots. */
+  readonly expectsGroups?: true
+}
 
 export type ReadOnlyOperations = {
   /** Takes a snapshot of all collections in the group of this one. */
@@ -73,7 +79,12 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
 function firstShard(call: Call, token: ReadToken): string {
   // An earlier release would ignore the snapshot, and answer with the current rows.
   requireVersion(call, FEATURE_VERSIONS.readSnapshots, 'a read-only transaction')
-  if (typeof token?.id !== 'string' || !Number.isSafeInteger(token.collection) || token.collection < 0)
+  if (
+    typeof token?.id !== 'string' ||
+    typeof token.name !== 'string' ||
+    !Number.isSafeInteger(token.collection) ||
+    token.collection < 0
+  )
     throw invalidArgument('the token of a read-only transaction is not valid')
   return shardId({ collection: token.collection, number: 0 })
 }
@@ -97,6 +108,11 @@ function snapshotReader(
   const { reader, router, signal } = call
   const first = firstShard(call, token)
   const ask: Call['reader']['ask'] = async (shard, request) => {
+    if (token.expectsGroups !== true)
+      call.crossSlotCalls.observe([
+        { collection: token.name, shard: first },
+        { collection: collection.name, shard },
+      ])
     if (router.groupOf(shard) !== router.groupOf(first))
       throw storageError('crossGroup', {
         message: `a read-only transaction reads one group, but ${token.name} and ${collection.name} span several`,

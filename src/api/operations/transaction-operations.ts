@@ -160,8 +160,22 @@ async function transactGroup(
   const rows = given.flatMap(([, statements, isAborted], at) =>
     requestsOf(caller, statements, { member: { at, isAborted: isAborted === true }, usesGuards: true }),
   )
+  const listMembers: CommitRequest['listMembers'] = () =>
+    given.map(([, statements], at) => ({
+      commands: byMember[at] ?? [],
+      names: statements.map(([[, name]]) => name),
+    }))
   return caller.commit(
-    { checks: [], commands, rows, members, hasFilter: true, tag: context.requestId, transaction: {} },
+    {
+      checks: [],
+      commands,
+      rows,
+      members,
+      listMembers,
+      hasFilter: true,
+      tag: context.requestId,
+      transaction: {},
+    },
     sizeOf(given),
   )
 }

@@ -136,8 +136,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 400,
-    what: 'The keys and collections of an atomic commit are in different groups, so nothing was written.',
-    hint: "Co-locate them: name every key with one hash tag, as in '{app}:doc:7', and create each collection with hashTag: 'app' (the property hash_tag).",
+    what: 'The keys and collections of a transaction or atomic commit are in different groups, so nothing was written.',
+    hint: 'Move all key slots to one group with holdfast cluster move 0-16383 GROUP, or undo the split with holdfast cluster rollback. To keep the split, give the keys one hash tag and rebuild the collections with that hashTag (docs/operations/scaling.md).',
   },
   transactionExpired: {
     code: 8016,

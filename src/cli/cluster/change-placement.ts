@@ -24,6 +24,7 @@ type Placement = {
     readonly replicas?: GroupRecord['replicas']
     readonly leader?: string | null
   })[]
+  readonly pinReason?: string | null
   readonly changes?: readonly string[]
   readonly moves?: readonly (SlotMove & { readonly sentBytes: number | null })[]
 }
@@ -33,6 +34,7 @@ const LINE_MS = 2_000
 const SILENCE_MS_MAX = 30_000
 const LEADERS_ASKED_MAX = 4
 const REPLICA_TIMEOUT_MS = 2_000
+const FORCIBLE: ReadonlySet<string> = new Set(['MOVE', 'REBALANCE', 'REMOVEGROUP', 'REMOVENODE'])
 const CROSSSLOT_WARNING =
   'warning: once the new group has slots, multi-key commands and transactions whose keys are in different groups ' +
   'fail with CROSSSLOT. Before you rebalance, give related keys a common hash tag, as in {user1}:name.\n'
@@ -44,8 +46,9 @@ export async function changePlacement(
 ): Promise<number> {
   try {
     const target = await findNode(flags, context)
-    const answer = await askNode(target, ['HOLDFAST.PLACEMENT', ...words])
-    if (words[0] === 'ADDGROUP') context.writeError(CROSSSLOT_WARNING)
+    const answer = await askNode(target, ['HOLDFAST.PLACEMENT', ...withForce(words, flags)])
+    if (words[0] === 'ADDGROUP' && !(JSON.parse(answer) as Placement).pinReason)
+      context.writeError(CROSSSLOT_WARNING)
     const last = flags.wait === true ? await untilSettled(target, answer, pendingOf(words), context) : answer
     const placement = await withLeaders(target, last ?? answer)
     context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
@@ -63,11 +66,16 @@ export async function changePlacement(
   }
 }
 
+function withForce(words: readonly string[], { force }: PlacementFlags): readonly string[] {
+  return force === true && FORCIBLE.has(words[0] ?? '') ? [...words, 'FORCE'] : words
+}
+
 /** `accepted` is the reply to the request, `latest` the placement after any wait. */
 function describeOutcome(words: readonly string[], accepted: Placement, latest: Placement): string {
   const [kind, subject] = words
   if (kind === 'SHOW') return ''
   if (kind === 'BALANCING') return `automatic balancing ${subject === 'PAUSE' ? 'paused' : 'resumed'}\n`
+  if (kind === 'UNPIN') return 'key slots unpinned\n'
   if (kind === 'CANCEL') return `cancellation of move ${subject} requested\n`
   if (pendingOf(words)(latest).length > 0) return 'in progress; follow it with holdfast cluster show\n'
   if (kind === 'REMOVENODE') return `node ${subject} removed\n`
@@ -75,6 +83,8 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   if (kind === 'ADDGROUP') return 'group added; assign slots to it with holdfast cluster rebalance\n'
   if (movesOf(accepted).length > 0) return 'slot migration finished\n'
   if (kind === 'MOVE') return `nothing to move: group ${words.at(-1)} already owns these slots\n`
+  if (kind === 'REBALANCE' && latest.pinReason)
+    return 'nothing to move: while the key slots are pinned, only tables with shardBy spread over the groups\n'
   return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''
 }
 
@@ -87,7 +97,7 @@ export async function rollBack(
   try {
     const target = await findNode(flags, context)
     const ask = async (...words: readonly string[]): Promise<Placement> =>
-      JSON.parse(await askNode(target, ['HOLDFAST.PLACEMENT', ...words])) as Placement
+      JSON.parse(await askNode(target, ['HOLDFAST.PLACEMENT', ...withForce(words, flags)])) as Placement
     const before = await ask('SHOW', configuration)
     // Cancel the running moves first, because a slot that is already moving cannot be moved.
     for (const { number } of (await ask('SHOW')).moves ?? [])
@@ -266,12 +276,12 @@ function hasSlots({ groups }: Placement, wanted: number, first: number, last: nu
   return slots.some((range) => range[0] <= first && range[1] >= last)
 }
 
-function render({ configuration, groups, changes = [], moves = [] }: Placement): string {
+function render({ configuration, groups, changes = [], moves = [], pinReason }: Placement): string {
   const rows = groups.map(({ group, slots, leader = null }) => {
     const count = slots.reduce((sum, [first, last]) => sum + last - first + 1, 0)
     return [group, leader ?? '-', count, showSlots(slots)]
   })
-  const lines = changes.map((change) => `${change}\n`).join('')
+  const lines = [...(pinReason ? [pinReason] : []), ...changes].map((change) => `${change}\n`).join('')
   const table = `configuration ${configuration}\n${renderColumns(['GROUP', 'LEADER', 'COUNT', 'SLOTS'], rows)}${lines}`
   if (moves.length === 0) return table
   const moving = moves.map(({ number, first, last, from, to, isCancelled, sentBytes }) => [

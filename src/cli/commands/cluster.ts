@@ -9,6 +9,7 @@ import { durationFlag } from './duration-flag.ts'
 import { withDirectoryFlags, withNodeFlags } from './node-flags.ts'
 
 const HOUR_MS = 3_600_000
+const FORCE_HELP = 'also move pinned key slots, although calls that span groups then fail'
 
 export function addClusterCommand(
   program: Command,
@@ -37,6 +38,7 @@ export function addClusterCommand(
   addSlotCommands(add, run)
   add('rollback', 'Restore the slot placement of an earlier configuration.')
     .argument('<configuration>', 'configuration number, from cluster show')
+    .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
     .action(async (configuration: string, flags: PlacementFlags) => {
       const { rollBack } = await import('../cluster/change-placement.ts')
@@ -81,6 +83,7 @@ function addSlotCommands(add: Add, run: Run): void {
   add('move', 'Migrate slots to another group.')
     .argument('<slots>', 'a slot or a range, such as 100-199', parseSlots)
     .argument('<group>', 'group number')
+    .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
     .action((slots: readonly string[], group: string, flags: PlacementFlags) =>
       run(['MOVE', ...slots, group], flags),
@@ -89,20 +92,26 @@ function addSlotCommands(add: Add, run: Run): void {
     .argument('<move>', 'move number, from cluster show')
     .action((move: string, flags: PlacementFlags) => run(['CANCEL', move], flags))
   add('rebalance', 'Distribute slots evenly among the groups, migrating as few as possible.')
+    .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
     .action((flags: PlacementFlags) => run(['REBALANCE'], flags))
+  add(
+    'unpin',
+    'Let the key slots move to other groups. The next library call that spans slots pins them again.',
+  ).action((flags: PlacementFlags) => run(['UNPIN'], flags))
 }
 
 function addMemberCommands(add: Add, run: Run): void {
   add(
     'add-group',
-    'Add an empty group. Run rebalance to assign slots to it; multi-key commands across groups then fail with CROSSSLOT.',
+    'Add an empty group. Run rebalance to move data to it. If that splits the key slots, multi-key commands across groups fail with CROSSSLOT.',
   )
     .alias('join')
     .option('--wait', 'wait until the group is ready')
     .action((flags: PlacementFlags) => run(['ADDGROUP'], flags))
   add('remove-group', 'Migrate all slots off a group, then remove it.')
     .alias('leave')
+    .option('--force', FORCE_HELP)
     .argument('<group>', 'group number')
     .option('--wait', 'wait until the group is removed')
     .action((group: string, flags: PlacementFlags) => run(['REMOVEGROUP', group], flags))
@@ -117,9 +126,7 @@ function addMemberCommands(add: Add, run: Run): void {
     .argument('<node>', 'node ID')
     .option('--force', 'remove the node even if groups become under-replicated')
     .option('--wait', 'wait until the node is removed')
-    .action((node: string, flags: PlacementFlags) =>
-      run(['REMOVENODE', node, ...(flags.force === true ? ['FORCE'] : [])], flags),
-    )
+    .action((node: string, flags: PlacementFlags) => run(['REMOVENODE', node], flags))
 }
 
 function parseSlots(text: string): readonly string[] {

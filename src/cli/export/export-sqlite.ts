@@ -176,7 +176,8 @@ async function copyGroups(
   const remaining = new Set(sources)
   for (const first of remaining) {
     if (first !== sources[0]) warn('the following tables are read at a later moment')
-    const token = await orNoSnapshot(call('openRead', first.collection))
+    const opened = await orNoSnapshot(call('openRead', first.collection))
+    const token = opened && ({ ...opened, expectsGroups: true } as const)
     for (const source of remaining) {
       if (
         token === null ||

@@ -2,13 +2,16 @@
  * The steps of a slot move (docs/internals/formats/moving-slots.md, "The steps"), except the import of
  * records, which is in import-records.ts.
  */
+
 import assert from 'node:assert/strict'
 import { isBucketSlot } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { SLOT_COUNT } from '../../base/ids.ts'
 import { META_PARTITION } from '../../base/machine.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { KeyCounts } from '../key-counts.ts'
-import { moveProgressRange, u64Bytes, VERSION_COUNTER_KEY } from '../record-keys.ts'
+import { moveProgressRange, SLOTS_RESUMED_KEY, u64Bytes, VERSION_COUNTER_KEY } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'
 import { importRecords } from './import-records.ts'
@@ -121,7 +124,7 @@ function abandon(transaction: KvTransaction, move: number): Reply | undefined {
   if (scope !== null && range?.state === 'receiving')
     transaction.changeScope(become(scope, range, { ...range, state: 'leaving' }))
   if (scope !== null && (range?.state === 'sending' || range?.state === 'frozen'))
-    transaction.changeScope(become(scope, range, SERVING))
+    serve(transaction, scope, range)
   // Record this even for an unknown move, because one of its steps may still be in flight.
   writeProgress(transaction, move, { ...NOTHING_YET, state: 'given up' })
   return 'ok'
@@ -169,9 +172,16 @@ function takeOver(transaction: KvTransaction, command: TakeOverSlots): Reply | u
   transaction.adjustCounts(progress.counts, 1)
   if (revision > last) transaction.write(META_PARTITION, VERSION_COUNTER_KEY, u64Bytes(revision))
   transaction.raiseTime(timeMs)
-  transaction.changeScope(become(scope, range, SERVING))
+  serve(transaction, scope, range)
   writeProgress(transaction, move, { ...progress, state: 'taken' })
   return ['taken', ...progress.counts]
+}
+
+/** For key slots, also records the time, because redirected writes may still be in flight (session.ts). */
+function serve(transaction: KvTransaction, scope: Scope, range: SlotRange): void {
+  transaction.changeScope(become(scope, range, SERVING))
+  if (range.first < SLOT_COUNT && transaction.machineVersion >= FEATURE_VERSIONS.pinnedKeySlots)
+    transaction.write(META_PARTITION, SLOTS_RESUMED_KEY, u64Bytes(transaction.timeMs))
 }
 
 function rangeHere(transaction: KvTransaction, move: number): readonly [Scope | null, SlotRange | null] {

@@ -27,6 +27,7 @@ export type Scope = {
   readonly ranges: readonly SlotRange[]
   /** For each slot, whether this group executes its commands. */
   readonly serves: Uint8Array
+  readonly servesAllKeys: boolean
 }
 
 export const NO_PEER = 0 as GroupId
@@ -96,7 +97,7 @@ function makeScope(ranges: readonly SlotRange[]): Scope {
     assert(first <= last && last < SLOT_END, 'invalid slot range')
     if (isServed(state)) serves.fill(1, first, last + 1)
   }
-  return { ranges, serves }
+  return { ranges, serves, servesAllKeys: !serves.subarray(0, SLOT_COUNT).includes(0) }
 }
 
 function isServed(state: SlotState): boolean {

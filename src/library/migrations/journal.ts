@@ -2,9 +2,11 @@
  * The collection in which a database records its migrations: the completed steps and schema changes, the position of each backfill, and a lock.
  * The lock needs no synchronized clocks: its holder counts up, and another process takes it once the count has stalled.
  */
+
 import type { Database, Id, Transaction } from '../../api/api.ts'
 import { increment } from '../../api/increment.ts'
 import type { TypedCollection } from '../../api/schema-types.ts'
+import { MIGRATION_JOURNAL } from '../../base/ids.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import type { ClientEnv } from '../../client/client-env.ts'
 
@@ -18,7 +20,6 @@ export type Position = {
   readonly journal?: string
 }
 
-const NAME = 'holdfast_migrations'
 const OPTIONS = { id: 'string', schema: { value: 'string', count: 'integer' } } as const
 const LOCK = 'lock'
 const START: Position = { after: null, rows: 0, isDone: false }
@@ -35,12 +36,12 @@ export class Journal {
   constructor(db: MigratedDatabase, env: ClientEnv) {
     this.#db = db
     this.#env = env
-    this.#rows = db.collections.get(NAME, OPTIONS)
+    this.#rows = db.collections.get(MIGRATION_JOURNAL, OPTIONS)
     this.#owner = env.uniqueId()
   }
 
   async create(): Promise<void> {
-    await this.#db.collections.create(NAME, OPTIONS)
+    await this.#db.collections.create(MIGRATION_JOURNAL, OPTIONS)
   }
 
   async pending<Step extends { readonly name: string }>(steps: readonly Step[]): Promise<Step[]> {
@@ -98,7 +99,7 @@ export class Journal {
 
   /** Reads the collection that holds the successors of `known`. */
   async current(key: string, known: Position, tx?: Transaction): Promise<Position> {
-    const rows = this.#db.collections.get(known.journal ?? NAME, OPTIONS)
+    const rows = this.#db.collections.get(known.journal ?? MIGRATION_JOURNAL, OPTIONS)
     const [row] = await (tx?.collection(rows) ?? rows).get([key])
     return row === undefined ? known : (fromWideJson(row.value) as Position)
   }
@@ -107,16 +108,19 @@ export class Journal {
     key: string,
     position: Position,
     tx: Transaction,
-    name: string = position.journal ?? NAME,
+    name: string = position.journal ?? MIGRATION_JOURNAL,
   ): Promise<void> {
     await tx.collection(name).upsert([{ id: key, value: toWideJson(position), count: position.rows }])
   }
 
   /** Continues a backfill's positions in the slot of its collection, because a transaction cannot span groups. */
   async relocate(key: string, hashTag: string): Promise<Position> {
-    const { name: journal } = await this.#db.collections.create(`${NAME}_${hashTag}`, { ...OPTIONS, hashTag })
+    const { name: journal } = await this.#db.collections.create(`${MIGRATION_JOURNAL}_${hashTag}`, {
+      ...OPTIONS,
+      hashTag,
+    })
     await this.#db.transaction(async (tx) =>
-      this.advance(key, { journal, ...(await this.current(key, START, tx)) }, tx, NAME),
+      this.advance(key, { journal, ...(await this.current(key, START, tx)) }, tx, MIGRATION_JOURNAL),
     )
     return this.position(key)
   }

@@ -5,12 +5,16 @@ import { showText } from '../../base/show-bytes.ts'
 import { hasCode } from './queue-calls.ts'
 
 const SHORTAGE_DELAY_MS_MAX = 30_000
+const SHORTAGES: readonly string[] = ['diskFull', 'collectionRebuilding', 'crossGroup', 'CROSSSLOT']
 
-/** A shortage or a rebuild is not the job's fault, so it uses no attempt. An oversized call uses one, because it may never fit. */
+/**
+ * A shortage, a rebuild or a split of the key slots is not the job's fault, so it uses no attempt. An oversized call uses one, because
+ * it may never fit.
+ */
 export function isShortage(error: unknown): boolean {
   return hasCode(error, 'memoryExhausted')
     ? !error.isTooLarge
-    : hasCode(error, 'diskFull') || hasCode(error, 'collectionRebuilding')
+    : SHORTAGES.some((code) => hasCode(error, code))
 }
 
 /** The attempt number cannot drive this backoff. A job instead waits for as long as the shortage has lasted, which doubles. */

@@ -27,6 +27,19 @@ function withNumbers(
   return { kind: 'late', reply: ask(numbers.map(Number)) }
 }
 
+/** Parses `count` numbers after the subcommand, and an optional FORCE. */
+function withForce(
+  args: readonly ByteString[],
+  count: number,
+  ask: (numbers: readonly number[], force: { readonly isForced?: true }) => Promise<Reply>,
+): Reply | LateReply {
+  const [force, ...more] = args.slice(2 + count)
+  if (more.length > 0 || (force !== undefined && lowerCase(force) !== 'force')) return SYNTAX_ERROR
+  return withNumbers(args.slice(2, 2 + count), (numbers) =>
+    ask(numbers, force === undefined ? {} : { isForced: true }),
+  )
+}
+
 export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
   info: describeCommand({
     name: 'holdfast.placement',
@@ -74,36 +87,40 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
         ['ADDGROUP', 'Add a group, which has no slots yet.'],
         ['BALANCING PAUSE|RESUME', 'Pause or resume automatic replica moves.'],
         ['CANCEL <move>', 'Cancel an unfinished slot migration.'],
-        ['MOVE <first> <last> <group>', 'Move slots to another group.'],
-        ['REBALANCE', 'Balance slots across groups with the fewest moves.'],
-        ['REMOVEGROUP <group>', 'Move the slots of a group away and remove it.'],
+        [
+          'MOVE <first> <last> <group> [FORCE]',
+          'Move slots to another group; FORCE also moves pinned slots.',
+        ],
+        ['REBALANCE [FORCE]', 'Balance slots across groups with the fewest moves.'],
+        ['REMOVEGROUP <group> [FORCE]', 'Move the slots of a group away and remove it.'],
         ['REMOVENODE <node> [FORCE]', 'Remove a node; FORCE allows fewer nodes than replicas.'],
         ['SHOW [<configuration>]', 'Return the current or an earlier slot assignment as JSON.'],
         ['TRANSFERLEADER <group> <node>', 'Transfer the leadership of a group from this node.'],
+        ['UNPIN', 'Let the key slots move, until a library call spans slots again.'],
       ]),
     ),
-    subcommand('move', 5, '0.1.0', 'Moves slots to another group.', (_session, args, server) =>
-      withNumbers(args.slice(2), ([first, last, to]) =>
+    subcommand('move', -5, '0.1.0', 'Moves slots to another group.', (_session, args, server) =>
+      withForce(args, 3, ([first, last, to], force) =>
         server.placement.change({
           kind: 'move',
           first: first as number,
           last: last as number,
           to: to as number,
+          ...force,
         }),
       ),
     ),
-    subcommand('rebalance', 2, '0.1.0', 'Balances slots across groups.', (_session, _args, server) => ({
-      kind: 'late',
-      reply: server.placement.change({ kind: 'rebalance' }),
-    })),
+    subcommand('rebalance', -2, '0.1.0', 'Balances slots across groups.', (_session, args, server) =>
+      withForce(args, 0, (_numbers, force) => server.placement.change({ kind: 'rebalance', ...force })),
+    ),
     subcommand(
       'removegroup',
-      3,
+      -3,
       '0.1.0',
       'Moves the slots of a group away and removes it.',
       (_session, args, server) =>
-        withNumbers(args.slice(2), ([group]) =>
-          server.placement.change({ kind: 'removeGroup', group: group as number }),
+        withForce(args, 1, ([group], force) =>
+          server.placement.change({ kind: 'removeGroup', group: group as number, ...force }),
         ),
     ),
     subcommand(
@@ -140,5 +157,9 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
           }),
         ),
     ),
+    subcommand('unpin', 2, '0.7.0', 'Lets the key slots move.', (_session, _args, server) => ({
+      kind: 'late',
+      reply: server.placement.change({ kind: 'unpin' }),
+    })),
   ],
 }

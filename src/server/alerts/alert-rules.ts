@@ -248,6 +248,21 @@ const RULE_TABLE: readonly AlertRule[] = [
       'Run `holdfast doctor`. A majority of the replicas must be running, reach each other and complete WAL writes.',
   },
   {
+    name: 'HoldfastCrossGroupCalls',
+    severity: 'critical',
+    value: { kind: 'metric', metric: 'holdfast_recent_cross_group_calls' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    unit: 'count',
+    summary: 'Library calls fail because their data is in several groups',
+    meaning:
+      'The calls fail with `crossGroup` or `CROSSSLOT` and write nothing. Jobs that make them wait, and use no attempt.',
+    action:
+      'Move all key slots to one group with `holdfast cluster move 0-16383 GROUP`. `holdfast doctor` names the group.',
+  },
+  {
     name: 'HoldfastSlotMoveStuck',
     severity: 'warning',
     value: { kind: 'metric', metric: 'holdfast_slot_move_stalled_seconds' },

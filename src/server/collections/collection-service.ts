@@ -14,6 +14,7 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import { CrossSlotCalls } from '../control/cross-slot-calls.ts'
 import type { Routers } from '../routing/routers.ts'
 import { AbandonedIndexes } from './abandoned-indexes.ts'
 import { CollectionCatalog } from './collection-catalog.ts'
@@ -56,6 +57,7 @@ export class CollectionService {
   readonly views: CollectionViews
   readonly catalog: CollectionCatalog
   readonly router: ShardRouter
+  readonly crossSlotCalls: CrossSlotCalls
   readonly writer: CollectionWriter
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
@@ -85,6 +87,7 @@ export class CollectionService {
       catalog: sources.clusterCatalog,
       delayOf: (shard) => this.feeds.feedOf(shard)?.pace.delay() ?? null,
     })
+    this.crossSlotCalls = new CrossSlotCalls(sources)
     this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
     const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites
     const supportsCommits = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.atomicCommits

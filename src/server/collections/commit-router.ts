@@ -65,7 +65,8 @@ export async function sendCommit(
     atomic: { slot, shards, reusesTag: tag !== null },
   }
   // A session in the first member's slot would not order the other members among the writes to their own slots.
-  const losesOrder = isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots !== true
+  const losesOrder =
+    isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
   const sent = losesOrder
     ? ({ kind: 'split', command } as const)
     : await (position === undefined

@@ -4,12 +4,14 @@
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
+
 import assert from 'node:assert/strict'
 import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
+import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand, WatchedKey } from '../../kv/command.ts'
@@ -54,10 +56,15 @@ export class ShardRouter {
     return catalog === null ? null : groupOfSlot(catalog, slotOfShard(shard))
   }
 
-  /** Whether one group has always owned all slots, so that an ordered session orders its writes across slots. */
-  get ordersAllSlots(): boolean {
+  /** Whether an ordered session orders its writes across these slots, because one watermark covers them (kv/session.ts). */
+  ordersAllSlots(slots: ReadonlySet<number>): boolean {
     const catalog = this.#world.catalog()
-    return catalog?.configuration === 1 && catalog.groups.length === 1
+    if (catalog === null || soleGroup(catalog) === null) return false
+    if (catalog.nextMove === 1) return true
+    return (
+      (this.#world.router()?.clusterVersion ?? 1) >= FEATURE_VERSIONS.pinnedKeySlots &&
+      [...slots].every((slot) => slot < SLOT_COUNT)
+    )
   }
 
   /** Returns the reply of `executeShardStep`. A write is applied at most once. */

@@ -6,6 +6,7 @@ import { CONTROL_GROUP, GROUP_ID_MAX, type GroupId, makeGroupId, type ReplicaId 
 import { unreachable } from '../../base/unreachable.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
+import { pinReason } from '../../cluster/key-slots.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
@@ -100,11 +101,13 @@ type Ordered = Exclude<PlacementChange, { readonly kind: 'addGroup' | 'removeNod
 function commandOf(change: Ordered): ClusterCommand {
   switch (change.kind) {
     case 'move':
-      return { kind: 'moveSlots', first: change.first, last: change.last, to: makeGroupId(change.to) }
+      return { ...change, kind: 'moveSlots', to: makeGroupId(change.to) }
     case 'cancel':
       return { kind: 'cancelMove', move: change.move }
     case 'removeGroup':
-      return { kind: 'removeGroup', group: makeGroupId(change.group) }
+      return { ...change, group: makeGroupId(change.group) }
+    case 'unpin':
+      return { kind: 'recordCrossSlotCall', example: null }
     case 'rebalance':
     case 'pauseBalancing':
       return change
@@ -149,6 +152,7 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
     nodes: nodes.map(({ nodeId, replicaId, redis, leaving }) => ({ nodeId, replicaId, redis, leaving })),
     groups: groups.map((group) => ({ ...group, leader: nameOf(sources.leaderOf(group.group)) })),
     changes: pendingChanges(catalog),
+    pinReason: pinReason(catalog),
     isBalancingPaused: catalog.isBalancingPaused === true,
     moves: moves.map((move) => ({ ...move, sentBytes: sent.get(move.number) ?? null })),
   }

@@ -46,6 +46,7 @@ export function examine(
     ...disconnected(nodes),
     ...groupsOf(nodes).flatMap((group) => examineGroup(group, dataNodes)),
     ...unservedSlots(nodes),
+    ...splitKeySlots(nodes),
     ...nodes.flatMap(storageOf),
     ...examinePerformance(
       nodes.flatMap(({ answer }) => answer?.status ?? []),
@@ -177,6 +178,22 @@ function unservedSlots(nodes: readonly Examined[]): readonly Finding[] {
       about: 'cluster',
       what: `${missing} of ${SLOT_COUNT} slots have no reachable group`,
       action: 'Start the nodes that host the missing groups.',
+    },
+  ]
+}
+
+function splitKeySlots(nodes: readonly Examined[]): readonly Finding[] {
+  const calls = nodes.reduce((sum, { answer }) => sum + (answer?.status.crossGroupCalls ?? 0), 0)
+  const countOf = ({ slots }: GroupStatus): number =>
+    slots.reduce((sum, [first, last]) => sum + last - first + 1, 0)
+  const [largest] = groupsOf(nodes).toSorted((left, right) => countOf(right) - countOf(left))
+  if (calls === 0 || largest === undefined) return []
+  return [
+    {
+      severity: 'critical',
+      about: 'cluster',
+      what: `the key slots are split, and library calls that span groups fail (${calls} in the last ten minutes)`,
+      action: `Run holdfast cluster move 0-${SLOT_COUNT - 1} ${largest.gid} --wait. If slots are still moving, run holdfast cluster rollback with a configuration from before the split.`,
     },
   ]
 }

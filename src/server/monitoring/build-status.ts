@@ -47,6 +47,7 @@ export type StatusSources = StorageSources & {
   readonly transport: Transport
   /** By engine name; absent before the first measurement. */
   readonly engines: ReadonlyMap<string, EngineUsage> | undefined
+  readonly crossGroupCalls: number
   readonly commits: CommitProgress
   readonly replicaMoves: ReplicaMoveProgress
   readonly progressOf: (move: number) => MoveProgress | null
@@ -80,6 +81,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     })),
     replicaMoves: catalog === null ? [] : sources.replicaMoves.sample(groups.values(), catalog),
     changes: catalog === null ? [] : pendingChanges(catalog),
+    crossGroupCalls: sources.crossGroupCalls,
     collections,
     storage: storageStatus(sources),
     clients: sources.clients,

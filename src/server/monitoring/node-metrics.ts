@@ -19,6 +19,12 @@ export function nodeMetrics(status: NodeStatus): readonly Metric[] {
     ...backupMetrics(status),
     ...archiveMetrics(status),
     rebuildMetric(status),
+    single(
+      'gauge',
+      'holdfast_recent_cross_group_calls',
+      'Library calls of the last ten minutes that failed because the key slots are split',
+      status.crossGroupCalls ?? 0,
+    ),
   ]
 }
 

@@ -72,6 +72,8 @@ export type NodeStatus = {
   readonly replicaMoves?: readonly ReplicaMoveStatus[]
   /** Human-readable descriptions of the nodes and groups that are joining or leaving. */
   readonly changes: readonly string[]
+  /** Library calls that spanned groups in the last ten minutes; 0 unless the key slots are split. Absent before release 0.7.0. */
+  readonly crossGroupCalls?: number
   /** Counts only, because the HTTP port is unauthenticated. Absent from nodes of the first release. */
   readonly collections?: { readonly total: number; readonly loaded: number }
   readonly storage: StorageStatus

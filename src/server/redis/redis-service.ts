@@ -32,6 +32,7 @@ import { createRedisConnection } from '../../redis/redis-connection.ts'
 import { createRedisSession, type RedisSession } from '../../redis/redis-session.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
 import { messageOf } from '../../redis/subscriptions.ts'
+import type { CrossSlotCalls } from '../control/cross-slot-calls.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import type { OperationRequest } from '../routing/operation.ts'
 import { failureError } from '../routing/operation.ts'
@@ -67,6 +68,7 @@ export type RedisServiceOptions = {
   readonly bus: MessageBus
   readonly blocked: BlockedClients
   readonly reservations: KeyReservations
+  readonly crossSlotCalls: CrossSlotCalls
   readonly onClosed: () => void
   /** Called for every request that is routed to a group. */
   readonly onRequest: (request: DataRequest) => void
@@ -355,6 +357,7 @@ export class RedisService {
           isClientGone,
         ),
       awaitData: (request, signal) => this.#options.blocked.awaitData(request, gate.add.bind(gate), signal),
+      onLibraryCommand: (command) => this.#options.crossSlotCalls.observeCommand(command),
       callHandlers: () => this.callHandlers,
       immediateReads: () => (order.isIdle && gate.isIdle ? this.#immediateReads() : null),
       write: (bytes: ByteString) => connection.write(bytes),

@@ -133,6 +133,7 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   replicaRemoved: 3,
   replicaDeleted: 3,
   pauseBalancing: 3,
+  recordCrossSlotCall: FEATURE_VERSIONS.pinnedKeySlots,
   read: 1,
   readConfiguration: 1,
   readCollections: 1,

@@ -1,4 +1,5 @@
 /** Connects the Redis gateway to a node's routers, and its administrative commands to the other subsystems. */
+
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
@@ -20,6 +21,7 @@ import { backupControl } from '../backup/backup-control.ts'
 import type { BackupService } from '../backup/backup-service.ts'
 import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
 import { snapshotControl } from '../collections/snapshots/snapshot-control.ts'
+import type { CrossSlotCalls } from '../control/cross-slot-calls.ts'
 import { placementControl } from '../control/placement-control.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
@@ -39,6 +41,7 @@ export type RedisAdmin = {
   readonly snapshots: SnapshotApi
   readonly scrubber: Scrubber
   readonly queues: QueueMonitor
+  readonly crossSlotCalls: CrossSlotCalls
   readonly status: () => NodeStatus
   readonly resumeStorage: () => Promise<StorageError | null>
 }
@@ -68,6 +71,7 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
     bus: messaging.bus,
     blocked: messaging.blocked,
     reservations: messaging.reservations,
+    crossSlotCalls: admin.crossSlotCalls,
     onClosed: messaging.stop,
     onRequest: (request) => admin.queues.observe(request),
     router: () => node.routers?.keys ?? null,

@@ -145,7 +145,7 @@ async function runRound(round: number): Promise<Versions> {
     missedBytes + BURST_BYTES,
   )
   await underLoad('slot move', [round + 1, round + 2], () =>
-    holdfast(cluster, ['cluster', 'move', '0-16383', String(1 + (round % 2)), '--wait']),
+    holdfast(cluster, ['cluster', 'move', '0-16383', String(1 + (round % 2)), '--force', '--wait']),
   )
   const acknowledged = new Map(workload.versions)
   await underLoad('backup', [round, round + 2], () =>

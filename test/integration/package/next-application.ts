@@ -29,7 +29,7 @@ const FILES = {
   'app/cached/page.js': `import { db } from '@/db.mjs'
 export default async function Page() {
   'use cache'
-  return <p>{'revenue ' + (await db.keys.get('{shop}:revenue'))}</p>
+  return <p>{'revenue ' + (await db.keys.get('revenue'))}</p>
 }`,
   // Next.js bundles this copy of the package, because the configuration does not name it.
   'app/remote/route.js': `import { connect } from 'bundled-holdfast'

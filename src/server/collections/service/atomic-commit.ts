@@ -33,6 +33,7 @@ import { CommitPlan, type Resolved, type RowRequest, resolveStatements, type Ver
 import { requireTransactions } from './define-constraints.ts'
 import { joinCompletions } from './join-completions.ts'
 import { formatNote, parseNote } from './mutation.ts'
+import { type MemberTargets, observeCommit } from './observe-commit.ts'
 import { changeReceipt } from './request-tags.ts'
 import type { ShardDraft } from './shard-draft.ts'
 
@@ -48,6 +49,8 @@ export type CommitRequest = Omit<Commit, 'shards' | 'omits' | 'kept'> & {
   /** A change has a filter or inserts rows, so the commit may have to be planned again. */
   readonly hasFilter?: boolean
   readonly transaction?: TransactionOptions
+  /** Set for a group of either kind. */
+  readonly listMembers?: (() => readonly MemberTargets[]) | undefined
   /** In a group of transactions, the commands of each. The group is declined at once if it `meetsReservation` on a key. */
   readonly members?: { readonly commands: readonly Commit['commands'][]; readonly meetsReservation: boolean }
 }
@@ -112,6 +115,7 @@ class Committer {
     const { position, transaction, members } = this.#request
     const owner = transaction?.priority?.owner
     let resolved = await this.#resolve()
+    observeCommit(this.#call, this.#request, resolved?.statements ?? [])
     // The holder of a position or a reservation must not queue behind writes that wait for it.
     const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
     let attempts = 0

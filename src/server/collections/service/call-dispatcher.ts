@@ -137,6 +137,7 @@ function createCall(
     reader: new LeasedReader(parts.reader, lease),
     lease,
     router: parts.router,
+    crossSlotCalls: parts.crossSlotCalls,
     feeds: parts.feeds,
     views: parts.views,
     snapshots: parts.snapshots,

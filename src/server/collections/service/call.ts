@@ -1,4 +1,5 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
+
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import {
@@ -15,6 +16,7 @@ import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
 import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
+import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
 import type { CollectionWriter } from '../collection-writer.ts'
@@ -32,6 +34,7 @@ export type CollectionParts = {
   readonly writer: CollectionWriter
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'nextSequence' | 'countDeleted'>
   readonly router: ShardRouter
+  readonly crossSlotCalls: CrossSlotCalls
   readonly feeds: ShardFeeds
   readonly views: CollectionViews
   readonly snapshots: SnapshotApi
