@@ -10,9 +10,12 @@ import { createSimRandom } from '../world/random.ts'
 import { LogRun } from './log-workload.ts'
 
 const OPENING_ATTEMPTS_MAX = 50
+const GROWING = { firstSegmentBytes: 2048, segmentBytes: 64 * 1024 } as const
 
 export type LogSchedule = {
   readonly segmentBytes: number
+  /** Default: `segmentBytes`, so that segments do not grow. */
+  readonly firstSegmentBytes?: number
   readonly incarnations: number
   readonly stepsMax: number
   readonly callsMax: number
@@ -36,7 +39,8 @@ export async function runLogSchedule(seed: number, schedule: LogSchedule): Promi
     random: random.fork('run'),
     sim,
     segmentBytes: schedule.segmentBytes,
-    largestPayload: 3 * schedule.segmentBytes,
+    firstSegmentBytes: schedule.firstSegmentBytes,
+    largestPayload: 3 * (schedule.firstSegmentBytes ?? schedule.segmentBytes),
   })
   try {
     for (let life = 0; life < schedule.incarnations; life++) {
@@ -127,6 +131,8 @@ export const LOG_SCHEDULES = {
   rotating: { segmentBytes: 4096, incarnations: 5, stepsMax: 40, callsMax: 400, faultChance: 0 },
   failing: { segmentBytes: 8192, incarnations: 5, stepsMax: 30, callsMax: 400, faultChance: 0.03 },
   failingOften: { segmentBytes: 4096, incarnations: 5, stepsMax: 30, callsMax: 300, faultChance: 0.2 },
+  growing: { ...GROWING, incarnations: 5, stepsMax: 40, callsMax: 200, faultChance: 0 },
+  growingAndFailing: { ...GROWING, incarnations: 5, stepsMax: 30, callsMax: 300, faultChance: 0.05 },
 } as const satisfies Readonly<Record<string, LogSchedule>>
 
 export async function runLogSeed(seed: number): Promise<void> {

@@ -204,6 +204,7 @@ export type LogRunOptions = {
   readonly random: SimRandom
   readonly sim: SimDisk
   readonly segmentBytes: number
+  readonly firstSegmentBytes?: number | undefined
   readonly largestPayload: number
   /**
    * Disables `dropGroup`. This workload can recreate a dropped group with different entries in the same
@@ -241,6 +242,7 @@ export class LogRun {
       logger: SILENT_LOGGER,
       random: this.#random.fork(`log ${++this.#openings}`),
       segmentBytes: this.#options.segmentBytes,
+      firstSegmentBytes: this.#options.firstSegmentBytes ?? this.#options.segmentBytes,
     }
   }
 

@@ -1,7 +1,7 @@
 /** A real node on a small tmpfs. test/faults/full-disk/matrix.ts runs the same cycles at full size. */
 
 import assert from 'node:assert/strict'
-import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { droppedLogLines } from '../../src/env-node/log-sink.ts'
@@ -9,14 +9,17 @@ import { createNodeLogger } from '../../src/env-node/node-logger.ts'
 import { RESERVE_FILE } from '../../src/storage/space/reserve-file.ts'
 import { FullDiskRun } from '../faults/full-disk/cycles.ts'
 import { createKeyWorkload } from '../faults/full-disk/key-workload.ts'
-import { SmallNode, until } from '../faults/full-disk/small-node.ts'
+import { type Filesystem, SmallNode, until } from '../faults/full-disk/small-node.ts'
 import { createVectorWorkload } from '../faults/full-disk/vector-workload.ts'
 import type { Deletion } from '../faults/full-disk/workload.ts'
 
 const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
 
-async function begin(t: TestContext, { workload = createKeyWorkload(), mib = 200, items = 0 } = {}) {
-  const node = new SmallNode(mib)
+async function begin(
+  t: TestContext,
+  { workload = createKeyWorkload(), mib = 200, items = 0, filesystem = 'tmpfs' as Filesystem } = {},
+) {
+  const node = new SmallNode(mib, filesystem)
   t.after(() => workload.close())
   t.after(() => {
     if (!t.passed) t.diagnostic(node.log)
@@ -67,6 +70,30 @@ test('a node starts with 0 bytes free and no reserve file', { skip }, async (t) 
   await start()
   await run.verify()
 })
+
+for (const [wal, items, signal] of [
+  ['new', 2, 'SIGTERM'],
+  ['new', 2, 'SIGKILL'],
+  ['growing', 35, 'SIGKILL'],
+] as const) {
+  test(`a ${wal} WAL holds the space for a start with 0 bytes free after ${signal}`, {
+    skip: skip || !existsSync('/dev/loop-control'),
+  }, async (t) => {
+    // On ext4, a preallocation that does not fit takes all the space that is left.
+    const { node, run, start } = await begin(t, { mib: 8_192, items, filesystem: 'ext4' })
+    await until('the next segment is preallocated', () =>
+      readdirSync(join(node.directory, 'log')).every((name) => name.endsWith('.segment')),
+    )
+    await node.stop(signal)
+    rmSync(join(node.directory, RESERVE_FILE), { force: true })
+    node.takeFreeSpace()
+    await start()
+    await run.verify()
+    node.returnFreeSpace()
+    await until('a write succeeds', () => run.tryWrite())
+    await run.verify()
+  })
+}
 
 test('SIGTERM exits with 0 when the last flush fails with ENOSPC', { skip }, async (t) => {
   const { node, run, start } = await begin(t, { items: 5 })

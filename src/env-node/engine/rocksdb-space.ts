@@ -71,6 +71,19 @@ export async function releasePreallocation(folder: string, names: RegExp): Promi
   }
 }
 
+/**
+ * Frees the 4 MiB that RocksDB preallocates for a MANIFEST, unless a compaction could append to it. Call before the engine's
+ * first write: until then, only the end of one compaction can start another.
+ */
+export async function releaseManifestPreallocation(database: RocksDB, folder: string): Promise<void> {
+  const version = await readCounter(database, 'current-super-version-number')
+  for (const name of ['compaction-pending', 'num-running-compactions', 'background-errors'])
+    if ((await readCounter(database, name)) > 0) return
+  // A compaction that ended between these reads has changed the version.
+  if (version === (await readCounter(database, 'current-super-version-number')))
+    await releasePreallocation(folder, /^MANIFEST-/)
+}
+
 export async function readCounter(database: RocksDB, name: string): Promise<number> {
   return Number(await database.getProperty(`rocksdb.${name}`))
 }

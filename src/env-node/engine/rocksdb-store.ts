@@ -28,7 +28,7 @@ import { RocksEngine } from './rocksdb-engine.ts'
 import { faultOf } from './rocksdb-fault.ts'
 import {
   lacksHeadroom,
-  releasePreallocation,
+  releaseManifestPreallocation,
   waitForBackgroundCompaction,
   writeBufferBytesFor,
 } from './rocksdb-space.ts'
@@ -41,6 +41,8 @@ const WRITE_BUFFER_FACTOR = 4
 const READ_BATCH_SHARE = 1 / 64
 const WRITE_BUFFER_SHARE = 1 / 32
 const BACKGROUND_JOBS_MAX = 2
+/** With less free space, an engine returns its preallocation, so that the next engine can open. */
+const NEARLY_FULL_BYTES = 32 * 1024 * 1024
 const DESTROYED_PREFIX = '.destroyed-'
 /** Holds quarantined engines, at most one per name. */
 const EVIDENCE_FOLDER = 'evidence'
@@ -221,9 +223,10 @@ class RocksStore implements EngineStore, EngineSpace {
     })
     await database.ready()
     try {
-      // A new engine has no flush or compaction that could append to its MANIFEST.
-      if (isNew && this.#isTemporary) await releasePreallocation(folder, /^MANIFEST-/)
-      if (await lacksHeadroom(database, folder)) await waitForBackgroundCompaction(database, folder)
+      const isNearlyFull = space.freeBytes < NEARLY_FULL_BYTES
+      if (isNearlyFull || (await lacksHeadroom(database, folder)))
+        await waitForBackgroundCompaction(database, folder)
+      if (isNearlyFull || (isNew && this.#isTemporary)) await releaseManifestPreallocation(database, folder)
       const tables = await sumTables({ folder, name }, witness?.tables ?? new Map())
       const saved = witness?.largest ?? { sizes: [], isComplete: tables.size === 0 }
       const present = { ...(await sumManifest(folder)), tables, largest: saved }

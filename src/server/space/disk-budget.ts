@@ -28,6 +28,8 @@ const CONFIRM_DELAY_MS = 25
 /** With this much space available, creating the reserve file is delayed, so a short-lived node never writes it. */
 const SUFFICIENT_BYTES = 4_096 * MIB
 const RESERVE_DELAY_MS = 60_000
+/** Until then, a start on a full disk has only the preallocated WAL segment to release, which suffices for this many engines. */
+const UNRESERVED_ENGINES_MAX = 2
 /**
  * The peak disk usage per written byte. While a write is being stored, it also has copies in the node's WAL and in the
  * engine's WAL.
@@ -156,7 +158,11 @@ export class DiskBudget {
     }
   }
 
-  async #resizeReserve({ space: { freeBytes, totalBytes }, reserveBytes }: Measurement): Promise<void> {
+  async #resizeReserve({
+    space: { freeBytes, totalBytes },
+    reserveBytes,
+    engines,
+  }: Measurement): Promise<void> {
     const { clock, disk, logger } = this.#world
     if (disk.isTemporary === true) return
     const fullBytes = planSpace(totalBytes).reserveBytes
@@ -167,7 +173,10 @@ export class DiskBudget {
       return
     }
     const targetBytes = this.#shortage === null ? fullBytes : halfBytes
-    const isDue = this.isTight || clock.monotonicMs() - this.#createdMs >= RESERVE_DELAY_MS
+    const isDue =
+      this.isTight ||
+      engines.size > UNRESERVED_ENGINES_MAX ||
+      clock.monotonicMs() - this.#createdMs >= RESERVE_DELAY_MS
     if (isDue && reserveBytes < targetBytes && freeBytes - (targetBytes - reserveBytes) >= fullBytes)
       await this.#reserve.resize(targetBytes)
   }

@@ -18,3 +18,7 @@ test('failing writes, syncs and directory operations, with reopens and crashes',
   runSchedules(80, LOG_SCHEDULES.failing))
 
 test('frequent disk failures', () => runSchedules(40, LOG_SCHEDULES.failingOften))
+
+test('crashes while segments grow', () => runSchedules(40, LOG_SCHEDULES.growing))
+
+test('disk failures while segments grow', () => runSchedules(40, LOG_SCHEDULES.growingAndFailing))

@@ -13,19 +13,21 @@ import type { CorruptLocation } from './shared-log.ts'
 export class NextSegment {
   readonly #files: SegmentFiles
   readonly #logger: Logger
+  readonly #sizeBytes: () => number
   /** Never rejects. Resolves to null if preallocation failed. */
   #prepared: Promise<FreshSegment | null> | null = null
   #number = 0
 
-  constructor(files: SegmentFiles, logger: Logger) {
+  constructor(files: SegmentFiles, logger: Logger, sizeBytes: () => number) {
     this.#files = files
     this.#logger = logger
+    this.#sizeBytes = sizeBytes
   }
 
   prepare(number: number, before: Promise<void> = Promise.resolve()): void {
     this.#number = number
     this.#prepared = before
-      .then(() => this.#files.create(number))
+      .then(() => this.#files.create(number, this.#sizeBytes()))
       .catch((error: unknown) => {
         const fields = { number, error }
         this.#logger.warning('preallocating the next WAL segment failed; retrying when it is needed', fields)
@@ -37,7 +39,7 @@ export class NextSegment {
     const prepared = this.#prepared
     // Clear this before awaiting, so that a concurrent `verify` sees that the segment is in use.
     this.#prepared = null
-    const next = (await prepared) ?? (await this.#files.create(number))
+    const next = (await prepared) ?? (await this.#files.create(number, this.#sizeBytes()))
     assert(next.identity.number === number)
     return next
   }

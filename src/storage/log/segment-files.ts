@@ -20,6 +20,7 @@ import {
   segmentName,
 } from './log-format.ts'
 import type { UnusedTail } from './log-recovery.ts'
+import { FIRST_SEGMENT_BYTES } from './segment-sizes.ts'
 
 /** An unused tail is truncated only if it is at least the segment size divided by this. */
 const TRUNCATION_GAIN_DIVISOR = 8
@@ -54,21 +55,19 @@ export class SegmentFiles {
   readonly #disk: Disk
   readonly #random: Random
   readonly directory: string
-  readonly #segmentBytes: number
 
-  constructor(disk: Disk, random: Random, directory: string, segmentBytes: number) {
-    assert(segmentBytes % SECTOR_BYTES === 0 && segmentBytes >= 4 * SECTOR_BYTES)
+  constructor(disk: Disk, random: Random, directory: string) {
     this.#disk = disk
     this.#random = random
     this.directory = directory
-    this.#segmentBytes = segmentBytes
   }
 
   path(number: number): string {
     return `${this.directory}/${segmentName(number)}`
   }
 
-  async create(number: number): Promise<FreshSegment> {
+  async create(number: number, sizeBytes: number): Promise<FreshSegment> {
+    assert(sizeBytes % SECTOR_BYTES === 0 && sizeBytes >= 4 * SECTOR_BYTES)
     const preparing = `${this.directory}/${preparingName(number)}`
     if (await this.#disk.exists(preparing)) await this.#disk.remove(preparing)
     const identity = { number, low: this.#random.u32(), high: this.#random.u32() }
@@ -76,7 +75,7 @@ export class SegmentFiles {
     encodeSegmentHeader(header, identity)
     const file = await this.#disk.open(preparing, 'create')
     try {
-      await this.#allocate(file)
+      await this.#allocate(file, sizeBytes)
       await file.writeAndSync([header], 0)
     } catch (error) {
       // Remove the partial file, which would occupy the last free space. If the removal fails too, its error is thrown.
@@ -89,13 +88,13 @@ export class SegmentFiles {
     return this.use(number)
   }
 
-  async #allocate(file: DiskFile): Promise<void> {
-    let bytes = this.#disk.isTemporary === true ? 0 : this.#segmentBytes
-    if (bytes >= ZERO_CHUNK_BYTES) {
+  async #allocate(file: DiskFile, sizeBytes: number): Promise<void> {
+    let bytes = this.#disk.isTemporary === true ? 0 : sizeBytes
+    if (bytes >= FIRST_SEGMENT_BYTES) {
       const { freeBytes } = await this.#disk.freeSpace()
       bytes = Math.min(bytes, Math.floor(freeBytes * PREALLOCATION_SHARE_MAX))
     }
-    if (bytes < this.#segmentBytes) await file.truncate(this.#segmentBytes)
+    if (bytes < sizeBytes) await file.truncate(sizeBytes)
     for (let at = 0; at < bytes; at += ZERO_CHUNK_BYTES) {
       const length = Math.min(ZERO_CHUNK_BYTES, bytes - at)
       await file.write([ZERO_CHUNK.subarray(0, length)], at)
@@ -123,11 +122,11 @@ export class SegmentFiles {
   }
 
   /**
-   * Extends the file with zeros for a frame that is larger than a segment. The new size must be durable
+   * Resizes a segment that has no frames yet, for example to fit a large frame. The new size must be durable
    * before the frame is written, or a frame that extends past its file would look corrupt instead of torn.
    */
-  async grow(segment: FreshSegment, sizeBytes: number): Promise<void> {
-    assert(sizeBytes % SECTOR_BYTES === 0 && sizeBytes > segment.sizeBytes)
+  async resize(segment: FreshSegment, sizeBytes: number): Promise<void> {
+    assert(sizeBytes % SECTOR_BYTES === 0 && sizeBytes > SECTOR_BYTES)
     await segment.file.truncate(sizeBytes)
     await segment.file.datasync()
     segment.sizeBytes = sizeBytes
@@ -156,7 +155,7 @@ export class SegmentFiles {
    */
   async truncateUnusedTail({ segment, usedBytes }: UnusedTail, logger: Logger): Promise<void> {
     assert(usedBytes >= segment.end, 'live data must not be truncated')
-    if (segment.isCorrupt || segment.sizeBytes - usedBytes < this.#segmentBytes / TRUNCATION_GAIN_DIVISOR)
+    if (segment.isCorrupt || segment.sizeBytes - usedBytes < segment.sizeBytes / TRUNCATION_GAIN_DIVISOR)
       return
     const path = this.path(segment.number)
     try {

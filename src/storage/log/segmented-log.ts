@@ -26,6 +26,7 @@ import { type VerifyContext, verifySegment, verifyUnwritten } from './log-verify
 import { NextSegment } from './next-segment.ts'
 import type { FreshSegment } from './segment-files.ts'
 import { closeSegment, SegmentFiles } from './segment-files.ts'
+import { nextSegmentBytes, reusedSegmentBytes, type SegmentSizes } from './segment-sizes.ts'
 import type {
   CorruptLocation,
   LogCheck,
@@ -39,14 +40,13 @@ import type {
 } from './shared-log.ts'
 import { RETURNING_DETAIL } from './shared-log.ts'
 
-export type SegmentedLogOptions = {
+export type SegmentedLogOptions = SegmentSizes & {
   readonly disk: Disk
   readonly clock: Clock
   readonly random: Random
   readonly logger: Logger
   /** The WAL directory, relative to the data directory. */
   readonly directory: string
-  readonly segmentBytes: number
 }
 
 const SPARE_WRITERS_MAX = 2
@@ -58,7 +58,7 @@ type Frame = {
   readonly callbacks: OnDurable[]
   /** The number of the frame's segment, and the space available to the frame there. */
   readonly segment: number
-  readonly capacityBytes: number
+  capacityBytes: number
   isInFlight: boolean
 }
 
@@ -96,9 +96,9 @@ export class SegmentedLog implements SharedLog {
 
   constructor(options: SegmentedLogOptions) {
     this.#options = options
-    const { disk, random, logger, directory, segmentBytes } = options
-    this.#files = new SegmentFiles(disk, random, directory, segmentBytes)
-    this.#next = new NextSegment(this.#files, logger)
+    const { disk, random, logger, directory } = options
+    this.#files = new SegmentFiles(disk, random, directory)
+    this.#next = new NextSegment(this.#files, logger, () => nextSegmentBytes(options, this.#segments))
     this.#failedReads = new FailedReads(logger)
   }
 
@@ -479,7 +479,12 @@ export class SegmentedLog implements SharedLog {
     const old = this.#active as FreshSegment
     try {
       const neededBytes = 3 * SECTOR_BYTES + frame.writer.paddedBytes
-      if (neededBytes > next.sizeBytes) await this.#files.grow(next, neededBytes)
+      // The frame takes more records during the rotation, and the segment may be smaller than the full size.
+      frame.capacityBytes = Math.min(
+        frame.capacityBytes,
+        Math.max(neededBytes, next.sizeBytes) - 3 * SECTOR_BYTES,
+      )
+      if (neededBytes > next.sizeBytes) await this.#files.resize(next, neededBytes)
       const seal = new FrameWriter()
       seal.seal(next.identity.number)
       await this.#write(seal)
@@ -498,7 +503,7 @@ export class SegmentedLog implements SharedLog {
   async #switchTo(next: FreshSegment, start: FrameWriter): Promise<void> {
     const bytes = start.finish(next.identity, 1, next.crc)
     if (bytes.length + 2 * SECTOR_BYTES > next.sizeBytes)
-      await this.#files.grow(next, bytes.length + 2 * SECTOR_BYTES)
+      await this.#files.resize(next, bytes.length + 2 * SECTOR_BYTES)
     await next.file.writeAndSync([bytes], SECTOR_BYTES)
     this.#active = next
     this.#offset = SECTOR_BYTES + bytes.length
@@ -518,11 +523,13 @@ export class SegmentedLog implements SharedLog {
         logger.error('WAL records of a group are corrupt', { group, ...corruption })
     const fresh =
       contents.reusable === null
-        ? await this.#files.create(contents.nextNumber)
+        ? await this.#files.create(contents.nextNumber, this.#options.firstSegmentBytes)
         : await this.#files.use(contents.reusable)
     this.#segments = contents.segments
     this.#floor = contents.floor
     try {
+      const sizeBytes = reusedSegmentBytes(this.#options, fresh.sizeBytes)
+      if (sizeBytes < fresh.sizeBytes) await this.#files.resize(fresh, sizeBytes)
       await this.#switchTo(fresh, openingFrame(contents, recovered))
     } catch (error) {
       await this.#closeFile(fresh)

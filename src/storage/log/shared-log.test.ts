@@ -9,6 +9,7 @@ import { createSimRandom } from '../../../sim/world/random.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, LogIndex, Term } from '../../base/log-entry.ts'
 import { dumpLog } from './log-dump.ts'
+import { segmentName } from './log-format.ts'
 import { openSharedLog } from './open-shared-log.ts'
 import type { LogRecord, SharedLog } from './shared-log.ts'
 
@@ -18,7 +19,7 @@ type Fixture = {
   readonly open: () => Promise<SharedLog>
 }
 
-function fixture(segmentBytes: number = 64 * 1024): Fixture {
+function fixture(segmentBytes: number = 64 * 1024, firstSegmentBytes: number = segmentBytes): Fixture {
   const calls: SimDiskCall[] = []
   const sim = createSimDisk({ random: createSimRandom('shared log'), faults: recording(calls, null) })
   const open = (): Promise<SharedLog> =>
@@ -28,6 +29,7 @@ function fixture(segmentBytes: number = 64 * 1024): Fixture {
       logger: SILENT_LOGGER,
       random: createSimRandom(`log ${sim.calls}`),
       segmentBytes,
+      firstSegmentBytes,
     })
   return { sim, calls, open }
 }
@@ -419,6 +421,51 @@ describe('garbage collection', () => {
     const before = log.metrics().segments
     await log.collectGarbage()
     assert.equal(log.metrics().segments, before)
+  })
+})
+
+describe('segment growth', () => {
+  const KIB = 1024
+  const sizeKib = (sim: SimDisk, number: number): number =>
+    sim.bytes(`log/${segmentName(number)}`).length / KIB
+
+  test('reaches the full size, which a restart keeps', async () => {
+    const { open, sim } = fixture(128 * KIB, 2 * KIB)
+    const log = await open()
+    for (let term = 1; log.metrics().segments < 5; term++) await append(log, hardState(1, term, 1))
+    assert.deepEqual(
+      [1, 2, 3, 4, 5].map((number) => sizeKib(sim, number)),
+      [2, 28, 88.5, 128, 128],
+    )
+    await log.collectGarbage()
+    await log.close()
+    await (await open()).close()
+    assert.deepEqual([sizeKib(sim, 6), sizeKib(sim, 7)], [128, 128])
+  })
+
+  test('does not follow from restarts alone', async () => {
+    const { open, sim } = fixture(512 * KIB, 16 * KIB)
+    for (let run = 1; run <= 8; run++) {
+      await (await open()).close()
+      assert.deepEqual([sizeKib(sim, run), sizeKib(sim, run + 1)], [16, 224])
+    }
+  })
+
+  test('keeps the appends that arrive during a rotation into a small segment', async () => {
+    const { open, sim } = fixture(128 * KIB, 4 * KIB)
+    const log = await open()
+    const put = (index: number) => append(log, entries(1, entry(index, 1, Buffer.alloc(40 * KIB, index))))
+    await append(log, base(1, 0, 0), hardState(1, 1, 1))
+    let late: Promise<unknown> | undefined
+    sim.setFaults(({ operation, path }) => {
+      // The next write to the first segment is its seal.
+      if (operation === 'write' && path === `log/${segmentName(1)}`) late ??= put(2)
+      return null
+    })
+    await put(1)
+    await (late ?? assert.fail('the WAL did not rotate'))
+    sim.crash()
+    assert.equal((await open()).takeRecovered()[0]?.entries.length, 2)
   })
 })
 

@@ -25,6 +25,8 @@ import { MAIN } from '../../support/cli-main.ts'
 export const MIB: number = 1024 * 1024
 /** The guarantee under test: writes resume within a minute. Also the timeout of every other wait. */
 const TIMEOUT_MS = 60_000
+/** The rest of a filesystem is filled without writing. */
+const WRITTEN_FILLER_MIB_MAX = 16
 
 export type Filesystem = 'tmpfs' | 'ext4'
 
@@ -114,6 +116,8 @@ export class SmallNode {
 
   /** Takes every free byte, as another process would. */
   takeFreeSpace(): void {
+    const bulkMib = Math.floor(this.freeMib) - WRITTEN_FILLER_MIB_MAX
+    if (bulkMib > 0) execFileSync('fallocate', ['--length', `${bulkMib}MiB`, join(this.#mount, 'filler')])
     const file = openSync(join(this.#mount, 'filler'), 'a')
     for (const chunk of [new Uint8Array(MIB), new Uint8Array(512)]) {
       const fill = (): never => {
