@@ -5,26 +5,53 @@ import path from 'node:path'
 import { build } from 'esbuild'
 
 const inRoot = (file) => path.join(import.meta.dirname, '..', file)
-/** The entry points that load hundreds of modules at startup. Each runs on a thread of its own, so they share no state. */
-const BUNDLES = ['cli/process.js', 'library/worker/node-worker.js', 'runtime/collections-worker.js']
+/** The entry points that a start loads. Each runs on a thread of its own, so they share no state. */
+const THREADS = [
+  'cli/process.js',
+  'library/worker/node-worker.js',
+  'runtime/collections-worker.js',
+  'env-node/log-lane-worker.js',
+]
+const ENTRIES = Object.values(JSON.parse(await readFile(inRoot('package.json'), 'utf8')).exports).filter(
+  (entry) => entry.default !== undefined,
+)
+/**
+ * The library's modules that stay in their own files. The platform check detects an application's bundler by its own URL, and
+ * imports the addon loader, which has state. The Next.js helper imports nothing.
+ */
+const UNBUNDLED = /\/(platform-check|load-addon|next-config)\.js$/
 
 /** Modules locate workers, protocols and assets relative to their own URL, so each keeps the URL of its original file. */
 async function keepModuleUrl(file, outdir) {
   const source = await readFile(file, 'utf8')
   if (/import\.meta\.(dirname|filename)/.test(source))
     throw new Error(`${file} must use import.meta.url, which the bundle preserves`)
-  const original = JSON.stringify(path.relative(outdir, file).replaceAll(path.sep, '/'))
-  return { contents: source.replaceAll('import.meta.url', `new URL(${original}, import.meta.url).href`) }
+  const original = JSON.stringify(specifierOf(file, outdir))
+  // An application's bundler would take `new URL(…, import.meta.url)` for an asset, and copy the file.
+  return { contents: source.replaceAll('import.meta.url', `URL.parse(${original}, import.meta.url).href`) }
+}
+
+function specifierOf(file, outdir) {
+  return `./${path.relative(outdir, file).replaceAll(path.sep, '/')}`
 }
 
 /**
- * Replaces an entry point with a bundle. Node.js needs several times as long to resolve
- * and read its thousand modules as to load one file. Packages stay external, and lazy imports become chunks, so they stay lazy.
+ * Replaces entry points with bundles. Node.js needs several times as long to resolve
+ * and read a thousand modules as to load one file. Packages stay external, and lazy imports become chunks, so they stay lazy.
+ * Modules that the entry points share become chunks too, so each class exists once.
  */
-async function bundle(entry) {
-  const outdir = path.dirname(entry)
+async function bundle(entryPoints, outdir, unbundled) {
+  const setup = (plugin) => {
+    plugin.onLoad({ filter: /\.js$/ }, (module) => keepModuleUrl(module.path, outdir))
+    if (unbundled === undefined) return
+    plugin.onResolve({ filter: unbundled }, (module) => ({
+      path: specifierOf(path.join(module.resolveDir, module.path), outdir),
+      external: true,
+    }))
+  }
   await build({
-    entryPoints: [entry],
+    entryPoints,
+    absWorkingDir: inRoot('.'),
     outdir,
     allowOverwrite: true,
     bundle: true,
@@ -33,13 +60,11 @@ async function bundle(entry) {
     platform: 'node',
     packages: 'external',
     logLevel: 'warning',
-    plugins: [
-      {
-        name: 'module-url',
-        setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, (module) => keepModuleUrl(module.path, outdir)),
-      },
-    ],
+    plugins: [{ name: 'module-url', setup }],
   })
+  for (const entry of entryPoints)
+    if (path.dirname(entry) !== outdir && (await readFile(entry, 'utf8')).includes('import.meta.url'))
+      throw new Error(`${entry} cannot use import.meta.url, because it is not directly in ${outdir}`)
 }
 
 /**
@@ -61,9 +86,10 @@ execFileSync(
   [inRoot('node_modules/typescript/bin/tsc'), '-p', inRoot('tsconfig.build.json')],
   { stdio: 'inherit' },
 )
-for (const entry of BUNDLES) await bundle(inRoot(`dist/${entry}`))
-for (const entry of Object.values(JSON.parse(await readFile(inRoot('package.json'), 'utf8')).exports))
-  if (entry.require !== undefined)
-    await writeFile(inRoot(entry.require), commonJsEntry(`./${path.basename(entry.default)}`))
+for (const entry of THREADS.map((file) => inRoot(`dist/${file}`))) await bundle([entry], path.dirname(entry))
+const library = ENTRIES.map((entry) => entry.default).filter((file) => !UNBUNDLED.test(file))
+await bundle(library.map(inRoot), inRoot('dist'), UNBUNDLED)
+for (const entry of ENTRIES)
+  await writeFile(inRoot(entry.require), commonJsEntry(`./${path.basename(entry.default)}`))
 await cp(inRoot('src/dashboard/static'), inRoot('dist/dashboard/static'), { recursive: true })
 await chmod(inRoot('dist/cli/main.js'), 0o755)

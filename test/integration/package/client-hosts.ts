@@ -1,5 +1,6 @@
 /** Hosts in which `connect()` works and `open()` says why it cannot. */
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { build } from 'esbuild'
@@ -81,8 +82,14 @@ export async function checkBundles(shell: Shell, url: string): Promise<void> {
       })
       assert.deepEqual(warnings, [])
       checkOutput(await run(shell, 'node', outfile, url), entry, 'mark holdfast as external')
-      const serverCode = Object.keys(metafile.inputs).filter((file) =>
-        /holdfast\/dist\/(server|runtime|env-node|storage|replica|raft)\//.test(file),
+      // The package's chunks name each of their modules in a comment.
+      const modules = Object.keys(metafile.inputs)
+        .filter((file) => file.includes('holdfast/dist/'))
+        .flatMap((file) => [file, ...new Set(readFileSync(file, 'utf8').match(/^\/\/ dist\/.*\.js$/gm))])
+      assert(modules.includes('// dist/api/holdfast-error.js'))
+      assert.equal(new Set(modules).size, modules.length, 'a module is in two chunks')
+      const serverCode = modules.filter((file) =>
+        /dist\/(server|runtime|env-node|storage|replica|raft)\//.test(file),
       )
       if (entry === 'holdfast/connect') assert.deepEqual(serverCode, [])
     }
