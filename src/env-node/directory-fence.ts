@@ -50,8 +50,10 @@ export class DirectoryFence {
 
   /** Resolves with the loss, or with null while this process owns the path. Never rejects. */
   async check(): Promise<StorageError | null> {
-    for (const file of this.#files.values()) {
-      if (this.#loss !== null || !(await isDisplaced(file))) continue
+    if (this.#loss !== null) return this.#loss
+    const { files } = this
+    const file = files[(await Promise.all(files.map(isDisplaced))).indexOf(true)]
+    if (file !== undefined) {
       this.#loss ??= lossOf(this.directory, file)
       this.#lost.resolve(this.#loss)
     }

@@ -14,9 +14,11 @@ import { open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
+import { untilIdleTickMs } from '../env/idle-tick.ts'
 import { DirectoryFence } from './directory-fence.ts'
+import { isDisplaced } from './file-identity.ts'
 import { tryLockFile, unlockFile } from './file-lock.ts'
-import { claimOwnership } from './owner-record.ts'
+import { claimOwnership, type Ownership } from './owner-record.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
 /** The lock files are dot files, so that a directory that contains only them counts as empty. */
@@ -70,7 +72,7 @@ export async function lockDataDirectory(
       throw await inUse(directory)
     const ownership = await claimOwnership(directory)
     if (ownership === null) throw await inUse(directory, ' through another mount')
-    held.push(() => ownership.release())
+    held.push(() => ownership.release(), pollOwnership(fence, ownership))
     if (ownership.identity !== null) fence.watchToken(ownership.identity)
     await writeHolder(directory, { processId, isEmbedded })
   } catch (error) {
@@ -78,6 +80,31 @@ export async function lockDataDirectory(
     throw error
   }
   return { fence, release }
+}
+
+/**
+ * Answers probes, and detects the loss of the directory even if nothing is written. It shares the wakeups of an idle node's tick,
+ * and reads the owner record once for both purposes. Returns the function that stops it.
+ */
+function pollOwnership(fence: DirectoryFence, ownership: Ownership): () => void {
+  const schedule = (): NodeJS.Timeout =>
+    setTimeout(() => void poll(), untilIdleTickMs(performance.now()) + 1).unref()
+  let timer: NodeJS.Timeout | null = schedule()
+
+  async function poll(): Promise<void> {
+    const [isOwner, ...displaced] = await Promise.all([
+      // The next poll repeats a failed answer, and the node's own I/O reports the disk error.
+      ownership.answerProbe().catch(() => false),
+      ...fence.files.filter((file) => file !== ownership.identity).map(isDisplaced),
+    ])
+    if (timer !== null && (!isOwner || displaced.includes(true))) await fence.check()
+    if (timer !== null) timer = schedule()
+  }
+
+  return () => {
+    timer?.close()
+    timer = null
+  }
 }
 
 /** Returns the function that releases the lock, or null if the file system has no such locks. */

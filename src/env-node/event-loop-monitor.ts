@@ -1,7 +1,7 @@
 /**
  * Measures event loop delay and utilization, for a metric, an alert and the extension of election timeouts.
  *
- * The samples are the lateness of the process's existing timers (a node ticks every few tens of
+ * The samples are the lateness of the process's existing timers (a busy node ticks every few tens of
  * milliseconds), so a callback that takes 50 ms shows as a delay of up to 50 ms. A dedicated timer would double the wakeups
  * of an idle process. Node's own monitor uses such a timer, loses a delay that spans its reset, and includes the interval in
  * its samples.

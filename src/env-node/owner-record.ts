@@ -44,25 +44,27 @@ export async function claimOwnership(directory: string): Promise<Ownership | nul
   }
 }
 
-/** Answers probes until it is released. */
-class Ownership {
+export class Ownership {
   /** Null if the record could not be written. */
   readonly identity: TokenIdentity | null
-  #timer: NodeJS.Timeout | null = null
 
   constructor(identity: TokenIdentity | null) {
     this.identity = identity
-    if (identity === null) return
-    // The next poll repeats a failed answer, and the node's own I/O reports the disk error.
-    const pollAgain = (): void => void this.#timer?.refresh()
-    this.#timer = setTimeout(() => void answerProbe(identity).then(pollAgain, pollAgain), POLL_MS).unref()
+  }
+
+  /** Call several times a second. Returns false if the record no longer has this owner's token. */
+  async answerProbe(): Promise<boolean> {
+    if (this.identity === null) return true
+    const { path, token } = this.identity
+    const record = await readRecord(path)
+    if (record?.token !== token) return false
+    if (record.state === PROBED) await overwrite(path, `${randomToken()} ${HELD}`, ANSWER_OFFSET)
+    return true
   }
 
   /** Leaves the token in place, because a suspended predecessor must still find it. */
   release(): void {
-    if (this.identity === null || this.#timer === null) return
-    this.#timer.close()
-    this.#timer = null
+    if (this.identity === null) return
     try {
       const descriptor = openSync(this.identity.path, 'r+')
       try {
@@ -89,12 +91,6 @@ async function isOwnedElsewhere(path: string, mount: string): Promise<boolean> {
     if (record.answer !== first.answer) return true
   }
   return false
-}
-
-async function answerProbe({ path, token }: TokenIdentity): Promise<void> {
-  const record = await readRecord(path)
-  if (record?.token === token && record.state === PROBED)
-    await overwrite(path, `${randomToken()} ${HELD}`, ANSWER_OFFSET)
 }
 
 type OwnerRecord = Readonly<Record<'token' | 'mount' | 'answer' | 'state', string | undefined>>

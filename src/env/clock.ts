@@ -17,11 +17,30 @@ export interface Clock {
    * them.
    */
   endOfTurn(run: () => void): void
+  /** Only the clock of a node has them. Use `setPollTimer`. */
+  readonly polls?: PollTimers
+}
+
+/** The timers of background polls, which share one tick while the node is idle (idle-tick.ts). */
+export interface PollTimers {
+  setTimer(intervalMs: number, run: () => void): Timer
+  /** The node has no peers, and its replicas have no work. That holds until `onActivity`. */
+  onQuiescent(): void
+  onActivity(): void
 }
 
 export interface Timer {
   /** Prevents `run` from being called. Does nothing if the timer has fired or was already cancelled. */
   cancel(): void
+}
+
+/** Schedules the next run of a background poll. On an idle node, it may come up to one tick earlier or later. */
+export function setPollTimer(
+  clock: Pick<Clock, 'setTimer' | 'polls'>,
+  intervalMs: number,
+  run: () => void,
+): Timer {
+  return (clock.polls ?? clock).setTimer(intervalMs, run)
 }
 
 /** Resolves after `delayMs`. Not for hot paths: it allocates a promise. */

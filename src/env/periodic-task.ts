@@ -4,16 +4,16 @@
  * Failure model: `run` handles the errors that it expects. Any other error is a bug, and surfaces as an
  * uncaught exception or an unhandled rejection.
  */
-import type { Clock, Timer } from './clock.ts'
+import { type Clock, setPollTimer, type Timer } from './clock.ts'
 
 /** The first run starts after `intervalMs`. Cancelling lets a run in progress finish, and starts no other. */
 export function startPeriodicTask(
-  clock: Pick<Clock, 'setTimer'>,
+  clock: Pick<Clock, 'setTimer' | 'polls'>,
   intervalMs: number,
   run: () => void | Promise<void>,
 ): Timer {
   let isCancelled = false
-  let timer = clock.setTimer(intervalMs, tick)
+  let timer = setPollTimer(clock, intervalMs, tick)
 
   function tick(): void {
     const running = run()
@@ -22,7 +22,7 @@ export function startPeriodicTask(
   }
 
   function schedule(): void {
-    if (!isCancelled) timer = clock.setTimer(intervalMs, tick)
+    if (!isCancelled) timer = setPollTimer(clock, intervalMs, tick)
   }
 
   return {

@@ -10,9 +10,10 @@ import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import { makeLogIndex } from '../base/log-entry.ts'
 import { readGroupId } from '../base/read-group-id.ts'
-import { sleep, type Timer } from '../env/clock.ts'
+import { setPollTimer, sleep, type Timer } from '../env/clock.ts'
 import type { Disk } from '../env/disk.ts'
 import type { Engine } from '../env/engine.ts'
+import { IDLE_TICK_MS } from '../env/idle-tick.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { decodeMessage } from '../raft/message-codec.ts'
 import { RETURNING_DETAIL, type RecoveredGroup } from '../storage/log/shared-log.ts'
@@ -43,8 +44,6 @@ import { NoticeKind } from './request-kinds.ts'
 import { routeRaftSnapshots } from './snapshot/snapshot-routes.ts'
 
 const HANDOVER_POLL_MS = 2
-/** The tick interval of an idle node without peers. */
-const IDLE_TICK_MS = 250
 /** After an event loop stall, skip most of the missed ticks, or every timeout would fire at once. */
 const TICKS_CAUGHT_UP_MAX = 3
 /**
@@ -370,6 +369,15 @@ export class GroupHost {
     this.#scheduleTick()
   }
 
+  /** For a node that no peer can reach: it need not wait an election timeout to hear from a leader. */
+  campaignAlone(): void {
+    for (const group of this.#groups.values()) {
+      if (group.health.kind !== 'healthy' || !group.isSoleVoter) continue
+      group.raft.campaign()
+      group.schedule()
+    }
+  }
+
   onRaftMessages(id: GroupId, from: ReplicaId, messages: readonly Uint8Array[]): void {
     // Until the ticks start, some groups on disk are not open yet, so none may be created on demand.
     if (this.#isStopped || this.#tickTimer === null) return
@@ -523,9 +531,12 @@ export class GroupHost {
     const isQuiescent =
       this.#groups.size > 0 && [...this.#groups.values()].every((group) => group.isQuiescent)
     const pauseMs = isQuiescent ? Math.max(IDLE_TICK_MS, this.#options.tickMs) : this.#options.tickMs
-    this.#tickTimer = this.#world.clock.setTimer(pauseMs, () => {
+    const { clock } = this.#world
+    if (isQuiescent) clock.polls?.onQuiescent()
+    else clock.polls?.onActivity()
+    this.#tickTimer = setPollTimer(clock, pauseMs, () => {
       // Do not catch up on the ticks that were skipped while idle.
-      if (isQuiescent) this.#lastTickMs = this.#world.clock.monotonicMs() - this.#options.tickMs
+      if (isQuiescent) this.#lastTickMs = clock.monotonicMs() - this.#options.tickMs
       this.#tick()
     })
   }

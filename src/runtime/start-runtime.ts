@@ -74,9 +74,6 @@ export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', bo
 
 const ALL_LISTENERS: Listeners = { redis: true, milvus: true, http: true, peer: true }
 
-/** How long a node without writes can keep serving reads after it has lost its data directory. */
-const FENCE_POLL_MS = 250
-
 type Cleanup = () => void | Promise<void>
 
 export async function startRuntime(resolved: ResolvedOptions, host: RuntimeHost): Promise<Runtime> {
@@ -191,14 +188,6 @@ async function lockDirectory(
   if (isEmbedded) defer(waitForFileCalls)
   defer(() => lock.release())
   if (isEmbedded) defer(() => clearHolder(lock.fence))
-  let timer: NodeJS.Timeout | null = setTimeout(
-    () => void lock.fence.check().then(() => timer?.refresh()),
-    FENCE_POLL_MS,
-  ).unref()
-  defer(() => {
-    timer?.close()
-    timer = null
-  })
   return lock.fence
 }
 

@@ -4,7 +4,7 @@
  * of commands per round adapts to the backlog and to the duration of the last round.
  */
 import { backoff } from '../base/backoff.ts'
-import type { Clock, Timer } from '../env/clock.ts'
+import { type Clock, setPollTimer, type Timer } from '../env/clock.ts'
 import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
 import type { Group } from '../replica/group.ts'
@@ -62,7 +62,7 @@ export class Maintenance {
 
   #schedule(task: MaintenanceTask): void {
     const pauseMs = this.#pausesMs.get(task) ?? task.everyMs
-    const timer = this.#clock.setTimer(pauseMs, () => {
+    const timer = setPollTimer(this.#clock, pauseMs, () => {
       this.#timers.delete(timer)
       if (this.#isStopped) return
       this.#pausesMs.set(task, Math.max(task.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))

@@ -253,6 +253,7 @@ export class NodeParts implements RunningNode {
     this.#node.control.start(seed, predicted)
     this.#node.refreshUsers()
     host.start()
+    if (this.#node.options.isStandalone === true) host.campaignAlone()
     this.#peerLocator = startPeerLocator(this.#node, this.#directory)
     this.#monitor.start()
     this.#reportMissingPassword()

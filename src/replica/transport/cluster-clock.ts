@@ -6,6 +6,7 @@
 import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import { IdleTick } from '../../env/idle-tick.ts'
 import type { Logger } from '../../env/logger.ts'
 
 /** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
@@ -31,6 +32,7 @@ export type ClockReading = { readonly wallMs: number; readonly askedMs: number }
 type Bounds = { readonly lowMs: number; readonly highMs: number }
 
 export class ClusterClock implements Clock {
+  readonly polls: IdleTick
   readonly #own: Clock
   readonly #logger: Logger
   readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()
@@ -43,6 +45,7 @@ export class ClusterClock implements Clock {
   #isSkewed = false
 
   constructor(own: Clock, logger: Logger) {
+    this.polls = new IdleTick(own)
     this.#own = own
     this.#logger = logger
   }

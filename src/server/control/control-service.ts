@@ -12,7 +12,7 @@ import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
 import { assignedReplicas, movesInProgress, retirementsOf } from '../../cluster/replica-moves.ts'
 import { groupsOf, stayingNodes } from '../../cluster/replicas.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
+import { type Clock, setPollTimer, type Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
@@ -179,7 +179,7 @@ export class ControlService {
   }
 
   #schedule(): void {
-    this.#timer = this.#options.clock.setTimer(KEEP_MS, () => {
+    this.#timer = setPollTimer(this.#options.clock, KEEP_MS, () => {
       if (this.#isStopped) return
       this.#keep()
       this.#schedule()

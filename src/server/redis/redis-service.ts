@@ -8,7 +8,7 @@ import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { MemoryLeases } from '../../base/memory-lease.ts'
 import { type Catalog, soleGroup } from '../../cluster/catalog.ts'
-import { type Clock, sleep, type Timer } from '../../env/clock.ts'
+import { type Clock, setPollTimer, sleep, type Timer } from '../../env/clock.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
 import type { Random } from '../../env/random.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -195,7 +195,7 @@ export class RedisService {
   /** `CONFIG SET timeout`: disconnects clients that are idle for this long and have no pending replies. */
   #watchIdle(): void {
     const { clock, facts } = this.#options
-    this.#idleTimer = clock.setTimer(IDLE_POLL_MS, () => {
+    this.#idleTimer = setPollTimer(clock, IDLE_POLL_MS, () => {
       const limitMs = facts.configuration.idleTimeoutSeconds * 1_000
       const sinceMs = clock.monotonicMs() - limitMs
       for (const { session, connection, protocol } of limitMs === 0 ? [] : this.#clients.values()) {

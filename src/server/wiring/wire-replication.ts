@@ -39,6 +39,7 @@ export function wireGroupHost(
       mayCreate: (group) => group === CONTROL_GROUP || node.cluster.mayBelongTo(group),
       onChange: (group) => node.routers?.leaderChanged(group),
       onApplied: (group) => {
+        node.world.clock.polls.onActivity()
         space.monitor.onApplied()
         node.upgrade.observe(node.groupHere(group)?.store.applied.machineVersion ?? 1)
         node.control?.onApplied(group)
