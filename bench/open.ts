@@ -1,55 +1,147 @@
 /**
- * The time from `import('holdfast')` until `open()` resolves, each in a new process, from the built package.
+ * What an embedded database costs before it has any load, beside the latest release: the time from `import('holdfast')` until a
+ * row has been written and read, the size of a new directory, and an idle process. Each sample is a new process with the built
+ * package. Needs Linux and the git history.
  *
- *   npm run build && node bench/open.ts [--rounds 7]
+ *   npm run build && node bench/open.ts [--rounds 5] [--settle-seconds 35] [--idle-seconds 15]
+ *
+ * The two idle processes run side by side. They settle first, because V8 shrinks its heaps for about half a minute.
  */
-import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { execFile, execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
-import { printRows, type Row } from './own-node.ts'
+import { parseArgs, promisify } from 'node:util'
+import { renderColumns } from '../src/cli/columns.ts'
+import { checkoutOf, LATEST_RELEASE } from '../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../tools/source-files.ts'
 import { summarize } from './rounds.ts'
 
-type Sample = { readonly wallMs: number; readonly cpuMs: number }
+type Figure =
+  | 'openMs'
+  | 'rowMs'
+  | 'cpuMs'
+  | 'openMib'
+  | 'closedMib'
+  | 'wakeups'
+  | 'nodeWakeups'
+  | 'idleCpuMs'
+  | 'callMs'
+type Sample = Readonly<Record<Figure, number>>
+type Case = 'installed' | 'new' | 'existing' | 'idle'
 
-const PROGRAM = `
-  const [startMs, before] = [performance.now(), process.cpuUsage()]
-  const { open } = await import(${JSON.stringify(new URL('../dist/index.js', import.meta.url))})
-  const db = await open({ dataDir: process.argv[1] })
-  const [wallMs, { user, system }] = [performance.now() - startMs, process.cpuUsage(before)]
+/** Plain JavaScript, so that the process does not load the type stripper. A wakeup is a voluntary context switch. */
+const PROGRAM = String.raw`
+  import { readdirSync, readFileSync, statSync } from 'node:fs'
+  import { setTimeout as sleep } from 'node:timers/promises'
+  const [entry, dataDir, settleSeconds, idleSeconds] = process.argv.slice(1)
+  const cpuMs = () => (process.cpuUsage().user + process.cpuUsage().system) / 1000
+  const mib = () => readdirSync(dataDir, { recursive: true })
+    .reduce((sum, name) => sum + (statSync(dataDir + '/' + name, { throwIfNoEntry: false })?.blocks ?? 0) / 2048, 0)
+
+  const [startMs, startCpuMs] = [performance.now(), cpuMs()]
+  const db = await (await import(entry)).open({ dataDir })
+  const sample = { openMs: performance.now() - startMs }
+  const notes = await db.collections.create('notes', { id: 'auto', schema: { title: 'string' } })
+  const writeAndRead = async () => {
+    const [row] = await notes.get(await notes.insert([{ title: 'first' }]))
+    if (row.title !== 'first') throw new Error('the row was not stored')
+  }
+  await writeAndRead()
+  Object.assign(sample, { rowMs: performance.now() - startMs, cpuMs: cpuMs() - startCpuMs })
+
+  if (idleSeconds !== undefined) {
+    const status = (thread) => readFileSync('/proc/self/task/' + thread + '/status', 'utf8')
+    await sleep(1000 * settleSeconds)
+    const node = readdirSync('/proc/self/task').find((thread) => status(thread).includes('holdfast-node'))
+    const counters = () => ({
+      idleCpuMs: cpuMs(),
+      wakeups: process.resourceUsage().voluntaryContextSwitches,
+      nodeWakeups: Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status(node))[1]),
+    })
+    const before = counters()
+    await sleep(1000 * idleSeconds)
+    for (const [name, count] of Object.entries(counters())) sample[name] = (count - before[name]) / idleSeconds
+    const calledMs = performance.now()
+    await writeAndRead()
+    Object.assign(sample, { callMs: performance.now() - calledMs, openMib: mib() })
+  }
   await db.close()
-  console.log(JSON.stringify({ wallMs, cpuMs: (user + system) / 1000 }))`
+  console.log(JSON.stringify({ ...sample, closedMib: mib() }))`
 
-const { values } = parseArgs({ options: { rounds: { type: 'string', default: '7' } } })
+const ROWS: readonly (readonly [string, Case, Figure])[] = [
+  ['first row, first run after installation (ms)', 'installed', 'rowMs'],
+  ['first row, new directory (ms)', 'new', 'rowMs'],
+  ['  until open() resolves (ms)', 'new', 'openMs'],
+  ['  CPU time (ms)', 'new', 'cpuMs'],
+  ['first row, existing directory (ms)', 'existing', 'rowMs'],
+  ['new directory, closed (MiB)', 'new', 'closedMib'],
+  ['  after a second run (MiB)', 'existing', 'closedMib'],
+  ["  open, with RocksDB's preallocation (MiB)", 'idle', 'openMib'],
+  ['idle wakeups per second, all threads', 'idle', 'wakeups'],
+  ["  the node's thread", 'idle', 'nodeWakeups'],
+  ['idle CPU time (ms per second)', 'idle', 'idleCpuMs'],
+  ['first write and read after idling (ms)', 'idle', 'callMs'],
+]
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '5' },
+    'settle-seconds': { type: 'string', default: '35' },
+    'idle-seconds': { type: 'string', default: '15' },
+  },
+})
 const root = mkdtempSync(join(tmpdir(), 'holdfast-open-'))
+const samples: { readonly build: string; readonly kind: Case; readonly sample: Sample }[] = []
 
-function openOnce(directory: string, cache: string): Sample {
-  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, cache) }
-  const args = ['--input-type=module', '-e', PROGRAM, join(root, directory)]
-  return JSON.parse(execFileSync(process.execPath, args, { env, encoding: 'utf8' })) as Sample
+/** An installed release has only its source. Builds it with its own script and this checkout's compilers. */
+function buildRelease(): string {
+  const installed = checkoutOf(LATEST_RELEASE.name)
+  const [directory, archive] = [join(root, 'release'), join(root, 'release.tar')]
+  const modules = join(directory, 'node_modules')
+  mkdirSync(directory)
+  execFileSync('git', ['archive', '--output', archive, LATEST_RELEASE.commit], { cwd: PROJECT_ROOT })
+  execFileSync('tar', ['-xf', archive], { cwd: directory })
+  symlinkSync(join(PROJECT_ROOT, 'node_modules'), modules)
+  execFileSync(process.execPath, [join(directory, 'tools/build.js')])
+  rmSync(modules)
+  symlinkSync(join(installed, 'node_modules'), modules)
+  // The first samples' syncs would otherwise wait for these files.
+  execFileSync('sync', ['--file-system', directory])
+  return directory
 }
 
-function rowOf(name: string, samples: readonly Sample[]): Row {
-  const { median, min, max } = summarize(samples.map(({ wallMs }) => Math.round(wallMs)))
-  const cpuMs = Math.round(summarize(samples.map((sample) => sample.cpuMs)).median)
-  return [`open(), ${name}`, '≤ 600 ms', `${median} ms (${min} to ${max}), ${cpuMs} ms of CPU time`]
+/** The runs with one `name` share a compile cache. */
+async function measure(build: string, kind: Case, name: string): Promise<void> {
+  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, `cache-${name}`) }
+  const dataDir = join(root, `${kind === 'existing' ? 'new' : kind}-${name}`)
+  const idle = kind === 'idle' ? [values['settle-seconds'], values['idle-seconds']] : []
+  const args = ['--input-type=module', '-e', PROGRAM, join(build, 'dist/index.js'), dataDir, ...idle]
+  const { stdout } = await promisify(execFile)(process.execPath, args, { env })
+  samples.push({ build, kind, sample: JSON.parse(stdout) as Sample })
+}
+
+function cellOf(build: string, kind: Case, figure: Figure): string {
+  const found = samples.filter((one) => one.build === build && one.kind === kind)
+  const { median, min, max } = summarize(found.map(({ sample }) => sample[figure]))
+  const show = (value: number): string => value.toFixed(median < 100 ? 1 : 0)
+  return show(min) === show(max) ? show(median) : `${show(median)} (${show(min)} to ${show(max)})`
 }
 
 try {
-  const cold: Sample[] = []
-  const empty: Sample[] = []
-  const existing: Sample[] = []
-  for (let round = 0; round < Number(values.rounds); round++) {
-    cold.push(openOnce(`first-${round}`, `cache-${round}`))
-    empty.push(openOnce(`second-${round}`, `cache-${round}`))
-    existing.push(openOnce(`second-${round}`, `cache-${round}`))
-  }
-  printRows([
-    rowOf('first run after installation', cold),
-    rowOf('new directory', empty),
-    rowOf('existing directory', existing),
+  console.error(`building ${LATEST_RELEASE.name}`)
+  const builds = [PROJECT_ROOT, buildRelease()]
+  console.error('measuring starts')
+  for (let round = 0; round < Number(values.rounds); round++)
+    for (const kind of ['installed', 'new', 'existing'] as const)
+      for (const [at, build] of builds.entries()) await measure(build, kind, `${at}-${round}`)
+  console.error('measuring idle processes')
+  await Promise.all(builds.map((build, at) => measure(build, 'idle', `${at}-0`)))
+  const rows = ROWS.map(([label, kind, figure]) => [
+    label,
+    ...builds.map((build) => cellOf(build, kind, figure)),
   ])
+  console.log(renderColumns(['WHAT', 'THIS BUILD', LATEST_RELEASE.name], rows))
 } finally {
   rmSync(root, { recursive: true, force: true })
 }
