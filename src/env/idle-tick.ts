@@ -21,7 +21,7 @@ type Poll = {
 
 /** Ticks fall on multiples of their interval, so that a timer outside the node can share their wakeups. */
 export function untilIdleTickMs(nowMs: number): number {
-  return IDLE_TICK_MS - (nowMs % IDLE_TICK_MS)
+  return IDLE_TICK_MS - (Math.floor(nowMs) % IDLE_TICK_MS)
 }
 
 export class IdleTick implements PollTimers {
@@ -76,7 +76,7 @@ export class IdleTick implements PollTimers {
 
   #runDue(): void {
     const nowMs = this.#clock.monotonicMs()
-    const nextTickMs = nowMs + untilIdleTickMs(nowMs)
+    const nextTickMs = Math.floor(nowMs) + untilIdleTickMs(nowMs)
     const due = [...this.#polls].filter(({ startMs, intervalMs }) => startMs + intervalMs < nextTickMs)
     this.#tick = null
     // One poll may cancel another.

@@ -59,6 +59,8 @@ test('a node detects and repairs corrupt files while it serves', async (t) => {
   const directory = await temporaryDirectory(t)
   const client = await startNode(t, directory)
   const engine = join(directory, 'engines', 'group-1')
+  // The pipeline below may arrive as a frame that is too large for the first segment.
+  assert.equal(await ask(client, 'SET', 'first', VALUE.repeat(200)), 'OK')
   const writes: Promise<string>[] = []
   for (let key = 0; key < KEYS; key++) writes.push(ask(client, 'SET', `k${key}`, VALUE))
   assert((await Promise.all(writes)).every((answer) => answer === 'OK'))
@@ -93,7 +95,7 @@ test('a node detects and repairs corrupt files while it serves', async (t) => {
 
   const listed = await quarantine('list', directory)
   assert.match(listed, /^engines\/evidence\/group-1 .* its bytes changed since it was written/m)
-  assert.match(listed, /^log\/evidence\/0000000001\.segment +32\.0 MiB /m)
+  assert.match(listed, /^log\/evidence\/0000000001\.segment +512 KiB /m)
   assert.match(await quarantine('inspect', directory, 'engines/evidence/group-1'), /\.sst: its bytes changed/)
   assert.match(await quarantine('inspect', directory, 'log/evidence/0000000001.segment'), / DAMAGED: /)
   assert.match(
