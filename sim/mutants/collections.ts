@@ -149,8 +149,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/collections/view/search-segment.ts',
-        '  const first = indexed?.covered ?? 0\n',
-        '  const first = indexed === null ? 0 : searched.count\n',
+        '  const covered = approximate?.covered ?? 0\n',
+        '  const covered = approximate === null ? 0 : searched.count\n',
       ),
     ],
   },

@@ -6,16 +6,15 @@
  * Failure model: a call that throws, or that does not finish in time, fails the scan.
  */
 import assert from 'node:assert/strict'
+import { type KernelCall, SCAN_FUNCTIONS } from '../collections/distance/parallel-scan.ts'
 import { type Kernel, LANE_COUNT } from '../collections/distance/region.ts'
-
-type Arguments = Parameters<Kernel['score']>
 
 const UNCLAIMED = 0
 const UNFINISHED = 1
 const FAILED = 2
 const HEADER_BYTES = 16
-/** The count of numbers stored per call: the memory region's number, followed by the kernel's arguments. */
-const CALL_NUMBERS = 13
+/** The count of numbers stored per call: the memory region, the kernel function and its arguments. */
+const CALL_NUMBERS = 14
 /**
  * The timeout for the claimed calls to finish. A call takes less than a millisecond, so this only keeps a dead thread from
  * blocking the view worker for ever.
@@ -35,9 +34,10 @@ export class ScanQueue {
     this.#calls = new Float64Array(buffer, HEADER_BYTES)
   }
 
-  set(index: number, region: number, args: Arguments): void {
+  set(index: number, region: number, { name, args }: KernelCall): void {
     this.#calls[index * CALL_NUMBERS] = region
-    this.#calls.set(args, index * CALL_NUMBERS + 1)
+    this.#calls[index * CALL_NUMBERS + 1] = SCAN_FUNCTIONS.indexOf(name)
+    this.#calls.set(args, index * CALL_NUMBERS + 2)
   }
 
   publish(count: number): void {
@@ -55,9 +55,10 @@ export class ScanQueue {
   work(kernelOf: (region: number) => Kernel, onFailure: (error: unknown) => void): void {
     for (let left = this.#load(UNCLAIMED); left > 0; left = this.#load(UNCLAIMED)) {
       if (Atomics.compareExchange(this.#counters, UNCLAIMED, left, left - 1) !== left) continue
-      const [region, ...args] = this.#calls.subarray((left - 1) * CALL_NUMBERS, left * CALL_NUMBERS)
+      const [region, called, ...args] = this.#calls.subarray((left - 1) * CALL_NUMBERS, left * CALL_NUMBERS)
       try {
-        kernelOf(region as number).score(...(args as Arguments))
+        const name = SCAN_FUNCTIONS[called as number] as KernelCall['name']
+        kernelOf(region as number)[name](...(args as KernelCall['args']))
       } catch (error) {
         Atomics.store(this.#counters, FAILED, 1)
         onFailure(error)

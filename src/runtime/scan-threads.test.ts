@@ -3,6 +3,8 @@ import { test } from 'node:test'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
+import { PARALLEL_BYTES_MIN } from '../collections/distance/parallel-scan.ts'
+import { SignCodes } from '../collections/distance/sign-codes.ts'
 import { VectorArena } from '../collections/distance/vector-arena.ts'
 import { VectorTable } from '../collections/distance/vector-table.ts'
 import { DataType, vectorBytes } from '../collections/schema.ts'
@@ -57,4 +59,21 @@ test('a parallel scan returns the hits of a serial one, whichever threads run it
   compare()
   idle.mock.restore()
   compare()
+})
+
+test('other threads compute the same bounds from one-bit codes', (t) => {
+  const random = createSimRandom(1)
+  const pool = new ScanThreads(1, createSimLog(createScheduler()).logger('node'))
+  t.after(() => pool.stop())
+  const values = new Float32Array(20_000).map(() => random.next() - 0.5)
+  const codes = new SignCodes(new VectorArena(pool), 'L2', 16, [])
+  for (let at = 0; codes.memoryBytes < 2 * PARALLEL_BYTES_MIN; at++)
+    codes.appendGroup(values.subarray(at, at + 256))
+  const nearRows = (): Uint32Array => codes.estimate(values.subarray(0, 16), null, 0, codes.count).take(0)
+  const idle = t.mock.method(ScanQueue.prototype, 'work', () => {})
+  pool.isActive = true
+  const parallel = nearRows()
+  pool.isActive = false
+  assert.deepEqual(parallel, nearRows())
+  assert(parallel.length > 0 && idle.mock.callCount() === 1)
 })

@@ -5,7 +5,7 @@
  * Failure model: a thread that fails is logged and fails the scan that it worked on. Later scans use the remaining threads.
  */
 import { Worker } from 'node:worker_threads'
-import type { ScanPool, ScoreCall } from '../collections/distance/parallel-scan.ts'
+import type { KernelCall, ScanPool } from '../collections/distance/parallel-scan.ts'
 import type { Region } from '../collections/distance/region.ts'
 import type { Logger } from '../env/logger.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
@@ -28,16 +28,17 @@ export class ScanThreads implements ScanPool {
     this.#logger = logger
   }
 
-  run(calls: readonly ScoreCall[]): void {
+  run(calls: readonly KernelCall[]): void {
     this.#running ??= this.#start()
     this.#usedMs = performance.now()
     const { queue, workers, regions } = this.#running
-    for (const [index, { region, args }] of calls.entries()) {
+    for (const [index, call] of calls.entries()) {
+      const { region } = call
       if (!regions.includes(region)) {
         regions.push(region)
         for (const worker of workers) worker.postMessage(region.memory)
       }
-      queue.set(index, regions.indexOf(region), args)
+      queue.set(index, regions.indexOf(region), call)
     }
     queue.publish(calls.length)
     queue.work(

@@ -49,6 +49,10 @@ export class ViewMemoryGuard {
   /** A compaction may exceed the budget, because it frees more than it takes. */
   readonly hasMemoryFor: MemoryCheck = (bytes, purpose) => {
     if (purpose === 'compaction') return bytes < CHECKED_BYTES_MIN || bytes <= this.#temporaryBytesMax
+    if (purpose === 'cache')
+      return (
+        this.#mayCache && bytes <= Math.min(this.#unusedBytes, spareBytesFor('index', this.#recentMemory))
+      )
     const memory = this.#memory.measure()
     // No scan can replace a text index, so it may exceed the budget, as a load may.
     if (purpose === 'textIndex') return bytes <= spareBytesFor('index', memory)

@@ -37,7 +37,7 @@ export function encode(method: 'Insert' | 'Query' | 'Search', request: object): 
 /** The decoded reply to bytes that `encode` made. */
 export function send<Reply>(
   client: Client,
-  method: 'Insert' | 'Query' | 'Search',
+  method: 'GetVersion' | 'Insert' | 'Query' | 'Search',
   request: Buffer,
 ): Promise<Reply> {
   const { path, responseDeserialize } = service[method] as unknown as Method

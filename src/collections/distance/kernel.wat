@@ -259,4 +259,125 @@
       (f32.store (i32.add (local.get $scores) (i32.shl (local.get $index) (i32.const 2))) (local.get $score))
       (br_if $next
         (i32.lt_u (local.tee $index (i32.add (local.get $index) (i32.const 1))) (local.get $count)))))
+
+  ;; Applies a fixed pseudorandom rotation to the f32 vector at `from`, whose `bytes` are a multiple of 32. Each stage flips
+  ;; random signs, and interleaves the sums and differences of the two halves. The stages alternate between `from` and `to`,
+  ;; so an even number of them leaves the result at `from`. Each stage multiplies the length by the square root of 2.
+  (func (export "rotate") (param $from i32) (param $to i32) (param $bytes i32) (param $stages i32)
+    (local $half i32) (local $at i32) (local $out i32) (local $random v128) (local $a v128) (local $b v128) (local $sum v128)
+    (local.set $half (i32.shr_u (local.get $bytes) (i32.const 1)))
+    (local.set $random (v128.const i32x4 0x243f6a88 0x85a308d3 0x13198a2e 0x03707344))
+    (loop $stage
+      (local.set $at (local.get $from))
+      (local.set $out (local.get $to))
+      (loop $next
+        ;; Xorshift32 in each lane.
+        (local.set $random (v128.xor (local.get $random) (i32x4.shl (local.get $random) (i32.const 13))))
+        (local.set $random (v128.xor (local.get $random) (i32x4.shr_u (local.get $random) (i32.const 17))))
+        (local.set $random (v128.xor (local.get $random) (i32x4.shl (local.get $random) (i32.const 5))))
+        (local.set $a (v128.xor (v128.load (local.get $at)) (i32x4.shl (local.get $random) (i32.const 31))))
+        (local.set $b (v128.load (i32.add (local.get $at) (local.get $half))))
+        (local.set $sum (f32x4.add (local.get $a) (local.get $b)))
+        (local.set $b (f32x4.sub (local.get $a) (local.get $b)))
+        (v128.store (local.get $out)
+          (i8x16.shuffle 0 1 2 3 16 17 18 19 4 5 6 7 20 21 22 23 (local.get $sum) (local.get $b)))
+        (v128.store offset=16 (local.get $out)
+          (i8x16.shuffle 8 9 10 11 24 25 26 27 12 13 14 15 28 29 30 31 (local.get $sum) (local.get $b)))
+        (local.set $out (i32.add (local.get $out) (i32.const 32)))
+        (br_if $next (i32.ne
+          (local.tee $at (i32.add (local.get $at) (i32.const 16))) (i32.add (local.get $from) (local.get $half)))))
+      (local.set $at (local.get $from))
+      (local.set $from (local.get $to))
+      (local.set $to (local.get $at))
+      (br_if $stage (local.tee $stages (i32.sub (local.get $stages) (i32.const 1))))))
+
+  ;; Lower bounds of the distances of `count` > 0 groups of 16 rows, from their one-bit codes. sign-quantizer.ts defines the
+  ;; layout and the formula. Reads 16 bits per group at `masks`, and writes 16 `bounds` and their minimum. A row whose bit is
+  ;; clear gets infinity, and one whose bound overflows gets minus infinity. A group without a set bit gets only its minimum.
+  (func (export "estimate")
+    (param $group i32) (param $count i32) (param $code_bytes i32) (param $masks i32) (param $minima i32) (param $bounds i32)
+    (param $tables i32) (param $constant f32) (param $weight f32) (param $step f32) (param $offset f32) (param $margin f32)
+    (local $at i32) (local $end i32) (local $table i32) (local $mask i32) (local $quarter i32) (local $nibble v128)
+    (local $a v128) (local $b v128) (local $low v128) (local $high v128) (local $least v128) (local $infinity v128)
+    ;; Derived from a parameter, so that V8 keeps these in registers instead of rebuilding constants inside the loops.
+    (local.set $nibble (i8x16.splat (i32.or (i32.const 15) (i32.eqz (local.get $count)))))
+    (local.set $infinity (i32x4.splat (i32.or (i32.const 0x7f800000) (i32.eqz (local.get $count)))))
+    (loop $groups
+      (local.set $least (local.get $infinity))
+      (local.set $end (i32.add (local.tee $at (local.get $group)) (local.get $code_bytes)))
+      (if (local.tee $mask (i32.load16_u (local.get $masks))) (then
+        (local.set $table (local.get $tables))
+        (local.set $low (local.tee $high (v128.const i64x2 0 0)))
+        (loop $codes
+          (local.set $a (v128.load (local.get $at)))
+          (local.set $b (v128.load offset=16 (local.get $at)))
+          (local.set $a (i8x16.add
+            (i8x16.add
+              (i8x16.swizzle (v128.load offset=0 (local.get $table)) (v128.and (local.get $a) (local.get $nibble)))
+              (i8x16.swizzle (v128.load offset=16 (local.get $table))
+                (v128.and (i16x8.shr_u (local.get $a) (i32.const 4)) (local.get $nibble))))
+            (i8x16.add
+              (i8x16.swizzle (v128.load offset=32 (local.get $table)) (v128.and (local.get $b) (local.get $nibble)))
+              (i8x16.swizzle (v128.load offset=48 (local.get $table))
+                (v128.and (i16x8.shr_u (local.get $b) (i32.const 4)) (local.get $nibble))))))
+          (local.set $low (i16x8.add (local.get $low) (i16x8.extend_low_i8x16_u (local.get $a))))
+          (local.set $high (i16x8.add (local.get $high) (i16x8.extend_high_i8x16_u (local.get $a))))
+          (local.set $table (i32.add (local.get $table) (i32.const 64)))
+          (br_if $codes (i32.ne (local.tee $at (i32.add (local.get $at) (i32.const 32))) (local.get $end))))
+        (local.set $quarter (i32.const 0))
+        (loop $quarters
+          (local.set $at (i32.add (local.get $end) (local.get $quarter)))
+          (local.set $a (f32x4.add (f32x4.splat (local.get $offset))
+            (f32x4.mul (f32x4.splat (local.get $step)) (f32x4.convert_i32x4_s (i32x4.extend_low_i16x8_u (local.get $low))))))
+          (local.set $a (f32x4.sub
+            (f32x4.add (f32x4.splat (local.get $constant))
+              (f32x4.mul (v128.load (local.get $at)) (f32x4.splat (local.get $weight))))
+            (f32x4.add (f32x4.mul (v128.load offset=64 (local.get $at)) (local.get $a))
+              (f32x4.mul (v128.load offset=128 (local.get $at)) (f32x4.splat (local.get $margin))))))
+          (local.set $a
+            (v128.bitselect (local.get $a) (f32x4.neg (local.get $infinity)) (f32x4.lt (local.get $a) (local.get $infinity))))
+          (local.set $a (v128.bitselect (local.get $infinity) (local.get $a)
+            (i32x4.eq (v128.and (i32x4.splat (local.get $mask)) (v128.const i32x4 1 2 4 8)) (v128.const i64x2 0 0))))
+          (v128.store (i32.add (local.get $bounds) (local.get $quarter)) (local.get $a))
+          (local.set $least (f32x4.pmin (local.get $least) (local.get $a)))
+          ;; Move the sums and bits of the next four rows to the front.
+          (local.set $low (i8x16.shuffle 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 (local.get $low) (local.get $high)))
+          (local.set $high (i8x16.shuffle 8 9 10 11 12 13 14 15 0 1 2 3 4 5 6 7 (local.get $high) (local.get $high)))
+          (local.set $mask (i32.shr_u (local.get $mask) (i32.const 4)))
+          (br_if $quarters (i32.ne (local.tee $quarter (i32.add (local.get $quarter) (i32.const 16))) (i32.const 64))))))
+      (local.set $least (f32x4.pmin (local.get $least)
+        (i8x16.shuffle 8 9 10 11 12 13 14 15 0 1 2 3 4 5 6 7 (local.get $least) (local.get $least))))
+      (v128.store32_lane 0 (local.get $minima)
+        (f32x4.pmin (local.get $least) (i64x2.shr_u (local.get $least) (i32.const 32))))
+      (local.set $group (i32.add (local.get $end) (i32.const 192)))
+      (local.set $masks (i32.add (local.get $masks) (i32.const 2)))
+      (local.set $minima (i32.add (local.get $minima) (i32.const 4)))
+      (local.set $bounds (i32.add (local.get $bounds) (i32.const 64)))
+      (br_if $groups (local.tee $count (i32.sub (local.get $count) (i32.const 1))))))
+
+  ;; Tests the i64 or f64 values from address 0 up to `end`, a multiple of 32, against the two inclusive bounds at `end`.
+  ;; Writes the byte `inside` or `outside` for each. Filters call this on a memory of their own.
+  (func (export "range") (param $is_long i32) (param $end i32) (param $truths i32) (param $inside i32) (param $outside i32)
+    (local $at i32) (local $low v128) (local $high v128) (local $yes v128) (local $no v128) (local $a v128) (local $b v128)
+    (local.set $low (v128.load64_splat (local.get $end)))
+    (local.set $high (v128.load64_splat offset=8 (local.get $end)))
+    (local.set $yes (i8x16.splat (local.get $inside)))
+    (local.set $no (i8x16.splat (local.get $outside)))
+    (loop $next
+      (local.set $a (v128.load (local.get $at)))
+      (local.set $b (v128.load offset=16 (local.get $at)))
+      (if (local.get $is_long)
+        (then
+          (local.set $a (v128.and (i64x2.ge_s (local.get $a) (local.get $low)) (i64x2.le_s (local.get $a) (local.get $high))))
+          (local.set $b (v128.and (i64x2.ge_s (local.get $b) (local.get $low)) (i64x2.le_s (local.get $b) (local.get $high)))))
+        (else
+          (local.set $a (v128.and (f64x2.ge (local.get $a) (local.get $low)) (f64x2.le (local.get $a) (local.get $high))))
+          (local.set $b (v128.and (f64x2.ge (local.get $b) (local.get $low)) (f64x2.le (local.get $b) (local.get $high))))))
+      ;; Narrow the four masks from eight bytes to one.
+      (local.set $a (i16x8.narrow_i32x4_s (local.get $a) (local.get $b)))
+      (local.set $a (i16x8.narrow_i32x4_s (local.get $a) (local.get $a)))
+      (v128.store32_lane 0 (local.get $truths)
+        (v128.bitselect (local.get $yes) (local.get $no) (i8x16.narrow_i16x8_s (local.get $a) (local.get $a))))
+      (local.set $truths (i32.add (local.get $truths) (i32.const 4)))
+      (br_if $next (i32.ne (local.tee $at (i32.add (local.get $at) (i32.const 32))) (local.get $end)))))
 )

@@ -7,14 +7,21 @@ import { collectAllowed } from './allowed-rows.ts'
 import type { Ranking } from './ranking.ts'
 import { BATCH_ROWS, type Kernel, LANE_COUNT, type Lane, type Region } from './region.ts'
 
-export type ScoreCall = { readonly region: Region; readonly args: Parameters<Kernel['score']> }
+/** The kernel functions that scan threads run. They take equally many arguments. */
+export const SCAN_FUNCTIONS = ['score', 'estimate'] as const
+
+export type KernelCall = {
+  readonly region: Region
+  readonly name: (typeof SCAN_FUNCTIONS)[number]
+  readonly args: Parameters<Kernel['score']>
+}
 
 /** Threads that help with scans. The simulator has none. */
 export interface ScanPool {
   /** Whether scans may use the pool now. True only while several queries are pending; a single query runs on one thread. */
   readonly isActive: boolean
   /** Runs at most `LANE_COUNT` calls, and returns when all have finished. */
-  run(calls: readonly ScoreCall[]): void
+  run(calls: readonly KernelCall[]): void
 }
 
 type ScannedBlock = { readonly region: Region; readonly firstRow: number; readonly count: number }
@@ -27,10 +34,10 @@ export type Scan<Block extends ScannedBlock> = {
   /** The bitmap of allowed rows; null: all rows. */
   readonly words: Uint32Array | null
   /** The kernel's arguments for `count` rows from row `start` of the block. */
-  readonly argumentsOf: (block: Block, start: number, count: number, lane: Lane) => ScoreCall['args']
+  readonly argumentsOf: (block: Block, start: number, count: number, lane: Lane) => KernelCall['args']
 }
 
-type Batch = ScoreCall & { readonly lane: Lane; readonly first: number; readonly count: number }
+type Batch = KernelCall & { readonly lane: Lane; readonly first: number; readonly count: number }
 
 /**
  * The vector bytes scored per kernel call: small enough to balance the threads, large enough to amortise the cost of
@@ -64,7 +71,14 @@ export function scanInParallel<Block extends ScannedBlock>(
       const end = block.firstRow + Math.min(start + step, blockEnd)
       const count = words === null ? end - first : collectAllowed(words, first, end, lane.picks)
       if (count > 0)
-        batches.push({ region, args: argumentsOf(block, start, count, lane), lane, first, count })
+        batches.push({
+          region,
+          name: 'score',
+          args: argumentsOf(block, start, count, lane),
+          lane,
+          first,
+          count,
+        })
       if (batches.length === LANE_COUNT) flush()
     }
   }

@@ -47,6 +47,11 @@ export class Ranking {
     this.#keyMin = rangeFilter === null ? Number.NEGATIVE_INFINITY : this.#sign * Math.fround(rangeFilter)
   }
 
+  /** A row beyond this distance cannot become a hit. A distance is the score, negated if larger scores are closer. */
+  get distanceMax(): number {
+    return Number.isNaN(this.#keyEnd) ? Number.POSITIVE_INFINITY : this.#keyEnd
+  }
+
   /** `scores[i]` belongs to row `first + i`, or to row `first + picks[i]` if `picks` is set. */
   offer(scores: Float32Array, count: number, first: number, picks: Uint32Array | null): void {
     const sign = this.#sign

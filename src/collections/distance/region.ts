@@ -71,6 +71,18 @@ export type Kernel = {
     wide: number,
     scores: number,
   ): void
+  range(isLong: number, end: number, truths: number, inside: number, outside: number): void
+  rotate(from: number, to: number, bytes: number, stages: number): void
+  estimate(
+    group: number,
+    count: number,
+    codeBytes: number,
+    masks: number,
+    minima: number,
+    bounds: number,
+    tables: number,
+    ...factors: [constant: number, weight: number, step: number, offset: number, margin: number]
+  ): void
 }
 
 let kernelModule: WebAssembly.Module | null = null

@@ -14,7 +14,7 @@ import { pooledArray } from '../pooled-array.ts'
 import { DataType, vectorBytes } from '../schema.ts'
 import { collectAllowed, hasBit, toWords } from './allowed-rows.ts'
 import { type Bounds, type Hits, isMetricOf, METRICS, type Metric } from './metric.ts'
-import { PARALLEL_BYTES_MIN, type ScoreCall, scanInParallel } from './parallel-scan.ts'
+import { type KernelCall, PARALLEL_BYTES_MIN, scanInParallel } from './parallel-scan.ts'
 import { Ranking, type RowOrder } from './ranking.ts'
 import {
   BATCH_ROWS,
@@ -27,6 +27,7 @@ import {
   SCORES_ADDRESS,
   WIDE_ADDRESS,
 } from './region.ts'
+import { SignCodes } from './sign-codes.ts'
 import { SpilledRows } from './spilled-rows.ts'
 import type { Block, VectorArena } from './vector-arena.ts'
 import type { VectorStorage } from './vector-storage.ts'
@@ -71,6 +72,7 @@ export class VectorTable {
   #regions: readonly Region[] = []
   #capacity = 0
   #count = 0
+  #codes: SignCodes | null = null
 
   constructor(arena: VectorArena, type: DataType, dimension: number, storage: VectorStorage | null = null) {
     const [kind, growth] = KINDS.get(type) ?? assert.fail(`not a dense vector type: ${type}`)
@@ -92,7 +94,8 @@ export class VectorTable {
       this.sizeBytes -
       this.#spilledBytes +
       (this.#staging?.sizeBytes ?? 0) +
-      (this.#spilled?.memoryBytes ?? 0)
+      (this.#spilled?.memoryBytes ?? 0) +
+      (this.#codes?.memoryBytes ?? 0)
     )
   }
 
@@ -108,6 +111,23 @@ export class VectorTable {
 
   get count(): number {
     return this.#count
+  }
+
+  /** The one-bit codes of the leading rows. They may be freed between any two steps of a read. */
+  get codes(): SignCodes | null {
+    return this.#codes
+  }
+
+  /** Replaces the codes with empty ones, which the caller fills. */
+  createCodes(metric: Metric, dimension: number, sample: readonly Float32Array[]): SignCodes {
+    this.freeCodes()
+    this.#codes = new SignCodes(this.#arena, metric, dimension, sample)
+    return this.#codes
+  }
+
+  freeCodes(): void {
+    this.#codes?.free()
+    this.#codes = null
   }
 
   /** `values` is in column layout. Appends all rows, or none if it throws `memoryExhausted`. */
@@ -201,7 +221,7 @@ export class VectorTable {
     }
     const pool = this.#arena.scanPool
     if (pool?.isActive === true && this.#isParallelizable(firstRow, endRow)) {
-      const argumentsOf = (block: RowBlock, start: number, count: number, lane: Lane): ScoreCall['args'] =>
+      const argumentsOf = (block: RowBlock, start: number, count: number, lane: Lane): KernelCall['args'] =>
         this.#argumentsOf(metric, inverse, block, start, count, words !== null, lane)
       scanInParallel(
         pool,
@@ -271,7 +291,7 @@ export class VectorTable {
     }
   }
 
-  /** See `VectorArena.evacuate`. */
+  /** See `VectorArena.evacuate`. The codes do not move, so free them first. */
   moveOutOf(region: Region): void {
     if (!this.#regions.includes(region)) return
     const move = (block: RowBlock): RowBlock => {
@@ -292,6 +312,7 @@ export class VectorTable {
 
   /** Frees the memory, removes the file and leaves the table empty. */
   free(): void {
+    this.freeCodes()
     for (const block of this.#blocks) this.#arena.free(block)
     if (this.#staging !== null) this.#arena.free(this.#staging)
     this.#spilled?.clear()
@@ -437,7 +458,7 @@ export class VectorTable {
     count: number,
     isPicked: boolean,
     lane: Lane | null,
-  ): ScoreCall['args'] {
+  ): KernelCall['args'] {
     return [
       (METRICS as readonly Metric[]).indexOf(metric),
       this.#kind,

@@ -3,6 +3,7 @@
  * per row instead of 2.9).
  */
 import type { DoubleBlock, LongBlock } from './blocks.ts'
+import { testBlockRange } from './range-kernel.ts'
 import { wordsOf } from './row-blocks.ts'
 import { FALSE, makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
 import { findWide, type WideSet } from './value-sets.ts'
@@ -13,6 +14,8 @@ export function testDoubleRange(
   high: number,
   isInside: boolean,
 ): Truths {
+  const tested = testBlockRange(values, low, high, isInside)
+  if (tested !== null) return markUnknown(tested, isMissing)
   const truths = makeTruths(values.length)
   const outside = isInside ? FALSE : TRUE
   for (let row = 0; row < values.length; row++) {
@@ -29,6 +32,8 @@ export function testLongRange(
   high: bigint,
   isInside: boolean,
 ): Truths {
+  const tested = testBlockRange(values, low, high, isInside)
+  if (tested !== null) return markUnknown(tested, isMissing)
   const words = wordsOf(values)
   const [lowLow = 0, lowHigh = 0, highLow = 0, highHigh = 0] = wordsOf(BigInt64Array.of(low, high))
   const truths = makeTruths(values.length)

@@ -4,7 +4,6 @@
  * every loop advances and stops at `end`. As in Milvus, the first of duplicate keys wins.
  */
 import { Buffer } from 'node:buffer'
-import { hasBytesAt } from './value-sets.ts'
 
 /**
  * One step into a JSON value: `key` for an object, `index` for a list (-1 if the step is not a list index).
@@ -44,8 +43,20 @@ export function isJsonPresent(bytes: Uint8Array, at: number): boolean {
 function findKey(bytes: Uint8Array, start: number, end: number, key: Uint8Array): number {
   let at = skipSpace(bytes, start, end)
   while (at < end && bytes[at] === QUOTE) {
-    const keyEnd = skipString(bytes, at, end)
-    const isWanted = isKey(bytes, at, keyEnd, key)
+    // Compare the name while searching for its end. Only a name with escapes needs decoding.
+    let keyEnd = at + 1
+    let matched = 0
+    for (; keyEnd < end; keyEnd++) {
+      const byte = bytes[keyEnd]
+      if (byte === QUOTE || byte === BACKSLASH) break
+      if (matched < key.length && byte === key[matched]) matched++
+    }
+    let isWanted = matched === key.length && keyEnd - at - 1 === matched
+    if (bytes[keyEnd++] === BACKSLASH) {
+      keyEnd = skipString(bytes, at, end)
+      isWanted =
+        keyEnd - at - 2 > key.length && Buffer.from(key).toString('utf8') === readString(bytes, at, keyEnd)
+    }
     // Past the colon.
     at = skipSpace(bytes, skipSpace(bytes, keyEnd, end) + 1, end)
     if (isWanted) return at
@@ -54,14 +65,6 @@ function findKey(bytes: Uint8Array, start: number, end: number, key: Uint8Array)
     at = skipSpace(bytes, at + 1, end)
   }
   return -1
-}
-
-function isKey(bytes: Uint8Array, start: number, end: number, key: Uint8Array): boolean {
-  const length = end - start - 2
-  if (length === key.length && hasBytesAt(bytes, start + 1, key, 0, length)) return true
-  // A key with escapes is longer than its decoded form.
-  if (length <= key.length || bytes.subarray(start, end).indexOf(BACKSLASH) < 0) return false
-  return Buffer.from(key).toString('utf8') === readString(bytes, start, end)
 }
 
 function findItem(bytes: Uint8Array, start: number, end: number, index: number): number {

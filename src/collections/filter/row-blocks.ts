@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
+import { pooledArray } from '../pooled-array.ts'
 import { calculateFloat, calculateInteger, calculateSafeInteger } from './arithmetic.ts'
 import type { Block, DoubleBlock, LongBlock, Missing, TextBlock } from './blocks.ts'
 import { addInterval } from './interval.ts'
@@ -16,7 +17,7 @@ export function columnOf({ columns }: Rows, field: number): Column {
 
 export function missingOf(validity: Validity, start: number, count: number): Missing {
   if (validity === null) return null
-  const isMissing = new Uint8Array(count)
+  const isMissing = pooledArray(Uint8Array, count)
   for (let row = 0; row < count; row++) {
     const at = start + row
     isMissing[row] = (((validity[at >>> 3] as number) >>> (at & 7)) & 1) ^ 1
@@ -26,7 +27,9 @@ export function missingOf(validity: Validity, start: number, count: number): Mis
 
 export function eitherMissing(left: Missing, right: Missing): Missing {
   if (left === null || right === null) return left ?? right
-  return left.map((isMissing, row) => isMissing | (right[row] as number))
+  const either = pooledArray(Uint8Array, left.length)
+  for (let row = 0; row < left.length; row++) either[row] = (left[row] as number) | (right[row] as number)
+  return either
 }
 
 export function loadDoubles(source: Source, block: Block): DoubleBlock {

@@ -2,17 +2,20 @@
  * SQL's three truth values, one byte per row. Unknown has one of true's two bits, so `and` and `or` are
  * bitwise operations on four rows at a time.
  */
+import { pooledArray } from '../pooled-array.ts'
 import type { Missing } from './blocks.ts'
 
 export const FALSE = 0
 export const UNKNOWN = 1
 export const TRUE = 3
+/** The low bit of each of a word's four rows. */
+const LOW_BITS = 0x0101_0101
 
 /** The length is a multiple of 4. Padding rows after the block's end hold arbitrary values. */
 export type Truths = Uint8Array
 
 export function makeTruths(count: number): Truths {
-  return new Uint8Array((count + 3) & ~3)
+  return pooledArray(Uint8Array, (count + 3) & ~3)
 }
 
 function wordsOf(truths: Truths): Uint32Array {
@@ -30,45 +33,35 @@ export function combineTruths(operator: 'and' | 'or', left: Truths, right: Truth
   }
 }
 
-/** Negates in place. Unknown stays unknown. */
+/** Negates in place, by swapping and inverting the two bits of each row. Unknown stays unknown. */
 export function negateTruths(truths: Truths): void {
-  for (let row = 0; row < truths.length; row++) {
-    const truth = truths[row] as number
-    truths[row] = truth === UNKNOWN ? UNKNOWN : TRUE - truth
+  const words = wordsOf(truths)
+  for (let at = 0; at < words.length; at++) {
+    const inverted = ~(words[at] as number)
+    words[at] = ((inverted & LOW_BITS) << 1) | ((inverted >>> 1) & LOW_BITS)
   }
 }
 
 export function markUnknown(truths: Truths, isMissing: Missing): Truths {
   if (isMissing === null) return truths
   for (let row = 0; row < isMissing.length; row++) {
-    if (isMissing[row] !== 0) truths[row] = UNKNOWN
+    const missing = isMissing[row] as number
+    truths[row] = ((truths[row] as number) & (missing - 1)) | missing
   }
   return truths
 }
 
 /** Writes the true rows into a bitmap, starting at byte `to`. */
 export function packTruths(truths: Truths, count: number, bitmap: Uint8Array, to: number): void {
+  const words = wordsOf(truths)
   const whole = count >>> 3
-  for (let byte = 0; byte < whole; byte++) bitmap[to + byte] = packByte(truths, byte * 8)
+  for (let byte = 0; byte < whole; byte++) {
+    const low = ((words[2 * byte] as number) >>> 1) & LOW_BITS
+    const high = ((words[2 * byte + 1] as number) >>> 1) & LOW_BITS
+    // The product has the bits of all eight rows in its top byte.
+    bitmap[to + byte] = Math.imul(low | (high << 4), 0x0102_0408) >>> 24
+  }
   let rest = 0
-  for (let row = whole * 8; row < count; row++) rest |= highBit(truths, row) << (row & 7)
+  for (let row = whole * 8; row < count; row++) rest |= ((truths[row] as number) >>> 1) << (row & 7)
   if (count % 8 > 0) bitmap[to + whole] = rest
-}
-
-/** 1 only for true. */
-function highBit(truths: Truths, row: number): number {
-  return (truths[row] as number) >>> 1
-}
-
-function packByte(truths: Truths, row: number): number {
-  return (
-    highBit(truths, row) |
-    (highBit(truths, row + 1) << 1) |
-    (highBit(truths, row + 2) << 2) |
-    (highBit(truths, row + 3) << 3) |
-    (highBit(truths, row + 4) << 4) |
-    (highBit(truths, row + 5) << 5) |
-    (highBit(truths, row + 6) << 6) |
-    (highBit(truths, row + 7) << 7)
-  )
 }

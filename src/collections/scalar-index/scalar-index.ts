@@ -18,7 +18,10 @@ type ColumnDefinition = { readonly field: number; readonly path: readonly string
 export type ScalarIndexDefinition = ColumnDefinition & { readonly rest?: readonly ColumnDefinition[] }
 
 /** Whether the process can allocate this many more bytes. */
-export type MemoryCheck = (bytes: number, purpose: 'scalarIndex' | 'textIndex' | 'compaction') => boolean
+export type MemoryCheck = (
+  bytes: number,
+  purpose: 'scalarIndex' | 'textIndex' | 'compaction' | 'cache',
+) => boolean
 
 /** From this many new rows, a build checks the memory first and is worth running in the background. */
 export const LARGE_BUILD_ROWS = 4_096

@@ -7,6 +7,8 @@ export type ReadPlan = {
   readonly indexes: readonly string[]
   /** The rows that the read tested, sorted or scored, including deleted rows that it skipped. */
   readonly rowsExamined: number
+  /** The rows that one-bit scans scored exactly. Absent if none ran. */
+  readonly rowsRescored?: number
   /** The fields and JSON paths of the filter and order that an index could serve, but that have none. */
   readonly unindexed: readonly string[]
   /** Set for the slow-scan log: the fields of the filter and order, in the order that suits a compound index. */
@@ -23,17 +25,20 @@ const SLOW_SCAN_ROWS = 100_000
 
 /** Combines the plans of several shards. */
 export function mergePlans(plans: readonly ReadPlan[]): ReadPlan {
+  const rowsRescored = plans.reduce((sum, plan) => sum + (plan.rowsRescored ?? 0), 0)
   return {
     access: plans.some(({ access }) => access === 'scan') ? 'scan' : 'index',
     indexes: [...new Set(plans.flatMap(({ indexes }) => indexes))],
     rowsExamined: plans.reduce((sum, { rowsExamined }) => sum + rowsExamined, 0),
     unindexed: [...new Set(plans.flatMap(({ unindexed }) => unindexed))],
+    ...(rowsRescored > 0 && { rowsRescored }),
   }
 }
 
 /** Collects the plan of one read while it runs. */
 export class ReadTrace {
   rowsExamined = 0
+  rowsRescored = 0
   hasScanned = false
   /** The rows that were listed or scanned without a cached result, and those of them that passed the filter. */
   rowsTested = 0
@@ -47,8 +52,10 @@ export class ReadTrace {
   readonly unindexed: string[] = []
 
   get plan(): ReadPlan {
-    const { hasScanned, indexes, rowsExamined, unindexed } = this
-    return mergePlans([{ access: hasScanned ? 'scan' : 'index', indexes, rowsExamined, unindexed }])
+    const { hasScanned, indexes, rowsExamined, rowsRescored, unindexed } = this
+    return mergePlans([
+      { access: hasScanned ? 'scan' : 'index', indexes, rowsExamined, rowsRescored, unindexed },
+    ])
   }
 
   /** Null unless the read was slow. Counts and searches need every match, so they pass no `rowsReturned`. */

@@ -1,12 +1,13 @@
 /**
- * Finds the nearest rows of one segment, by an exact scan or through an index, whichever is estimated to cost less.
+ * Finds the nearest rows of one segment, by an exact scan, a one-bit scan or an index, whichever is estimated to cost least.
  *
  * An index ignores filters. It returns the nearest of all rows as candidates (a proposal), so the candidates that pass the
  * filter are the nearest allowed rows. A selective filter therefore needs a larger proposal, while it makes the scan
  * cheaper. The estimates depend only on the request and the rows, never on a clock, so the choice is deterministic.
  */
 
-import { countBits, hasBit } from '../bitmap.ts'
+import { hasBit } from '../bitmap.ts'
+import { scanCodes } from '../distance/code-scan.ts'
 import type { Bounds, Hits, Metric } from '../distance/metric.ts'
 import { isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
@@ -15,26 +16,23 @@ import { type Field, vectorBytes } from '../schema.ts'
 import type { Task } from '../task.ts'
 import type { Bm25Parameters, TermStatistics } from '../text/bm25.ts'
 import type { Choice } from './choice.ts'
+import { bitsOfRows } from './index-lookup.ts'
+import { cheapestScanCost, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
 import type { Segment } from './segment.ts'
 
-export type SearchRequest = Choice & {
-  readonly field: Field
-  readonly metric: Metric
-  /** Concatenated, as in a vector column. */
-  readonly queries: Uint8Array
-  readonly queryCount: number
-  /** Present if the field is sparse. */
-  readonly sparse?: SparseSearch | undefined
-  /** Hits per query. */
-  readonly limit: number
-  /** The number of candidates that an index examines. More candidates improve recall. */
-  readonly expansion: number
-  readonly bounds: Bounds | null
-  /** The output fields. */
-  readonly fields: readonly Field[]
-  /** `SearchedSegment.allowed` for each segment, if it has already been evaluated. */
-  readonly allowed?: readonly (Uint8Array | null)[] | undefined
-}
+export type SearchRequest = Choice &
+  ScanRequest & {
+    /** Concatenated, as in a vector column. */
+    readonly queries: Uint8Array
+    readonly queryCount: number
+    /** Present if the field is sparse. */
+    readonly sparse?: SparseSearch | undefined
+    readonly bounds: Bounds | null
+    /** The output fields. */
+    readonly fields: readonly Field[]
+    /** `SearchedSegment.allowed` for each segment, if it has already been evaluated. */
+    readonly allowed?: readonly (Uint8Array | null)[] | undefined
+  }
 
 /** The additional parameters of a search on a sparse field. Plain data, because it is sent between nodes. */
 export type SparseSearch = {
@@ -102,18 +100,15 @@ const ALLOWED_PER_EXPANSION = 1 / 8
  */
 const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
-/** The per-row overhead of a scan, excluding the comparison, in vector components. */
-const ROW_COST = 20
-/** The costs of reading a spill file from the page cache: per read, per checksum call, and per byte copied or verified. */
-const READ_COST = 10_000
-const CHECKSUM_COST = 500
-const BYTE_COST = 0.5
 /** The vector bytes that a scan scores per step. */
 const STEP_BYTES = 16 * 1024 * 1024
 /** Each step ranks its rows separately, which is cheap only if they far outnumber the hits. */
 const STEP_ROWS_PER_HIT_MIN = 64
 
 const NOTHING: Hits = { rows: new Uint32Array(0), scores: new Float32Array(0) }
+
+/** The hits among the first `covered` rows of a segment. */
+type PrefixHits = { readonly near: Hits; readonly covered: number }
 
 export type SearchedSegment = {
   readonly segment: Segment
@@ -126,6 +121,8 @@ export type SearchedSegment = {
   readonly examine: (rowCount: number, isScan: boolean) => void
   /** Rows that may be returned; null: all. */
   readonly allowed: Uint8Array | null
+  /** The number of listed or allowed rows. */
+  readonly allowedCount: number
   /** Breaks ties between equal scores: the lower primary key comes first. */
   readonly compareRows: RowOrder
 }
@@ -143,14 +140,17 @@ export function* searchSegment(
   // A range search can match any number of rows, so it always scans.
   const isExact = listed !== null || bounds !== null || proposer === null
   const indexed = isExact ? null : searchIndex(table, searched, vector, request, proposer)
-  const first = indexed?.covered ?? 0
   const end = listed?.length ?? searched.count
-  searched.examine(end - first, indexed === null)
+  searched.examine(end - (indexed?.covered ?? 0), indexed === null)
+  const approximate =
+    (bounds === null ? yield* searchCodes(table, searched, vector, request, indexed) : null) ?? indexed
+  const covered = approximate?.covered ?? 0
+  const first = listed === null || covered === 0 ? covered : listed.findLastIndex((row) => row < covered) + 1
   const stepRows = Math.max(
     Math.ceil(STEP_BYTES / (vectorBytes(field) + ROW_COST)),
     STEP_ROWS_PER_HIT_MIN * limit,
   )
-  let hits = indexed?.near ?? NOTHING
+  let hits = approximate?.near ?? NOTHING
   for (let from = first; from < end; from += stepRows) {
     if (from > first) yield
     const to = Math.min(end, from + stepRows)
@@ -163,6 +163,43 @@ export function* searchSegment(
   return hits
 }
 
+/** Extends `indexed` by a one-bit scan of the later rows that have codes. Returns null if an exact scan should cover them. */
+function* searchCodes(
+  table: VectorTable,
+  { segment, count, listed, allowed: bits, allowedCount, compareRows }: SearchedSegment,
+  vector: Uint8Array,
+  request: SearchRequest,
+  indexed: PrefixHits | null,
+): Task<PrefixHits | null> {
+  const { field, metric, limit, trace } = request
+  const firstRow = indexed?.covered ?? 0
+  if (firstRow === count) return null
+  const endRow = Math.min(
+    count,
+    planCodeScan(segment, allowedCount * (1 - firstRow / count), request)?.covered ?? 0,
+  )
+  if (endRow <= firstRow) return null
+  const allowed = listed === null ? bits : bitsOfRows(listed, count)
+  const select = (rows: Uint32Array): Uint32Array => {
+    if (trace !== undefined) trace.rowsRescored += rows.length
+    return rows
+  }
+  const hits = yield* scanCodes(table, {
+    field,
+    metric,
+    vector,
+    limit,
+    firstRow,
+    endRow,
+    allowed,
+    compareRows,
+    select,
+  })
+  return (
+    hits && { near: mergeTwo(indexed?.near ?? NOTHING, hits, metric, limit, compareRows), covered: endRow }
+  )
+}
+
 /**
  * Uses the index to find the nearest hits among the first `covered` rows. Returns null if there is no index, or if a scan
  * costs less than finding enough allowed rows through it.
@@ -173,14 +210,14 @@ function searchIndex(
   vector: Uint8Array,
   request: SearchRequest,
   proposer: Proposer,
-): { readonly near: Hits; readonly covered: number } | null {
+): PrefixHits | null {
   const { field, metric, limit } = request
   const { number, allowed, compareRows } = searched
-  let { size, budget } = planLookup(searched, request)
-  for (;;) {
+  for (let size = firstSize(searched, request), cost = 0; ; ) {
     const count = Math.ceil(size)
-    budget -= proposer.costOf(count, field.dimension)
-    const proposal = budget < 0 ? null : proposer.propose(number, field, metric, vector, count)
+    cost += proposer.costOf(count, field.dimension)
+    if (!isWithinBudget(searched, request, cost)) return null
+    const proposal = proposer.propose(number, field, metric, vector, count)
     if (proposal === null) return null
     const { rows, covered, skipped } = proposal
     searched.examine(rows.length + (skipped?.length ?? 0), false)
@@ -221,20 +258,18 @@ function firstAllowed(rows: Uint32Array, allowed: Uint8Array | null, countMax: n
   return first.subarray(0, count)
 }
 
-/**
- * Returns the candidate count of the first index lookup and the cost budget for all lookups. The budget equals one scan, so
- * a search costs at most two scans.
- */
-function planLookup(
-  { segment, count, allowed }: SearchedSegment,
+/** The candidate count of the first index lookup. */
+function firstSize({ count, allowedCount }: SearchedSegment, request: SearchRequest): number {
+  return proposalSize(request, allowedCount / count)
+}
+
+/** Whether index lookups of this total cost are cheaper than a scan. A search therefore costs at most two scans. */
+function isWithinBudget(
+  { segment, allowedCount }: SearchedSegment,
   request: SearchRequest,
-): { readonly size: number; readonly budget: number } {
-  const allowedCount = allowed === null ? count : countBits(allowed, count)
-  if (allowedCount === 0) return { size: 0, budget: -1 }
-  return {
-    size: proposalSize(request, allowedCount / count),
-    budget: scanCost(segment, allowedCount, request.field),
-  }
+  cost: number,
+): boolean {
+  return allowedCount > 0 && cost <= cheapestScanCost(segment, allowedCount, request, cost)
 }
 
 /** The `expansion` of a search that sets none, given the candidates that the index needs for ten hits. */
@@ -253,17 +288,6 @@ function allowedWanted({ limit, expansion }: SearchRequest): number {
   return ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
 }
 
-/** The cost of scanning `rows` evenly spread rows of the segment, in the unit of `Proposer.costOf`. */
-export function scanCost(segment: Segment, rows: number, field: Field): number {
-  const scoring = rows * (field.dimension + ROW_COST)
-  const diskShare = segment.vectorsOf(field.id)?.table.diskShare ?? 0
-  if (diskShare === 0) return scoring
-  const bytes = vectorBytes(field)
-  // Rows that lie close together share a read, which then includes the bytes between them.
-  const reading = Math.min(rows * (READ_COST + bytes * BYTE_COST), segment.count * bytes * BYTE_COST)
-  return scoring + diskShare * (reading + rows * (CHECKSUM_COST + bytes * BYTE_COST))
-}
-
 /** The index lookups with which `searchSegment` will begin, one for each query. None if it will scan. */
 export function firstLookups(
   searched: SearchedSegment,
@@ -271,9 +295,8 @@ export function firstLookups(
   proposer: Proposer,
 ): Lookup[] {
   const { field, metric, queries, queryCount } = request
-  const { size, budget } = planLookup(searched, request)
-  const count = Math.ceil(size)
-  if (budget < proposer.costOf(count, field.dimension)) return []
+  const count = Math.ceil(firstSize(searched, request))
+  if (!isWithinBudget(searched, request, proposer.costOf(count, field.dimension))) return []
   const width = queries.length / queryCount
   return Array.from({ length: queryCount }, (_, query) => {
     const vector = queries.subarray(query * width, (query + 1) * width)
@@ -281,7 +304,13 @@ export function firstLookups(
   })
 }
 
-function mergeTwo(left: Hits, right: Hits, metric: Metric, limit: number, compareRows: RowOrder): Hits {
+export function mergeTwo(
+  left: Hits,
+  right: Hits,
+  metric: Metric,
+  limit: number,
+  compareRows: RowOrder,
+): Hits {
   const length = Math.min(limit, left.rows.length + right.rows.length)
   const rows = new Uint32Array(length)
   const scores = new Float32Array(length)

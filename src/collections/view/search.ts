@@ -1,11 +1,11 @@
 /**
  * Searches each segment of a shard and merges the hits. The search is exact unless the caller supplies an
- * index that proposes candidates. Even then scores are exact, and rows that the index does not cover yet are
+ * index or allows one-bit codes. Even then scores are exact, and rows that the index does not cover yet are
  * scanned.
  */
 
 import { Buffer } from 'node:buffer'
-import { hasBit, intersect } from '../bitmap.ts'
+import { countBits, hasBit, intersect } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import { type Hits, isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
@@ -16,15 +16,10 @@ import { bitsOfRows, type IndexLookup, lookUpTerms, lookupIn } from './index-loo
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { bytesPerRow, checkResultSize, gatherResult, NeedsMemory, VALUE_BYTES } from './result-size.ts'
 import { placeOf } from './row-places.ts'
+import { cheapestScanCost } from './scan-costs.ts'
 import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
-import {
-  type Proposer,
-  proposalSize,
-  type SearchedSegment,
-  scanCost,
-  searchSegment,
-} from './search-segment.ts'
+import { type Proposer, proposalSize, type SearchedSegment, searchSegment } from './search-segment.ts'
 import { type SparseSearcher, sparseSearcher } from './search-sparse.ts'
 import type { SegmentSnapshot } from './segment.ts'
 import type { ShardRead } from './shard-read.ts'
@@ -90,8 +85,9 @@ export class ShardSearch {
       const hits: Hits[] = []
       for (let number = 0; number < segments.length; number++) {
         if (query + number > 0) yield
+        const sampledSearch = sampled[number]
         hits.push(
-          sampled[number]?.(vector) ??
+          (sampledSearch && (yield* sampledSearch(vector))) ??
             this.#searchSparse?.(yield* this.segment(number), query, request.limit) ??
             (yield* searchSegment(yield* this.segment(number), vector, request, this.#proposer)),
         )
@@ -133,7 +129,17 @@ export class ShardSearch {
       read.trace.rowsExamined += rowCount
       read.trace.hasScanned ||= isScan
     }
-    const searched = { segment, number, count, listed, allowed, compareRows: this.#orderOf(number), examine }
+    const allowedCount = listed?.length ?? (allowed === null ? count : countBits(allowed, count))
+    const searched = {
+      segment,
+      number,
+      count,
+      listed,
+      allowed,
+      allowedCount,
+      compareRows: this.#orderOf(number),
+      examine,
+    }
     this.#searched[number] = searched
     return searched
   }
@@ -172,11 +178,13 @@ export class ShardSearch {
     const rows = Math.min(count, lookupIn(lookup, number).count)
     if (rows === 0 || this.#proposer === null || request.bounds !== null) return true
     const size = Math.ceil(proposalSize(request, rows / count))
-    return scanCost(segment, rows, request.field) < this.#proposer.costOf(size, request.field.dimension)
+    const indexCost = this.#proposer.costOf(size, request.field.dimension)
+    return cheapestScanCost(segment, rows, request, indexCost) < indexCost
   }
 
   #planSampled(number: number, request: SearchRequest): SampledSearch | null {
-    if (this.#proposer === null || request.allowed !== undefined || this.#isListed(number)) return null
+    if (this.#proposer === null && request.codeBuilder === undefined) return null
+    if (request.allowed !== undefined || this.#isListed(number)) return null
     return planSampledSearch(this.#read, number, this.#orderOf(number), request, this.#proposer)
   }
 

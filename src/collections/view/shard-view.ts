@@ -26,6 +26,7 @@ import {
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
 import { finish, type Task } from '../task.ts'
 import type { Choice } from './choice.ts'
+import { CodeBuilder } from './code-builder.ts'
 import { revisionsIn, withBackfills } from './early-columns.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { type QueryRequest, queryRows } from './query.ts'
@@ -60,6 +61,7 @@ export class ShardView {
   /** The number of applied rows that had each column. */
   readonly #valueCounts = new Map<number, number>()
   #wasteBytes = 0
+  readonly codeBuilder: CodeBuilder
   readonly compactor: SegmentCompactor
   readonly texts: TextIndexer
   /** Runs tasks one at a time, in order. Any call on the view may come between two steps. */
@@ -96,6 +98,7 @@ export class ShardView {
       createSegment: () => new Segment(arena, this.#schema, storage),
       replace: (number, copy, kept) => this.#replace(number, copy, kept),
     })
+    this.codeBuilder = new CodeBuilder(hasMemoryFor, runInBackground)
     this.#arena = arena
     this.keyField = primaryKeyOf(schema)
     this.#keys = createKeyIndex(kindOfKeys(this.keyField))

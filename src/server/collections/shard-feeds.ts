@@ -240,7 +240,8 @@ export class ShardFeeds {
         ...(connectivity !== null && { connectivity }),
         ...(expansionAdd !== null && { expansionAdd }),
       }
-      return metric === undefined ? [] : [{ field, metric, settings }]
+      const isAutomatic = (parameters['index_type'] || 'AUTOINDEX') === 'AUTOINDEX'
+      return metric === undefined ? [] : [{ field, metric, settings, isAutomatic }]
     })
     const expiryField = expiryFieldOf(collection)
     const diskFields = schema.fields.filter((field) => isOnDisk(collection, field)).map(({ id }) => id)

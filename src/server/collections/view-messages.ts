@@ -26,7 +26,13 @@ export type ShardDefinition = {
   /** The field that holds the expiry time of each row. */
   readonly expiryField?: Field
 }
-export type Graph = { readonly field: Field; readonly metric: IndexMetric; readonly settings?: GraphSettings }
+export type Graph = {
+  readonly field: Field
+  readonly metric: IndexMetric
+  readonly settings?: GraphSettings
+  /** The index type is AUTOINDEX, so large scans may use one-bit codes. */
+  readonly isAutomatic?: boolean
+}
 
 /** Selects rows. */
 export type RowChoice = {

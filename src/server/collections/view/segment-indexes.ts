@@ -24,7 +24,8 @@ import {
   rowNumberLabels,
   unmatchedLabels,
 } from '../../../collections/view/index-labels.ts'
-import { type Proposer, scanCost } from '../../../collections/view/search-segment.ts'
+import { scanCost } from '../../../collections/view/scan-costs.ts'
+import type { Proposer } from '../../../collections/view/search-segment.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
 import type { ShardView } from '../../../collections/view/shard-view.ts'
 import type { Logger } from '../../../env/logger.ts'

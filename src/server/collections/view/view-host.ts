@@ -70,11 +70,11 @@ type Hosted = {
   readonly shard: ByteString
   readonly view: ShardView
   schema: Schema
+  definition: ShardDefinition
   readonly filters: KnownFilters
 }
 
 type Loaded = Hosted & {
-  definition: ShardDefinition
   /** Null unless the load omits dead rows. */
   liveRows: LiveRows | null
   /** Cached until the view changes. */
@@ -242,10 +242,14 @@ export class ViewHost {
     return this.#arena.grownBytes
   }
 
-  /** Frees dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
+  /** Frees one-bit codes, dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
   reclaimMemory(movedBytesMax: number): void {
     this.pins.evict(true)
-    for (const { view } of this.#shards.values()) view.compactor.reclaimMemory()
+    for (const hosted of this.#shards.values()) {
+      for (const table of hosted.view.segments.flatMap(({ tables }) => tables)) table.freeCodes()
+      hosted.footprint = null
+      hosted.view.compactor.reclaimMemory()
+    }
     this.#arena.evacuate(movedBytesMax, (region) => {
       for (const { view } of this.#shards.values())
         for (const table of view.segments.flatMap(({ tables }) => tables)) table.moveOutOf(region)
@@ -329,12 +333,13 @@ export class ViewHost {
     pinned?: PinnedChoice['pinned'],
   ): Asked {
     checkCancelled()
-    const { view, schema, filters } = this.#hosted(shard)
+    const { view, schema, definition, filters } = this.#hosted(shard)
     const indexes = this.#indexes
     return {
       shard,
       view,
       schema,
+      definition,
       filters,
       indexes,
       sinceSeconds,
@@ -538,8 +543,10 @@ function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest
   const { metric, queries, queryCount, limit, expansion, bounds } = request
   const [field] = fieldsOf(hosted, [request.field], false)
   assert(field !== undefined)
+  const graph = hosted.definition.graphs.find((one) => one.field.id === field.id && one.metric === metric)
   return {
     allowed,
+    codeBuilder: graph?.isAutomatic ? hosted.view.codeBuilder : undefined,
     field,
     metric,
     queries,

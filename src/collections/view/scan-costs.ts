@@ -1,0 +1,115 @@
+/**
+ * Estimates the cost of a scan, with and without the one-bit first pass. The unit is that of `Proposer.costOf`: the time in which
+ * an exact scan compares one vector component. docs/internals/design/one-bit-scans.md explains the model.
+ */
+
+import type { Metric } from '../distance/metric.ts'
+import { CODE_DIMENSION_MAX, GROUP_ROWS } from '../distance/sign-quantizer.ts'
+import { type Field, vectorBytes } from '../schema.ts'
+import { type CodeBuilder, PROBE_HITS, reusableCodes } from './code-builder.ts'
+import type { Segment } from './segment.ts'
+
+/** The per-row overhead of a scan, excluding the comparison, in vector components. */
+export const ROW_COST = 20
+/** The costs of reading a spill file from the page cache: per read, per checksum call, and per byte copied or verified. */
+const READ_COST = 10_000
+const CHECKSUM_COST = 500
+const BYTE_COST = 0.5
+/** Smaller selections are scanned exactly. */
+const CODED_ROWS_MIN = 2_048
+const CODED_COMPONENTS_MIN = 1_000_000
+/** Shorter codes exclude too few rows. */
+const CODE_DIMENSION_MIN = 64
+/** No default `ef` exceeds this plus the limit. A search that does asks for more recall than the first pass gives. */
+const EXPANSION_MAX = 448
+/** The fixed cost of a first pass, and its cost per group of rows: a constant and a part per dimension. */
+const PASS_COST = 150_000
+const GROUP_COST = 100
+const GROUP_DIMENSION_COST = 0.6
+/** The cost of selecting a candidate and fetching its vector from a random address, beyond that of scanning it. */
+const CANDIDATE_COST = 600
+/** The cost of the cache misses when an exact scan skips rows. */
+const GAP_COST = 300
+/** The rescored rows that are assumed until the codes exist. */
+const ASSUMED_RESCORED = 100
+/** Real queries lie further from their neighbours than stored vectors do, and so rescore more rows. */
+const PROBE_FACTOR = 1.5
+
+export type ScanRequest = {
+  readonly field: Field
+  readonly metric: Metric
+  /** Hits per query. */
+  readonly limit: number
+  /** The number of candidates that an index examines. More candidates improve recall. */
+  readonly expansion: number
+  /** Present if scans may use one-bit codes. */
+  readonly codeBuilder?: CodeBuilder | undefined
+}
+
+type CodePlan = {
+  /** The codes cover the rows before this one. */
+  readonly covered: number
+  /** Includes the exact scan of the later rows. */
+  readonly cost: number
+  /** The cost that a bitmap of the allowed rows saves, because the kernel skips the groups that have none. */
+  readonly skippedCost: number
+  readonly rescored: number
+}
+
+/** The cost of an exact scan of `rows` evenly spread rows of the segment. */
+export function scanCost(segment: Segment, rows: number, field: Field): number {
+  const scoring = rows * (field.dimension + ROW_COST)
+  const diskShare = segment.vectorsOf(field.id)?.table.diskShare ?? 0
+  if (diskShare === 0) return scoring
+  const bytes = vectorBytes(field)
+  // Rows that lie close together share a read, which then includes the bytes between them.
+  const reading = Math.min(rows * (READ_COST + bytes * BYTE_COST), segment.count * bytes * BYTE_COST)
+  return scoring + diskShare * (reading + rows * (CHECKSUM_COST + bytes * BYTE_COST))
+}
+
+/**
+ * Plans a one-bit scan for `rows` evenly spread rows. Returns null unless it costs less than both an exact scan and `otherCost`.
+ * If complete codes would, it requests them for later searches.
+ */
+export function planCodeScan(
+  segment: Segment,
+  rows: number,
+  { field, metric, limit, expansion, codeBuilder }: ScanRequest,
+  otherCost: number = Number.POSITIVE_INFINITY,
+): CodePlan | null {
+  const { dimension } = field
+  if (codeBuilder === undefined || rows < CODED_ROWS_MIN || rows * dimension < CODED_COMPONENTS_MIN)
+    return null
+  if (dimension < CODE_DIMENSION_MIN || dimension > CODE_DIMENSION_MAX || expansion > EXPANSION_MAX + limit)
+    return null
+  const table = segment.vectorsOf(field.id)?.table
+  if (table === undefined) return null
+  const coded = { segment, table, field, metric }
+  const { calibration = null, count: covered = 0 } = reusableCodes(coded) ?? {}
+  const probed = calibration ?? { rows, rescored: ASSUMED_RESCORED }
+  const growth = Math.sqrt(rows / probed.rows) * Math.max(1, limit / PROBE_HITS) ** 0.75
+  const rescored = Math.min(rows, PROBE_FACTOR * probed.rescored * growth)
+  const groupsCost = (table.count / GROUP_ROWS) * (GROUP_COST + GROUP_DIMENSION_COST * dimension)
+  const skippedCost = groupsCost * (1 - rows / table.count) ** GROUP_ROWS
+  const passCost = PASS_COST + table.count + groupsCost - skippedCost
+  const completeCost = passCost + scanCost(segment, rescored, field) + CANDIDATE_COST * rescored
+  const costMax = Math.min(
+    otherCost,
+    scanCost(segment, rows, field) + GAP_COST * rows * (1 - rows / table.count),
+  )
+  if (completeCost >= costMax) return null
+  codeBuilder.update(coded)
+  const cost = completeCost + scanCost(segment, rows * (1 - covered / table.count), field)
+  return calibration !== null && cost < costMax ? { covered, cost, skippedCost, rescored } : null
+}
+
+/** The cost of the cheaper kind of scan, if that is below `otherCost`. Otherwise the result is at least `otherCost`. */
+export function cheapestScanCost(
+  segment: Segment,
+  rows: number,
+  request: ScanRequest,
+  otherCost: number,
+): number {
+  const exactCost = scanCost(segment, rows, request.field)
+  return Math.min(exactCost, planCodeScan(segment, rows, request, otherCost)?.cost ?? exactCost)
+}
