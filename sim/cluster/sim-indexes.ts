@@ -2,6 +2,8 @@
  * The vector indexes of one simulated host. They are exact, so a missed row is a bug and not poor recall.
  * Their files survive restarts. A build takes time, and leaves nothing behind if the process dies during it.
  *
+ * Postings files survive restarts too, but may be corrupted. Their reads and writes may fail, and their disk fill up.
+ *
  * The thresholds are scaled down from thousands of rows to dozens.
  */
 import assert from 'node:assert/strict'
@@ -15,9 +17,12 @@ import type {
   VectorBatch,
 } from '../../src/env/nearest-index.ts'
 import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
+import { shardOfIndexFile } from '../../src/server/collections/view/index-file-name.ts'
+import { PostingsFiles } from '../../src/server/collections/view/postings-files.ts'
 import { type IndexFolder, SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
 import { SpillFiles } from '../../src/server/collections/view/spill-files.ts'
 import { ViewHost } from '../../src/server/collections/view/view-host.ts'
+import { MemoryPostingsFolder } from '../../test/support/collections/memory-postings-folder.ts'
 import { MemorySpillFile } from '../../test/support/collections/memory-spill-file.ts'
 import type { SimRandom } from '../world/random.ts'
 
@@ -36,6 +41,8 @@ const READ_FAULT_SHARE = 0.05
  * host while the shard reloads.
  */
 const READ_FAULTS_MAX = 3
+/** The probabilities per postings file and restart, per read or write, and per check of the disk space. */
+const POSTINGS_FAULTS = { corruption: 0.3, error: 0.01, fullDisk: 0.001 }
 
 type Stored = {
   readonly shape: IndexShape
@@ -45,9 +52,10 @@ type Stored = {
 
 export class SimIndexes {
   readonly #files = new Map<string, Stored>()
+  readonly #postings = new MemoryPostingsFolder()
 
   get names(): readonly string[] {
-    return [...this.#files.keys()]
+    return [...this.#files.keys(), ...this.#postings.names().filter(shardOfIndexFile)]
   }
 
   /** Creates the views of a new process. They are polled until its clock stops. */
@@ -59,7 +67,8 @@ export class SimIndexes {
       0,
       LONG_VALUE_BYTES_MIN,
     )
-    const host = new ViewHost(indexes, null, files)
+    const postings = this.#openPostings(random.fork('postings'), logger)
+    const host = new ViewHost(indexes, null, files, undefined, undefined, postings)
     const pauses = random.fork('maintenance')
     host.maintenance.runWith(function step(steps): void {
       clock.setTimer(pauses.next() * STEP_PAUSE_MS_MAX, () => {
@@ -69,12 +78,22 @@ export class SimIndexes {
     const poll = (): void => {
       clock.setTimer(POLL_INTERVAL_MS, () => {
         indexes.poll()
+        postings.poll()
         host.retryWrites()
         poll()
       })
     }
     poll()
     return createLocalViews(indexes, host)
+  }
+
+  #openPostings(random: SimRandom, logger: Logger): PostingsFiles {
+    const folder = this.#postings
+    for (const name of folder.names())
+      if (random.chance(POSTINGS_FAULTS.corruption)) folder.corrupt(name, random)
+    folder.shouldFail = () => random.chance(POSTINGS_FAULTS.error)
+    folder.space = () => (random.chance(POSTINGS_FAULTS.fullDisk) ? 'full' : 'ample')
+    return new PostingsFiles(folder, logger)
   }
 
   #batchesOf(base: IndexBase | null): readonly VectorBatch[] {
@@ -117,6 +136,7 @@ export class SimIndexes {
       names: () => this.names,
       remove: (name) => {
         this.#files.delete(name)
+        this.#postings.remove(name)
       },
     }
   }

@@ -39,6 +39,8 @@ export const FORMAT_VERSIONS = {
   shardRecord: 1,
   /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */
   vectorIndex: 3,
+  /** Postings files. Derived data: the version is part of their fingerprint, so a node ignores other versions. */
+  postings: 1,
   /** The control group's record of collection snapshots and restore jobs. Replicated, from cluster version 2. */
   snapshotCatalog: 1,
   /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. 2 adds analyzer revisions, and 3 and 4 the definitions of cluster versions 6 and 7. */

@@ -61,6 +61,15 @@ export class DescriptorCache {
   }
 }
 
+/** Fills `into` or throws. */
+export function readExactly(descriptor: number, path: string, into: Uint8Array, position: number): void {
+  for (let done = 0; done < into.length; ) {
+    const count = readSync(descriptor, into, done, into.length - done, position + done)
+    if (count === 0) throw storageError('truncatedData', { message: `${path} ends at ${position + done}` })
+    done += count
+  }
+}
+
 /** The first element of `diskAvailable` is the bytes left in the disk budget. Each write is charged to it. */
 export function createSpillFile(
   path: string,
@@ -85,15 +94,7 @@ export function createSpillFile(
         done += writeSync(descriptor, bytes, done, bytes.length - done, position + done)
       Atomics.sub(diskAvailable, 0, BigInt(bytes.length))
     },
-    read: (into, position) => {
-      const descriptor = descriptors.get(path)
-      for (let done = 0; done < into.length; ) {
-        const count = readSync(descriptor, into, done, into.length - done, position + done)
-        if (count === 0)
-          throw storageError('truncatedData', { message: `${path} ends at ${position + done}` })
-        done += count
-      }
-    },
+    read: (into, position) => readExactly(descriptors.get(path), path, into, position),
     truncate: (length) => {
       const descriptor = descriptors.get(path)
       const { size } = fstatSync(descriptor)

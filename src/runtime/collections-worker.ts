@@ -23,10 +23,12 @@ import type { Task } from '../collections/task.ts'
 import { setLanguageLoaders } from '../collections/text/language-libraries.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/file-identity.ts'
+import { createPostingsFolder } from '../env-node/postings-folder.ts'
 import { createSpillFile, DescriptorCache } from '../env-node/spill-file.ts'
 import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
 import { isSpillFile } from '../server/collections/view/index-file-name.ts'
+import { PostingsFiles } from '../server/collections/view/postings-files.ts'
 import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
 import { SpillFiles } from '../server/collections/view/spill-files.ts'
 import { type Prepared, type Read, ViewHost } from '../server/collections/view/view-host.ts'
@@ -83,7 +85,7 @@ verifyFiles(fencedFiles)
 mkdirSync(unpinned, { recursive: true })
 const directory = pinDirectory(unpinned).path
 verifyFiles(fencedFiles)
-// Remove the unfinished index builds and the spill files of the previous thread or process.
+// Remove the unfinished index files and the spill files of the previous thread or process.
 for (const name of readdirSync(directory))
   if (name.endsWith('.tmp') || isSpillFile(name)) rmSync(join(directory, name), { force: true })
 const logger = createThreadLogger((entry) => parentPort?.postMessage(entry))
@@ -113,6 +115,10 @@ const spillFiles = new SpillFiles(
   () => guard.placeLongValues(Number(Atomics.load(diskAvailable, 0)), Number(Atomics.load(diskAvailable, 1))),
   guard.columnCache,
 )
+const postings = new PostingsFiles(
+  createPostingsFolder(directory, diskAvailable, () => verifyFiles(fencedFiles)),
+  logger,
+)
 setLanguageLoaders(LANGUAGE_PACKAGES)
 const garbage = new GarbageMeter(nodeMemory)
 const host = new ViewHost(
@@ -121,6 +127,7 @@ const host = new ViewHost(
   spillFiles,
   guard.hasMemoryFor,
   nodeMemory.measure().limitBytes,
+  postings,
 )
 const scheduler = new TaskScheduler(sendAnswers)
 host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))
@@ -130,6 +137,7 @@ setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
 setInterval(() => guard.columnCache.evictUnused(), CACHE_IDLE_MS).unref()
 setInterval(() => scanThreads.trim(), POLL_MS).unref()
 setInterval(() => indexes.poll(), POLL_MS).unref()
+setInterval(() => postings.poll(), POLL_MS).unref()
 
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 let answers: FromCollectionsThread[] = []
@@ -294,6 +302,7 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
 async function stop(): Promise<void> {
   for (const { shard } of host.status()) host.close(shard)
   scheduler.finishAll()
+  postings.flush()
   scanThreads.stop()
   await builder.close()
   port.close()

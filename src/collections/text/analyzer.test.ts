@@ -1,7 +1,7 @@
 /** Analyzer revision 1. runtime/language-packages.test.ts covers revision 2. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { analyzerOf } from './analyzer.ts'
+import { Analyzer, analyzerOf } from './analyzer.ts'
 import { highlight } from './highlight.ts'
 import { containsPhrase } from './phrase.ts'
 
@@ -96,4 +96,21 @@ test('highlight fragments count code points and cycle through the tags', () => {
     style,
   )
   assert.deepEqual(fragments, ['😀 [X] {x} ', 'e [x], t'])
+})
+
+test('a vocabulary that exceeds the token cache displaces only a part of it, and new frequent tokens still enter', () => {
+  let misses = 0
+  const filter = (token: string): string[] => {
+    misses += 1
+    return [token]
+  }
+  const analyzer = new Analyzer((text, emit) => emit(text, 0, text.length, 0), [filter], [])
+  const missesOf = (count: number, tokenAt: (at: number) => string): number => {
+    misses = 0
+    for (let at = 0; at < count; at++) analyzer.tokens(tokenAt(at))
+    return misses
+  }
+  assert.equal(missesOf(40_000, String), 40_000)
+  assert(missesOf(40_000, String) < 10_000)
+  assert(missesOf(1_000, () => 'frequent') <= 16)
 })

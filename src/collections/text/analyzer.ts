@@ -1,7 +1,7 @@
 /**
  * An analyzer turns a text into terms: a tokenizer followed by filters, defined by Milvus' `analyzer_params`.
  *
- * Results depend on the runtime's Unicode and ICU data. They must therefore never be stored or decide the result of a
+ * Results depend on the runtime's Unicode and ICU data. They must therefore never be replicated or decide the result of a
  * replicated command: only views and gateways analyze text.
  *
  * A field keeps the revision of the analyzers with which it was created. Any change to the terms needs a new revision.
@@ -38,6 +38,8 @@ const PARAMS_CHARS_MAX = 65_536
 const FILTERS_MAX = 32
 const CACHED_ANALYZERS = 16
 const CACHED_TOKENS_MAX = 32_768
+/** A full cache admits one in this many missed tokens, so that rare tokens seldom displace frequent ones. */
+const MISSES_PER_ADMISSION = 16
 /**
  * The maximum length of a cached token. V8 represents a longer substring as a reference to its source, so caching it would
  * retain the whole text.
@@ -72,6 +74,10 @@ export class Analyzer {
   readonly #tokenizer: Tokenizer
   readonly #filters: readonly TokenFilter[]
   readonly #filtered = new Map<string, readonly string[]>()
+  /** The keys of `#filtered`, as a ring in the order of their admission. */
+  readonly #admitted: string[] = []
+  #oldest = 0
+  #misses = 0
 
   constructor(tokenizer: Tokenizer, filters: readonly TokenFilter[], libraries: readonly LibraryName[]) {
     this.#tokenizer = tokenizer
@@ -113,9 +119,19 @@ export class Analyzer {
     let terms: readonly string[] = [token]
     for (const filter of this.#filters)
       terms = terms.length === 1 ? filter(terms[0] as string) : terms.flatMap((term) => filter(term))
-    if (this.#filtered.size === CACHED_TOKENS_MAX) this.#filtered.clear()
-    if (token.length <= CACHED_TOKEN_CHARS_MAX) this.#filtered.set(token, terms)
+    if (token.length <= CACHED_TOKEN_CHARS_MAX) this.#cache(token, terms)
     return terms
+  }
+
+  #cache(token: string, terms: readonly string[]): void {
+    const evicted = this.#admitted[this.#oldest]
+    if (evicted !== undefined) {
+      if (++this.#misses % MISSES_PER_ADMISSION !== 0) return
+      this.#filtered.delete(evicted)
+    }
+    this.#admitted[this.#oldest] = token
+    this.#oldest = (this.#oldest + 1) % CACHED_TOKENS_MAX
+    this.#filtered.set(token, terms)
   }
 }
 

@@ -50,6 +50,14 @@ export class DocumentRows {
     if (document !== row) this.#movedEnd = Math.max(this.#movedEnd, row + 1)
   }
 
+  /** Exchanges the documents of `row` and of the row of `document`. Neither may have postings, and every snapshot must include both rows. */
+  swap(document: number, row: number): void {
+    const [vacated, displaced] = [this.documentOf(row), this.rowOf(document)]
+    if (displaced === NONE) this.#rows[vacated] = NONE
+    else this.assign(vacated, displaced)
+    this.assign(document, row)
+  }
+
   /** Hands a document over to a newly appended row. */
   move(document: number, row: number): void {
     this.#previous[row] = this.rowOf(document)

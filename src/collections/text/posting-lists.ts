@@ -40,10 +40,7 @@ export class PostingLists {
 
   /** Documents come in ascending order. Weights for the same document and term add up. */
   add(term: number, document: number, weight: number): void {
-    if (term >= this.#starts.length) {
-      this.#starts = withCapacity(this.#starts, term + 1)
-      this.#lengths = withCapacity(this.#lengths, term + 1)
-    }
+    if (term >= this.#starts.length) this.#addTerm(term)
     const length = this.#lengths[term] as number
     let block = this.#starts[term] as number
     const last = (block & OFFSET_MASK) + length - 1
@@ -52,25 +49,53 @@ export class PostingLists {
       weights[last] = (weights[last] as number) + weight
       return
     }
-    if ((length & (length - 1)) === 0) block = this.#enlarge(term, length)
+    if ((length & (length - 1)) === 0) block = this.#enlarge(term, length, length + 1)
     const { rows, weights } = this.#slabOf(block)
     rows[(block & OFFSET_MASK) + length] = document
     weights[(block & OFFSET_MASK) + length] = weight
     this.#lengths[term] = length + 1
   }
 
+  /** Adds at least one posting. The documents must follow all that the term has. */
+  append(term: number, { rows, weights }: Postings): void {
+    if (term >= this.#starts.length) this.#addTerm(term)
+    const length = this.#lengths[term] as number
+    const total = length + rows.length
+    if (length === 0 || sizeClassOf(total) > sizeClassOf(length)) this.#enlarge(term, length, total)
+    const block = this.#starts[term] as number
+    this.#slabOf(block).rows.set(rows, (block & OFFSET_MASK) + length)
+    this.#slabOf(block).weights.set(weights, (block & OFFSET_MASK) + length)
+    this.#lengths[term] = total
+  }
+
+  /** Removes the term's postings from `document` on, and vacates the part of its block that the rest does not need. */
+  truncate(term: number, document: number): void {
+    const { rows } = this.of(term)
+    const length = lowerBound(rows, document)
+    if (length === rows.length) return
+    const block = this.#starts[term] as number
+    this.#lengths[term] = length
+    if (length === 0) return this.#vacate(block, sizeClassOf(rows.length))
+    for (let sizeClass = sizeClassOf(length); sizeClass < sizeClassOf(rows.length); sizeClass++)
+      this.#vacate(block + 2 ** sizeClass, sizeClass)
+  }
+
+  #addTerm(term: number): void {
+    this.#starts = withCapacity(this.#starts, term + 1)
+    this.#lengths = withCapacity(this.#lengths, term + 1)
+  }
+
   #slabOf(block: number): Postings {
     return this.#slabs[block >>> OFFSET_BITS] as Postings
   }
 
-  #enlarge(term: number, length: number): number {
-    const sizeClass = 32 - Math.clz32(length)
-    const block = this.#allocate(sizeClass)
+  #enlarge(term: number, length: number, capacity: number): number {
+    const block = this.#allocate(sizeClassOf(capacity))
     if (length > 0) {
       const { rows, weights } = this.of(term)
       this.#slabOf(block).rows.set(rows, block & OFFSET_MASK)
       this.#slabOf(block).weights.set(weights, block & OFFSET_MASK)
-      this.#vacate(this.#starts[term] as number, sizeClass - 1)
+      this.#vacate(this.#starts[term] as number, sizeClassOf(length))
     }
     this.#starts[term] = block
     return block
@@ -102,6 +127,11 @@ export class PostingLists {
     this.#slabOf(block).rows[block & OFFSET_MASK] = this.#vacant[sizeClass] as number
     this.#vacant[sizeClass] = block
   }
+}
+
+/** The log2 of the capacity of the block for a list that is not empty. */
+function sizeClassOf(length: number): number {
+  return 32 - Math.clz32(length - 1)
 }
 
 /** The postings of the rows below `rowCount`. */

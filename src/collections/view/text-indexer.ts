@@ -6,12 +6,14 @@
  */
 import type { MemoryCheck } from '../scalar-index/scalar-index.ts'
 import type { Task } from '../task.ts'
-import type { InvertedIndex } from '../text/inverted-index.ts'
+import type { InvertedIndex, PostingsFile } from '../text/inverted-index.ts'
 import { LanguageLibraryError } from '../text/language-libraries.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
 
 /** The indexes may grow by this much between two memory checks. */
 const GRANT_BYTES = 8 * 1024 * 1024
+/** While a rebuild copies rows, a restore waits for these shares of the file's documents and of the rows that are indexed. */
+const COPIED_SHARES = { file: 1 / 32, indexed: 1 / 2 }
 
 /** The error loses its class between threads, so callers compare its message. */
 export const TEXT_INDEX_SHORTAGE = 'the text index does not fit into memory'
@@ -21,6 +23,9 @@ export class TextIndexTooLarge extends Error {
 }
 
 export class TextIndexer {
+  /** See `IndexSource.isCopying`. */
+  isCopying = false
+  #filesOf: (index: InvertedIndex) => readonly PostingsFile[] = () => []
   readonly #segments: readonly Segment[]
   readonly #hasMemoryFor: MemoryCheck
   readonly #paused = new WeakSet<InvertedIndex>()
@@ -46,6 +51,10 @@ export class TextIndexer {
     return this.#processedRows
   }
 
+  restoreFrom(filesOf: (index: InvertedIndex) => readonly PostingsFile[]): void {
+    this.#filesOf = filesOf
+  }
+
   /** Makes the indexes of these fields cover the snapshots. */
   *catchUp(snapshots: readonly SegmentSnapshot[], fields: readonly number[]): Task<void> {
     for (const { segment, count } of snapshots)
@@ -60,7 +69,8 @@ export class TextIndexer {
   step(): boolean {
     for (const segment of this.#segments)
       for (const index of segment.indexes.values()) {
-        if (index.analyzedCount === segment.count || this.#paused.has(index)) continue
+        if (index.analyzedCount === segment.count || this.#paused.has(index) || this.#awaitsRows(index))
+          continue
         try {
           this.#advance(segment, index)
         } catch (error) {
@@ -73,13 +83,24 @@ export class TextIndexer {
     return false
   }
 
+  /** Each restore reads a whole file, so it should cover many rows. */
+  #awaitsRows(index: InvertedIndex): boolean {
+    if (!this.isCopying || !index.isLookupNext) return false
+    const { analyzedCount, documents } = index
+    return this.#filesOf(index).some(
+      ({ documentCount }) =>
+        documents.count - analyzedCount <
+        Math.max(documentCount * COPIED_SHARES.file, analyzedCount * COPIED_SHARES.indexed),
+    )
+  }
+
   #advance(segment: Segment, index: InvertedIndex): void {
     if (this.#grantedBytes <= 0) {
       if (!this.#hasMemoryFor(GRANT_BYTES, 'textIndex')) throw new TextIndexTooLarge(TEXT_INDEX_SHORTAGE)
       this.#grantedBytes = GRANT_BYTES
     }
     const { memoryBytes, analyzedCount } = index
-    index.step(segment.oldestSnapshot)
+    index.step(segment.oldestSnapshot, this.#filesOf)
     this.#grantedBytes -= index.memoryBytes - memoryBytes
     this.#processedRows += index.analyzedCount - analyzedCount
     this.#paused.delete(index)

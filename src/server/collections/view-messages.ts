@@ -3,6 +3,7 @@
  * or node.
  */
 
+import type { ByteString } from '../../base/bytes.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import type { Bounds, Metric } from '../../collections/distance/metric.ts'
 import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
@@ -25,6 +26,13 @@ export type ShardDefinition = {
   readonly lifeSeconds: number | null
   /** The field that holds the expiry time of each row. */
   readonly expiryField?: Field
+  readonly source?: IndexSource
+}
+/** The collection from which a restore or rebuild took its rows. Its index files may fit them. */
+export type IndexSource = {
+  readonly shards: readonly ByteString[]
+  /** A rebuild is still copying the rows. */
+  readonly isCopying: boolean
 }
 export type Graph = {
   readonly field: Field

@@ -35,6 +35,7 @@ export type IndexFile = CurrentIndexFile | LegacyIndexFile
 
 const NAME = /^([0-9a-f]{20})-(\d+)-(\d+)-([A-Z0-9]+)-(\d+)-(\d+)-(\d+)-([0-9a-f]{16})\.index$/
 const SPILL_FILE_NAME = /^([0-9a-f]{20})-\d+\.vectors$/
+const POSTINGS_FILE_NAME = /^([0-9a-f]{20})-\d+-\d+-([0-9a-f]{16})\.postings$/
 const NO_FINGERPRINT = '0'.repeat(16)
 
 /**
@@ -71,9 +72,22 @@ export function isSpillFile(name: string): boolean {
   return SPILL_FILE_NAME.test(name)
 }
 
-/** Null if the name is neither that of an index file nor that of a spill file. */
+/** `fingerprint` identifies the analyzer. */
+type PostingsName = Pick<Common, 'shard'> & { readonly fingerprint: string }
+
+export function formatPostingsFile(file: PostingsName & Pick<LegacyIndexFile, 'segment' | 'field'>): string {
+  return `${file.shard}-${file.segment}-${file.field}-${file.fingerprint}.postings`
+}
+
+/** Null if the name is not that of a postings file. */
+export function parsePostingsFile(name: string): PostingsName | null {
+  const [, shard, fingerprint = ''] = POSTINGS_FILE_NAME.exec(name) ?? []
+  return shard === undefined ? null : { shard, fingerprint }
+}
+
+/** Null unless the name is that of an index, postings or spill file. */
 export function shardOfIndexFile(name: string): ByteString | null {
-  const shard = parseIndexFile(name)?.shard ?? SPILL_FILE_NAME.exec(name)?.[1]
+  const shard = (parseIndexFile(name) ?? parsePostingsFile(name))?.shard ?? SPILL_FILE_NAME.exec(name)?.[1]
   return shard === undefined ? null : bufferToBytes(Buffer.from(shard, 'hex'))
 }
 

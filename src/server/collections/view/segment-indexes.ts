@@ -159,7 +159,7 @@ export class SegmentIndexes {
 
   open(shard: ByteString, view: ShardView, graphs: readonly Graph[]): void {
     const prefix = hexOfShard(shard)
-    this.#withFiles ??= new Set(this.#folder.names().map(shardOfIndexFile))
+    this.#withFiles ??= new Set(this.#folder.names().filter(parseIndexFile).map(shardOfIndexFile))
     const names = this.#withFiles.has(shard) ? this.#folder.names() : []
     const waiting = names.flatMap((name) => {
       const file = parseIndexFile(name)

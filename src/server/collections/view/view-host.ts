@@ -53,6 +53,7 @@ import { DeletionCounts } from './deletion-counts.ts'
 import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import { KnownFilters } from './known-filters.ts'
 import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
+import type { PostingsFiles } from './postings-files.ts'
 import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
 import type { SpillFiles } from './spill-files.ts'
@@ -124,6 +125,7 @@ export class ViewHost {
   readonly #deletions = new DeletionCounts()
   readonly #indexes: SegmentIndexes | null
   readonly #files: SpillFiles | null
+  readonly #postings: PostingsFiles | undefined
   readonly #hasMemoryFor: MemoryCheck | undefined
   readonly pins: ViewPins
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
@@ -136,7 +138,9 @@ export class ViewHost {
     files: SpillFiles | null = null,
     hasMemoryFor?: MemoryCheck,
     memoryLimitBytes?: number,
+    postings?: PostingsFiles,
   ) {
+    this.#postings = postings
     this.#hasMemoryFor = hasMemoryFor
     this.#files = files
     this.#arena = new VectorArena(scanPool, memoryLimitBytes)
@@ -163,6 +167,7 @@ export class ViewHost {
       footprint: null,
     })
     this.#indexes?.open(shard, view, graphs)
+    this.#postings?.open(shard, view, definition.source)
   }
 
   change(shard: ByteString, definition: ShardDefinition): void {
@@ -196,6 +201,7 @@ export class ViewHost {
 
   /** See `CollectionViews.finishLoad`. */
   finishLoad(shard: ByteString): Promise<void> {
+    this.#postings?.finishLoad(shard)
     return this.maintenance.finishLoad(this.#hosted(shard).view)
   }
 
@@ -209,6 +215,8 @@ export class ViewHost {
   #changed(hosted: Loaded): void {
     hosted.footprint = null
     this.scalarBuilds.changed(hosted.shard, hosted.view)
+    hosted.view.texts.isCopying = hosted.definition.source?.isCopying === true
+    this.#postings?.changed(hosted.shard)
     this.maintenance.changed(hosted.view)
   }
 
@@ -270,6 +278,7 @@ export class ViewHost {
   close(shard: ByteString): void {
     this.pins.invalidate(shard, RELOADED)
     this.#indexes?.close(shard)
+    this.#postings?.close(shard)
     this.scalarBuilds.close(shard)
     const view = this.#shards.get(shard)?.view
     if (view === undefined) return
