@@ -10,13 +10,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { createSimRandom } from '../sim/world/random.ts'
 import type * as Library from '../src/index.ts'
 import { printRows, type Row } from './own-node.ts'
 import { summarize } from './rounds.ts'
+import { randomText, TEXT_QUERY } from './zipf-texts.ts'
 
 const BATCH_ROWS = 500
-const VOCABULARY = 50_000
 const PROBE_PAUSE_MS = 2
 /** Covers the compactions in memory and on disk, which follow the write that makes them due. */
 const COMPACTION_MS_PER_ROW = 0.1
@@ -30,18 +29,8 @@ const { values } = parseArgs({
 })
 const { open } = (await import(values.library)) as typeof Library
 const rowCount = Number(values.rows)
-const random = createSimRandom(1)
-const vocabulary = Array.from({ length: VOCABULARY }, () => random.next().toString(36).slice(2, 8))
 const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-stalls-'))
 const results: Row[] = []
-
-/** Word frequencies follow Zipf's law. */
-function randomText(): string {
-  return Array.from(
-    { length: Number(values.words) },
-    () => vocabulary[Math.floor(VOCABULARY ** random.next())],
-  ).join(' ')
-}
 
 async function forEachBatch(write: (ids: string[]) => Promise<unknown>): Promise<void> {
   for (let from = 0; from < rowCount; from += BATCH_ROWS)
@@ -87,7 +76,9 @@ async function probe(during: string, target: string, work: Promise<unknown>): Pr
 let tables = await openTables()
 try {
   await tables.other.insert([{ id: 1, name: 'one' }])
-  await forEachBatch((ids) => tables.texts.insert(ids.map((id) => ({ id, views: 0, text: randomText() }))))
+  await forEachBatch((ids) =>
+    tables.texts.insert(ids.map((id) => ({ id, views: 0, text: randomText(Number(values.words)) }))),
+  )
   await tables.db.close()
 
   tables = await openTables()
@@ -100,7 +91,7 @@ try {
   await other.get([1])
   record('first get of the other table', '')
   await probe('load', '≤ 50 ms', loaded)
-  const search = () => texts.search(vocabulary.slice(100, 103).join(' '), { fields: [] })
+  const search = () => texts.search(TEXT_QUERY, { fields: [] })
   const hits = search()
   await probe('text indexing', '≤ 50 ms', hits)
   record('first text search', '')
