@@ -18,8 +18,9 @@ import type {
 } from '../../src/env/nearest-index.ts'
 import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
 import { shardOfIndexFile } from '../../src/server/collections/view/index-file-name.ts'
+import type { IndexFolder } from '../../src/server/collections/view/index-folder.ts'
 import { PostingsFiles } from '../../src/server/collections/view/postings-files.ts'
-import { type IndexFolder, SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
+import { SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
 import { SpillFiles } from '../../src/server/collections/view/spill-files.ts'
 import { ViewHost } from '../../src/server/collections/view/view-host.ts'
 import { MemoryPostingsFolder } from '../../test/support/collections/memory-postings-folder.ts'
@@ -134,6 +135,9 @@ export class SimIndexes {
       },
       pathOf: (name) => name,
       names: () => this.names,
+      link: (existing, name) => {
+        this.#files.set(name, this.#files.get(existing) ?? assert.fail('the index was removed'))
+      },
       remove: (name) => {
         this.#files.delete(name)
         this.#postings.remove(name)

@@ -109,6 +109,8 @@ export const FEATURE_VERSIONS = {
   schemaChanges: 7,
   /** Slots above the key slots, which hold the shards of sharded tables. */
   buckets: 7,
+  /** A restored collection records its source. */
+  restoredFrom: 7,
   /** The write guards `claim` and `narrowed`. */
   claims: 7,
   /** The record of cross-slot calls, and the watermark of ordered sessions in a group that has moved slots. */

@@ -11,7 +11,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
@@ -100,6 +100,7 @@ const indexes = new SegmentIndexes(
     builder,
     pathOf: (name) => join(directory, name),
     names: () => readdirSync(directory),
+    link: (existing, name) => linkSync(join(directory, existing), join(directory, name)),
     remove: removeIndexFile,
   },
   logger,

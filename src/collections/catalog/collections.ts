@@ -86,6 +86,8 @@ export type Collection = {
    * it yet.
    */
   readonly restoredNext?: readonly number[]
+  /** Set by a restore: the collection whose index files may fit the rows. Only a hint, because another cluster may have assigned the ID. */
+  readonly restoredFrom?: number
   /**
    * The ids of the loaded partitions. Null if the collection is not loaded and takes no memory for searches.
    */

@@ -67,6 +67,9 @@ export function publishRestore(
   const running = state.jobs.find((one) => one.id === id)
   const job = running === undefined ? null : completeJob(running, epoch, timeMs)
   if (job === null) return { state }
+  const snapshot = state.snapshots.find(
+    (one) => job.source.kind === 'snapshot' && one.id === job.source.snapshot,
+  )
   const restored: Collection = {
     ...descriptor.collection,
     id: job.collectionId,
@@ -74,6 +77,7 @@ export function publishRestore(
     name: job.target.collection,
     loaded: null,
     restoredNext,
+    ...(context.recordsSource === true && { restoredFrom: snapshot?.ownerId ?? descriptor.collection.id }),
     // The new shards do not record which keys clients have chosen.
     minRowId: Math.max(descriptor.nextRowId, descriptor.collection.constraints?.givenKeysEnd ?? 0),
     createdMs: timeMs,

@@ -58,6 +58,8 @@ export type ChangeContext = {
   readonly state: CollectionSnapshotState
   readonly collections: Collections
   readonly timeMs: number
+  /** See `FEATURE_VERSIONS.restoredFrom`. */
+  readonly recordsSource?: boolean
 }
 
 /** Everything in an outcome is written by one log entry. */

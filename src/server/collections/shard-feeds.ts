@@ -26,7 +26,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import { requestPurge } from '../space/space-reclaimer.ts'
 import { LoadQueue } from './load-queue.ts'
 import { type FeedWorld, ShardFeed } from './shard-feed.ts'
-import type { Graph, ShardDefinition } from './view-messages.ts'
+import type { Graph, IndexSource, ShardDefinition } from './view-messages.ts'
 
 const POLL_MS = 100
 const CORRUPTION_POLL_MS = 500
@@ -245,6 +245,7 @@ export class ShardFeeds {
     })
     const expiryField = expiryFieldOf(collection)
     const diskFields = schema.fields.filter((field) => isOnDisk(collection, field)).map(({ id }) => id)
+    const source = indexSourceOf(collection)
     const definition = {
       schema,
       graphs,
@@ -252,8 +253,16 @@ export class ShardFeeds {
       ...(diskFields.length > 0 && { diskFields }),
       lifeSeconds: lifeSecondsOf(properties),
       ...(expiryField && { expiryField }),
+      ...(source && { source }),
     }
     this.#definitions.set(collection, definition)
     return definition
   }
+}
+
+function indexSourceOf({ temporary, restoredFrom }: Collection): IndexSource | null {
+  const collection = temporary?.source ?? restoredFrom
+  if (collection === undefined) return null
+  const shards = Array.from({ length: SHARDS_MAX }, (_, number) => shardId({ collection, number }))
+  return { shards, isCopying: temporary?.source !== undefined }
 }

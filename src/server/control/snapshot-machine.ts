@@ -1,5 +1,7 @@
 /** The part of the control group's state machine that keeps snapshots and restore jobs (collections/snapshot). */
+
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import {
   type Context,
   type Done,
@@ -95,7 +97,11 @@ function change(
 ): Done<CollectionSnapshotReply> | Need {
   const workingSet = readWorkingSet(view, referencesOf(before, wanted), machineVersion)
   if (workingSet.kind === 'need') return workingSet
-  const outcome = changeSnapshots({ state: before, collections: workingSet.collections, timeMs }, wanted)
+  const recordsSource = machineVersion >= FEATURE_VERSIONS.restoredFrom
+  const outcome = changeSnapshots(
+    { state: before, collections: workingSet.collections, timeMs, recordsSource },
+    wanted,
+  )
   if ('refusal' in outcome) return done({ kind: 'refusedChange', ...outcome })
   if (outcome.state === before) return done({ kind: 'snapshots', state: before })
   const { collections, descriptor } = outcome

@@ -1,7 +1,7 @@
 /** An index folder in memory, whose indexes propose their first labels. */
 import assert from 'node:assert/strict'
 import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../src/env/nearest-index.ts'
-import type { IndexFolder } from '../../../src/server/collections/view/segment-indexes.ts'
+import type { IndexFolder } from '../../../src/server/collections/view/index-folder.ts'
 
 export type Stored = { readonly labels: readonly number[] } & Pick<
   NearestIndex,
@@ -79,6 +79,10 @@ export function createFolder(world: Circumstances): IndexFolder {
     },
     pathOf: (name: string) => name,
     names: () => [...world.files],
+    link: (existing: string, name: string) => {
+      files.set(name, files.get(existing) as Stored)
+      world.files.add(name)
+    },
     remove: (name: string) => {
       world.files.delete(name)
     },

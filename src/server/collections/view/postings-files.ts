@@ -9,7 +9,6 @@ import { Buffer } from 'node:buffer'
 import { backoff } from '../../../base/backoff.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { sha256Hex } from '../../../base/checksum.ts'
-import { storageError } from '../../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { finish, type Task } from '../../../collections/task.ts'
@@ -175,7 +174,7 @@ export class PostingsFiles {
       const contents = index.contents()
       this.#folder.remove(temporary)
       for (const block of encodePostings(fingerprint, contents)) {
-        if (!this.#mayWrite) throw storageError('diskFull')
+        if (!this.#mayWrite) throw new Error('the disk has too little free space')
         this.#folder.append(temporary, block)
         yield
       }
@@ -211,8 +210,12 @@ export class PostingsFiles {
     const onFailure = (error: unknown): void => {
       files.set(name, null)
       savedTokens.delete(name)
+      // A power loss may truncate an unsynced file. Logging the error itself would raise the corruption alert.
       if ((error as { code?: unknown }).code !== 'ENOENT')
-        this.#logger.warning('a postings file could not be read; analyzing its texts', { file: name, error })
+        this.#logger.warning('a postings file could not be read; analyzing its texts', {
+          file: name,
+          reason: String(error),
+        })
     }
     if (!files.has(name))
       try {

@@ -9,7 +9,8 @@ import { DataType } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { finish } from '../../../collections/task.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
-import { type IndexFolder, SegmentIndexes } from './segment-indexes.ts'
+import type { IndexFolder } from './index-folder.ts'
+import { SegmentIndexes } from './segment-indexes.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -112,6 +113,7 @@ function weakIndexes(needed: number, expansions: number[]): IndexFolder {
       close: async () => {},
     },
     pathOf: (name) => name,
+    link: () => assert.fail('the shard has no source'),
     names: () => names,
     remove: () => assert.fail('the index stays'),
   }

@@ -15,6 +15,7 @@ import { countBits } from '../../../collections/bitmap.ts'
 import type { Metric } from '../../../collections/distance/metric.ts'
 import { toNumbers } from '../../../collections/distance/to-numbers.ts'
 import type { Field } from '../../../collections/schema.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
 import { finish, runWhile, type Task } from '../../../collections/task.ts'
 import {
   type IndexedField,
@@ -29,8 +30,8 @@ import type { Proposer } from '../../../collections/view/search-segment.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
 import type { ShardView } from '../../../collections/view/shard-view.ts'
 import type { Logger } from '../../../env/logger.ts'
-import type { IndexBuilder, IndexShape, NearestIndex, NearestIndexes } from '../../../env/nearest-index.ts'
-import type { Graph } from '../view-messages.ts'
+import type { NearestIndex } from '../../../env/nearest-index.ts'
+import type { Graph, IndexSource } from '../view-messages.ts'
 import { contentsOf } from './index-contents.ts'
 import {
   formatIndexFile,
@@ -39,8 +40,11 @@ import {
   parseIndexFile,
   shardOfIndexFile,
 } from './index-file-name.ts'
+import { type IndexFolder, openIndexFile, shapeOf } from './index-folder.ts'
 import { OpenIndex } from './open-index.ts'
 import { RowPace } from './row-pace.ts'
+import { SourceIndexes } from './source-indexes.ts'
+import { baseOf, graphOf, indexOf, placeOf, type Tracked } from './tracked-indexes.ts'
 
 /**
  * The thresholds at which an index is worth building and using. Costs are in units of the time to scan one vector component,
@@ -84,37 +88,6 @@ const PAUSE_POLLS_MAX = 5_000
 /** After a lack of memory or file descriptors it stays below a minute, so that indexing resumes soon after the shortage. */
 const SHORTAGE_PAUSE_POLLS_MAX = 200
 
-export type IndexFolder = {
-  readonly nearest: NearestIndexes
-  readonly builder: IndexBuilder
-  /** The path of a file in the folder. */
-  readonly pathOf: (name: string) => string
-  readonly names: () => readonly string[]
-  readonly remove: (name: string) => void
-}
-
-/** An open index, and the number of its segment. */
-type Ready = { readonly number: number; readonly index: OpenIndex }
-type Tracked = {
-  readonly shard: ByteString
-  readonly view: ShardView
-  graphs: readonly Graph[]
-  /** The open indexes, keyed by segment and field. */
-  readonly ready: Map<string, Ready>
-  /** Index files from before the restart whose rows are not all loaded yet. */
-  waiting: readonly IndexFile[]
-  readonly pace: RowPace
-  /** The background tasks that open or relabel indexes. `poll` starts nothing until they have ended. */
-  taskCount: number
-  /** The number of the last poll that visited the shard. */
-  lastPoll: number
-  /**
-   * The strategy for the next build after 8-bit quantisation distorted the vectors: retrain the quantiser, or do not
-   * quantise. Keyed by segment and field.
-   */
-  readonly fallbacks: Map<string, 'retrain' | 'unquantized'>
-}
-
 export class SegmentIndexes {
   readonly #folder: IndexFolder
   readonly #logger: Logger
@@ -157,7 +130,7 @@ export class SegmentIndexes {
     return tracked && baseOf(tracked, segment, graph)?.connectivity
   }
 
-  open(shard: ByteString, view: ShardView, graphs: readonly Graph[]): void {
+  open(shard: ByteString, view: ShardView, graphs: readonly Graph[], source?: IndexSource): void {
     const prefix = hexOfShard(shard)
     this.#withFiles ??= new Set(this.#folder.names().filter(parseIndexFile).map(shardOfIndexFile))
     const names = this.#withFiles.has(shard) ? this.#folder.names() : []
@@ -165,19 +138,24 @@ export class SegmentIndexes {
       const file = parseIndexFile(name)
       return file?.shard === prefix ? [file] : []
     })
+    const origin = source?.shards[parseShardId(shard).number]
+    const hasSource = origin !== undefined && this.#withFiles.has(origin)
     const tracked: Tracked = {
       shard,
       view,
       graphs,
       ready: new Map(),
       waiting,
+      source: hasSource
+        ? new SourceIndexes(this.#folder, this.#logger, view, prefix, hexOfShard(origin))
+        : null,
       pace: new RowPace(),
       taskCount: 0,
       lastPoll: this.#polls,
       fallbacks: new Map(),
     }
     this.#shards.set(shard, tracked)
-    this.#activate(shard)
+    this.change(shard, graphs, source)
     view.startSegmentsAt(waiting.flatMap((file) => ('start' in file ? [file.start] : [])))
     view.onCompacted((compacted, segment, kept) => {
       for (const { number, index } of tracked.ready.values())
@@ -185,9 +163,40 @@ export class SegmentIndexes {
     })
   }
 
-  change(shard: ByteString, graphs: readonly Graph[]): void {
+  change(shard: ByteString, graphs: readonly Graph[], source?: IndexSource): void {
     const tracked = this.#activate(shard)
     if (tracked !== undefined) tracked.graphs = graphs
+    if (tracked?.source) tracked.source.isCopying = source?.isCopying === true
+  }
+
+  /** Call after the last stored record. */
+  finishLoad(shard: ByteString): void {
+    const tracked = this.#activate(shard)
+    if (!tracked?.source) return
+    tracked.source.isLoaded = true
+    this.#inherit(tracked)
+  }
+
+  /** Offers the source's files to the segments that need their first index. */
+  #inherit(tracked: Tracked): void {
+    const { source, view, graphs } = tracked
+    if (source === null) return
+    for (const [number, segment] of view.segments.entries())
+      for (const graph of graphs)
+        if (
+          source.isDue(number, graph) &&
+          indexOf(tracked, number, graph) === null &&
+          this.#needsIndex(segment, graph)
+        )
+          this.#start(tracked, this.#adoptFrom(source, tracked, number, graph))
+  }
+
+  *#adoptFrom(source: SourceIndexes, tracked: Tracked, number: number, graph: Graph): Task<void> {
+    // An earlier task may have opened the segment's own file.
+    const file = indexOf(tracked, number, graph) === null ? yield* source.link(number, graph) : null
+    if (file === null) return
+    this.#withFiles?.add(tracked.shard)
+    yield* this.#adopt(tracked, file, number, null)
   }
 
   close(shard: ByteString): void {
@@ -307,6 +316,7 @@ export class SegmentIndexes {
       if (rowsPerPoll === 0) this.#takeWaiting(tracked, true)
       this.#removeUnused(tracked)
       if (rowsPerPoll === 0 && !this.#hasWork(tracked)) this.#active.delete(shard)
+      if (tracked.taskCount === 0) this.#inherit(tracked)
       if (tracked.taskCount === 0) this.#update(tracked)
     }
   }
@@ -338,9 +348,11 @@ export class SegmentIndexes {
     const isUsable = this.#shards.get(shard) === tracked && !view.isCorrupt
     if (this.#isBuilding || this.#pausePolls > 0 || isReloading || !isUsable) return null
     for (const [number, segment] of view.segments.entries())
-      for (const graph of view.compactor.isCompacting(number) ? [] : tracked.graphs)
-        if (this.#isDue(segment, indexOf(tracked, number, graph), graph, rowsPerPoll))
-          return { number, graph }
+      for (const graph of view.compactor.isCompacting(number) ? [] : tracked.graphs) {
+        const index = indexOf(tracked, number, graph)
+        const mayInherit = index === null && tracked.source?.isDone(number, graph) === false
+        if (!mayInherit && this.#isDue(segment, index, graph, rowsPerPoll)) return { number, graph }
+      }
     return null
   }
 
@@ -522,11 +534,9 @@ export class SegmentIndexes {
     if (field === undefined || segment === undefined) return this.#folder.remove(name)
     const indexed = { segment, keyField: view.keyField, field }
     const place = placeOf(number, field.id)
-    const { nearest, pathOf } = this.#folder
     let opened: NearestIndex
     try {
-      const checksum = nearest.checksumOf && (yield* nearest.checksumOf(pathOf(name)))
-      opened = nearest.open(pathOf(name), shapeOf(file, field), checksum)
+      opened = yield* openIndexFile(this.#folder, file, field)
     } catch (error) {
       this.#logger.warning('an index could not be read; rebuilding it', { error })
       const before = tracked.ready.get(place)?.index
@@ -554,40 +564,10 @@ export class SegmentIndexes {
   }
 }
 
-function indexOf(
-  { ready }: Tracked,
-  segment: number,
-  { field, metric }: { readonly field: Field; readonly metric: Metric },
-): OpenIndex | null {
-  const index = ready.get(placeOf(segment, field.id))?.index
-  return index?.file.metric === metric ? index : null
-}
-
-/** The index that the segment's next build extends. */
-function baseOf(tracked: Tracked, segment: number, graph: Graph): OpenIndex | null {
-  const index = indexOf(tracked, segment, graph)
-  return index?.isStale(graph) === false && !tracked.fallbacks.has(placeOf(segment, graph.field.id))
-    ? index
-    : null
-}
-
 function isShortage(error: unknown): boolean {
   return ['memoryExhausted', 'fileHandlesExhausted'].includes(toStorageError(error).name)
 }
 
 function unindexedCount(segment: Segment, index: OpenIndex | null): number {
   return index === null ? segment.count : segment.count - index.labels.covered + index.labels.skipped.length
-}
-
-/** Null if the collection no longer defines this index. */
-function graphOf({ graphs }: Tracked, file: IndexFile): Graph | null {
-  return graphs.find(({ field, metric }) => field.id === file.field && metric === file.metric) ?? null
-}
-
-function shapeOf({ metric, count }: IndexFile, { dimension }: Field): IndexShape {
-  return { metric, dimension, count }
-}
-
-function placeOf(segment: number, field: number): string {
-  return `${segment}/${field}`
 }

@@ -166,7 +166,7 @@ export class ViewHost {
       liveRows: null,
       footprint: null,
     })
-    this.#indexes?.open(shard, view, graphs)
+    this.#indexes?.open(shard, view, graphs, definition.source)
     this.#postings?.open(shard, view, definition.source)
   }
 
@@ -175,7 +175,7 @@ export class ViewHost {
     const hosted = this.#hosted(shard)
     if (!isDeepStrictEqual(schema, hosted.schema))
       this.pins.invalidate(shard, 'the schema changed after it began')
-    this.#indexes?.change(shard, graphs)
+    this.#indexes?.change(shard, graphs, definition.source)
     hosted.schema = schema
     hosted.definition = definition
     hosted.view.changeSchema(schema)
@@ -201,6 +201,7 @@ export class ViewHost {
 
   /** See `CollectionViews.finishLoad`. */
   finishLoad(shard: ByteString): Promise<void> {
+    this.#indexes?.finishLoad(shard)
     this.#postings?.finishLoad(shard)
     return this.maintenance.finishLoad(this.#hosted(shard).view)
   }
