@@ -69,7 +69,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       ? []
       : findLines(
           file.text,
-          /^import (?!\{( ?(createHash|createHmac|createCipheriv|createDecipheriv|timingSafeEqual),?)+ \}).*['"]node:crypto['"]/,
+          /^import (?!\{( ?(createHash|createHmac|createCipheriv|createDecipheriv|hash|timingSafeEqual),?)+ \}).*['"]node:crypto['"]/,
           'pure layers may use node:crypto only for hashing, comparison and ciphers with a given nonce',
         ),
   ),
