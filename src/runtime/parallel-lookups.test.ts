@@ -55,7 +55,14 @@ async function createIndexedHost(directory: string, isQuantized: boolean): Promi
   }
   const pathOf = (name: string): string => join(directory, name)
   const indexes = new SegmentIndexes(
-    { nearest, builder, pathOf, names: () => readdirSync(directory), remove: (name) => rmSync(pathOf(name)) },
+    {
+      nearest,
+      builder,
+      pathOf,
+      names: () => readdirSync(directory),
+      link: () => assert.fail('the shard has no source'),
+      remove: (name) => rmSync(pathOf(name)),
+    },
     createSimLog(createScheduler()).logger('node'),
     { restNumbersMin: 1, searchCostOf: () => 0 },
   )
