@@ -69,9 +69,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a paged read of the state skips the first record of the next page',
     edits: [
       edit(
-        'src/server/collections/shard-feed.ts',
-        'from: this.#prefix + batchKey(next),',
-        'from: this.#prefix + batchKey(next === 1 ? 1 : next + 1),',
+        'src/server/collections/shard-pages.ts',
+        'from: prefix + batchKey(next),',
+        'from: prefix + batchKey(next === 1 ? 1 : next + 1),',
       ),
     ],
   },
@@ -91,11 +91,7 @@ const BUGS: readonly Mutant[] = [
     name: 'rows-follow-the-group-that-had-the-slot',
     source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
-      edit(
-        'src/server/collections/shard-feeds.ts',
-        '!isWanted || this.#feeds.get(shard)?.group !== group',
-        '!isWanted',
-      ),
+      edit('src/server/collections/shard-feeds.ts', '!isWanted || !this.#belongs(feed, group)', '!isWanted'),
     ],
   },
   {

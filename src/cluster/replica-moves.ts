@@ -82,6 +82,14 @@ export function movesInProgress({ retiring = [] }: GroupRecord): readonly Retiri
   return retiring.filter(({ isRemoved }) => !isRemoved)
 }
 
+/** The nodes that are no longer assigned to the group, but may still vote in it. */
+export function departingVoters(catalog: Catalog | null, group: GroupId): readonly ReplicaId[] {
+  const record = catalog?.groups.find((one) => one.group === group)
+  if (catalog === null || record === undefined) return []
+  const leaving = catalog.nodes.filter((node) => node.leaving?.includes(group)).map((node) => node.replicaId)
+  return [...movesInProgress(record).map(({ replica }) => replica), ...leaving]
+}
+
 export function pauseBalancing(catalog: Catalog, isPaused: boolean): Catalog {
   const { isBalancingPaused: _before, ...rest } = catalog
   return isPaused ? { ...rest, isBalancingPaused: true } : rest

@@ -51,7 +51,8 @@ function forecastText({
   return `${lead}; ${held} will be rebuilt in ${formatDuration(rebuildInMs)} if there is a spare node.`
 }
 
-function moveState({ snapshotBytes, stalledMs }: ReplicaMoveView): ComponentChildren {
+function moveState({ snapshotBytes, stalledMs, views }: ReplicaMoveView): ComponentChildren {
   if (stalledMs >= STALL_NOTICE_MS) return badge('warning', `stalled for ${formatDuration(stalledMs)}`)
+  if (views) return badge('active', 'loading collections')
   return badge('active', snapshotBytes === null ? 'catching up' : 'copying a snapshot')
 }

@@ -153,5 +153,6 @@ function moveState({ isCancelled, progress }: MoveView): ComponentChildren {
   if (progress !== null && progress.stalledMs >= STALL_NOTICE_MS)
     return badge('warning', `stalled for ${formatDuration(progress.stalledMs)}`)
   if (isCancelled) return badge('neutral', 'cancelling')
+  if (progress?.views) return badge('active', 'loading collections')
   return progress === null ? badge('neutral', 'queued') : badge('active', 'copying')
 }

@@ -98,7 +98,11 @@ export type MoveView = {
   readonly to: number
   readonly isCancelled: boolean
   /** Null while the move is queued. */
-  readonly progress: { readonly copiedBytes: number; readonly stalledMs: number } | null
+  readonly progress: {
+    readonly copiedBytes: number
+    readonly stalledMs: number
+    readonly views?: object
+  } | null
 }
 
 export type BalancingView = {
@@ -121,6 +125,7 @@ export type ReplicaMoveView = {
   /** Null unless a snapshot is in transfer. */
   readonly snapshotBytes: number | null
   readonly stalledMs: number
+  readonly views?: object
 }
 
 export type CollectionView = {

@@ -13,6 +13,7 @@ export const RequestKind = {
   askShard: 14,
   versions: 15,
   cancelShardRead: 16,
+  viewWarmth: 17,
   archive: 19,
   diskSpace: 24,
   balance: 30,

@@ -21,7 +21,7 @@ import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/collections/collection-views.ts'
 import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
-import type { ShardSelection, ShardStatus } from '../server/collections/view/view-host.ts'
+import type { ShardSelection, ShardStatus } from '../server/collections/view/shard-status.ts'
 import {
   type MemoryPressure,
   NO_VIEW_MEMORY,

@@ -30,6 +30,7 @@ import { type CallDispatcher, createCallDispatcher } from './collections/service
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
+import { VoterWarmUp } from './control/voter-warm-up.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
 import { startPeerLocator } from './discovery/peer-locator.ts'
 import { serveProcesses } from './discovery/process-exchange.ts'
@@ -83,6 +84,7 @@ export class NodeParts implements RunningNode {
   readonly #readiness: Readiness
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
+  readonly #warmUp: VoterWarmUp
   #peerAddress: Address | null = null
   #peerLocator: Timer | null = null
   #corruptionWatch: Timer | null = null
@@ -116,7 +118,6 @@ export class NodeParts implements RunningNode {
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
     this.#readiness = new Readiness(node)
     this.#commits = new CommitProgress(world.clock)
-    this.#replicaMoves = new ReplicaMoveProgress(world.clock)
     this.#monitor = new NodeMonitor(
       world,
       options,
@@ -135,6 +136,8 @@ export class NodeParts implements RunningNode {
     this.eraft = wireEraft(node)
     this.#collections = wireCollections(node, this.#space)
     this.#space.watchCollections(this.#collections)
+    this.#warmUp = new VoterWarmUp(world, this.#collections.warmth)
+    this.#replicaMoves = new ReplicaMoveProgress(world.clock, this.#warmUp)
     node.snapshots = wireCollectionSnapshots(node, this.#collections, this.#space.monitor)
     this.snapshots = node.snapshots.api
     this.#redis = wireRedis(node, {
@@ -245,7 +248,7 @@ export class NodeParts implements RunningNode {
     }
     await this.#space.start()
     this.#node.routers = wireRouters(this.#node, self)
-    this.#node.control = wireControl(this.#node, this.facts, this.#balance)
+    this.#node.control = wireControl(this.#node, this.facts, this.#balance, this.#warmUp)
     this.#node.cluster.begin(this.#node.control)
     const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
     if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
@@ -271,7 +274,7 @@ export class NodeParts implements RunningNode {
     this.#state = 'serving'
     this.#maintenance = new Maintenance(this.#node.world.clock, () => this.#node.dataGroups())
     this.#maintenance.start()
-    this.#node.moves = wireMoves(this.#node)
+    this.#node.moves = wireMoves(this.#node, this.#collections.warmth)
     this.#collections.start()
     this.#node.snapshots?.start()
     this.#backups?.start()
@@ -316,6 +319,7 @@ export class NodeParts implements RunningNode {
       crossGroupCalls: this.crossSlotCalls.refused,
       replicaMoves: this.#replicaMoves,
       progressOf: (move) => this.#node.moves?.progressOf(move) ?? null,
+      warmthOf: (group) => this.#collections.feeds.warmthOf(group, this.#collections.catalog.isRead),
       logFailure: this.#node.logFailure,
       logRecovery: this.#node.host?.logRecovery,
       space: this.#space.monitor.space,

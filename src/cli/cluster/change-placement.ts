@@ -2,6 +2,7 @@
 import { setTimeout } from 'node:timers/promises'
 import type { GroupRecord, NodeRecord, SlotMove } from '../../cluster/catalog.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { describeWarmth, type Warmth } from '../../server/collections/warmth/warmth.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -26,8 +27,9 @@ type Placement = {
   })[]
   readonly pinReason?: string | null
   readonly changes?: readonly string[]
-  readonly moves?: readonly (SlotMove & { readonly sentBytes: number | null })[]
+  readonly moves?: readonly Move[]
 }
+type Move = SlotMove & { readonly sentBytes: number | null; readonly views?: Warmth }
 
 const POLL_MS = 200
 const LINE_MS = 2_000
@@ -50,7 +52,7 @@ export async function changePlacement(
     if (words[0] === 'ADDGROUP' && !(JSON.parse(answer) as Placement).pinReason)
       context.writeError(CROSSSLOT_WARNING)
     const last = flags.wait === true ? await untilSettled(target, answer, pendingOf(words), context) : answer
-    const placement = await withLeaders(target, last ?? answer)
+    const placement = await withProgress(target, last ?? answer)
     context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
     if (last === null) return silence(context)
     if (flags.wait !== true || isChangeApplied(words, placement)) {
@@ -58,7 +60,9 @@ export async function changePlacement(
         context.write(describeOutcome(words, JSON.parse(answer) as Placement, placement))
       return EXIT_OK
     }
-    context.writeError('migration incomplete: a move was cancelled or superseded\n')
+    context.writeError(
+      'migration incomplete: a move was cancelled or superseded, or its target is out of memory\n',
+    )
     return EXIT_FAILED
   } catch (thrown) {
     reportError(context, 'cluster request failed', thrown)
@@ -206,6 +210,35 @@ async function withLeaders(target: NodeTarget, answer: string): Promise<Placemen
   }
 }
 
+/** As `withLeaders`, and fills in the progress of each move, which only the leader of its source group knows. */
+async function withProgress(target: NodeTarget, answer: string): Promise<Placement> {
+  const placement = await withLeaders(target, answer)
+  const { nodes = [], groups, moves } = placement
+  if (moves === undefined) return placement
+  const sources = groups.filter(({ group }) => moves.some(({ from }) => from === group))
+  const drivers = nodes.filter(({ nodeId }) => sources.some(({ leader }) => leader === nodeId))
+  const replies = await Promise.all(
+    drivers.map(({ redis }) => askAny([{ ...target, address: redis }], REPLICA_TIMEOUT_MS)),
+  )
+  const running = replies
+    .flatMap((reply) => (reply === null ? [] : ((JSON.parse(reply) as Placement).moves ?? [])))
+    .filter(({ sentBytes }) => sentBytes !== null)
+  return {
+    ...placement,
+    moves: moves.map((move) => running.find(({ number }) => number === move.number) ?? move),
+  }
+}
+
+function describeMove({
+  isCancelled,
+  sentBytes,
+  views,
+}: Pick<Move, 'isCancelled' | 'sentBytes' | 'views'>): string {
+  if (isCancelled) return 'cancelled'
+  if (sentBytes === null) return 'queued'
+  return `${showBytes(sentBytes)} sent${views === undefined ? '' : `, target is ${describeWarmth(views)}`}`
+}
+
 /** Describes the work that is still pending. */
 type Pending = (placement: Placement) => readonly string[]
 
@@ -238,7 +271,11 @@ async function untilSettled(
     if (left.length === 0) return answer
     if (performance.now() - reportedMs >= LINE_MS) {
       reportedMs = performance.now()
-      context.writeError(`${left.join('; ')}\n`)
+      const { moves = [] } = await withProgress(target, answer)
+      const running = moves
+        .filter((move) => move.sentBytes)
+        .map((move) => `move ${move.number}: ${describeMove(move)}`)
+      context.writeError(`${[...left, ...running].join('; ')}\n`)
     }
     await setTimeout(POLL_MS)
     // Also ask the other nodes, because the original target may be the node that is being removed.
@@ -284,16 +321,12 @@ function render({ configuration, groups, changes = [], moves = [], pinReason }: 
   const lines = [...(pinReason ? [pinReason] : []), ...changes].map((change) => `${change}\n`).join('')
   const table = `configuration ${configuration}\n${renderColumns(['GROUP', 'LEADER', 'COUNT', 'SLOTS'], rows)}${lines}`
   if (moves.length === 0) return table
-  const moving = moves.map(({ number, first, last, from, to, isCancelled, sentBytes }) => [
+  const moving = moves.map(({ number, first, last, from, to, ...state }) => [
     number,
     showSlots([[first, last]]),
     from,
     to,
-    isCancelled
-      ? 'cancelled'
-      : sentBytes === null
-        ? 'queued or running on another node'
-        : `${showBytes(sentBytes)} sent`,
+    describeMove(state),
   ])
   return `${table}\n${renderColumns(['MOVE', 'SLOTS', 'FROM', 'TO', 'STATE'], moving)}`
 }

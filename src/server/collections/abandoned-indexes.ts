@@ -27,6 +27,8 @@ export type AbandonedIndexSources = {
   readonly groupOf: (shard: ByteString) => GroupId | null
   /** This node has a replica of the group, or should have one. */
   readonly isHolder: (group: GroupId) => boolean
+  /** The target of a slot move builds indexes before it owns the shard. */
+  readonly isMoving?: (shard: ByteString) => boolean
 }
 
 export class AbandonedIndexes {
@@ -58,6 +60,6 @@ export class AbandonedIndexes {
     if (serialOf(id) >= known.nextId) return false
     if (collectionWithId(known, id) === null) return true
     const group = groupOf(shard)
-    return group !== null && !isHolder(group)
+    return group !== null && !isHolder(group) && this.#sources.isMoving?.(shard) !== true
   }
 }

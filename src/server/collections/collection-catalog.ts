@@ -56,6 +56,7 @@ export class CollectionCatalog {
   /** The local replica may have a version that no successful or running read of it covers. */
   #isStale = false
   #isRefreshing = false
+  #isRead = false
   #catchingUp: Promise<number> | null = null
   /** The cached block of unused row ids, [next, end). */
   #ids = { next: 0, end: 0 }
@@ -68,6 +69,11 @@ export class CollectionCatalog {
   /** The newest catalog that this node has seen. It may be stale. */
   get known(): Collections {
     return this.#known
+  }
+
+  /** False from the node's start until it has read its replica of the catalog. */
+  get isRead(): boolean {
+    return this.#isRead
   }
 
   get temporary(): readonly Collection[] {
@@ -96,6 +102,7 @@ export class CollectionCatalog {
         reply: (reply) => {
           this.#isRefreshing = false
           this.#learn(reply)
+          this.#isRead = true
           this.retryRefresh()
         },
         fail: () => {

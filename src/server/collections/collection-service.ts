@@ -29,6 +29,7 @@ import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
 import { StoredCounts } from './stored-counts.ts'
+import { WarmthProbe } from './warmth/warmth-probe.ts'
 
 const CATALOG_RETRY_MS = 200
 
@@ -39,6 +40,7 @@ export type CollectionServiceSources = {
   readonly views: CollectionViews
   readonly disk: DiskPressure
   readonly transport: Transport
+  readonly self: () => ReplicaId | null
   readonly routers: () => Routers | null
   readonly clusterCatalog: () => Catalog | null
   readonly groupHere: (group: GroupId) => AnyGroup | null
@@ -61,6 +63,7 @@ export class CollectionService {
   readonly writer: CollectionWriter
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
+  readonly warmth: WarmthProbe
   readonly clusterVersion: () => number
   readonly #dropped: DroppedCollections
   readonly #merges: CompactionScheduler
@@ -115,15 +118,8 @@ export class CollectionService {
     this.reader = this.#createReader(sources, supportsGuards)
     const { router, feeds, catalog, reader, writer } = this
     this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
-    this.#merges = new CompactionScheduler({
-      disk: sources.disk,
-      clock,
-      logger,
-      views,
-      router,
-      feeds,
-      catalog,
-    })
+    this.#merges = new CompactionScheduler({ ...sources, router, feeds, catalog })
+    this.warmth = new WarmthProbe({ ...sources, feeds, clusterVersion: this.clusterVersion })
     this.#abandoned = new AbandonedIndexes({
       clock,
       logger,
@@ -131,6 +127,7 @@ export class CollectionService {
       collections: () => this.catalog.known,
       groupOf: (shard) => this.router.groupOf(shard),
       isHolder: sources.isHolder,
+      isMoving: (shard) => feeds.moveOf(shard) !== undefined,
     })
     this.#dropped = new DroppedCollections({
       clock,
@@ -161,6 +158,7 @@ export class CollectionService {
       storedCounts: this.#storedCounts,
       readSnapshots: this.#readSnapshots,
       supportsCancellation,
+      supportsWarmReads: () => this.clusterVersion() >= FEATURE_VERSIONS.warmViews,
       workingMemory: sources.workingMemory,
       isLoaded: (shard) => {
         const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
@@ -181,6 +179,7 @@ export class CollectionService {
   }
 
   start(): void {
+    this.catalog.refresh()
     this.#catalogRetry = startPeriodicTask(this.clock, CATALOG_RETRY_MS, () => this.catalog.retryRefresh())
     this.feeds.start()
     this.#dropped.start()

@@ -2,7 +2,8 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import type { SegmentIndexes } from './view/segment-indexes.ts'
-import { type ShardSelection, type ShardStatus, ViewHost } from './view/view-host.ts'
+import type { ShardSelection, ShardStatus } from './view/shard-status.ts'
+import { ViewHost } from './view/view-host.ts'
 import type { MemoryPressure, ViewMemory } from './view/view-memory.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -17,7 +18,7 @@ export interface CollectionViews {
    */
   survey(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): Promise<number>
   /**
-   * Call after the last stored record. Starts the analysis of the view's texts, and resolves once its text indexes are built and its
+   * Call after the last stored record. Starts the analysis of the view's texts, and resolves once its text and scalar indexes are built and its
    * vector index files are open, or once the view is closed or lost.
    */
   finishLoad(shard: ByteString): Promise<void>

@@ -12,8 +12,9 @@ import type { Clock, Timer } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
-import { isServed, type ShardFeed } from './shard-feed.ts'
+import type { ShardFeed } from './shard-feed.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
+import { isServed } from './shard-scope.ts'
 import { RELOADED } from './view/view-pins.ts'
 import { type SnapshotUse, snapshotLost, type ViewReply } from './view-messages.ts'
 
@@ -41,7 +42,7 @@ type Held = {
   readonly catalog: Collections
   /** Rows expire as of this time. */
   readonly wallMs: number
-  readonly untilMs: number
+  readonly openedMs: number
   timer: Timer
 }
 
@@ -78,13 +79,14 @@ export class ReadSnapshots {
     if (held === undefined) return null
     if (use.step !== 'read') return this.#close(use.id)
     held.timer.cancel()
-    const leftMs = Math.max(0, Math.min(IDLE_MS, held.untilMs - clock.monotonicMs()))
+    const leftMs = Math.max(0, Math.min(IDLE_MS, held.openedMs + LIFETIME_MS - clock.monotonicMs()))
     held.timer = clock.setTimer(leftMs, () => this.#close(use.id))
     const collection = collectionNamed(held.catalog, use.database, use.name)
     if (collection === null || fingerprintOf(collection) !== use.fingerprint)
       return snapshotLost(`${use.name} was created, replaced or altered after it began`)
     const feed = feeds.feedOf(shard)
     if (feed?.group !== held.group || !isServed(held.scope, shard)) return snapshotLost(RELOADED)
+    if (feed.handedOverMs >= held.openedMs) return snapshotLost(RELOADED)
     return read(feed, held.wallMs)
   }
 
@@ -105,6 +107,7 @@ export class ReadSnapshots {
     if (!(await this.#catchUp(group, shard))) return null
     // Feeds pass each command to the views as it is applied, so between two commands all views are at one log position.
     if (group.store.isPartlyWritten || feeds.feedOf(shard)?.isLoaded !== true) return null
+    if (feeds.awaitsHandover(group)) return null
     if (this.#held.has(id)) return DONE
     if (this.#held.size >= SNAPSHOTS_MAX)
       throw storageError('overloaded', {
@@ -119,7 +122,7 @@ export class ReadSnapshots {
       scope: group.store.scope,
       catalog,
       wallMs: clock.wallMs(),
-      untilMs: clock.monotonicMs() + LIFETIME_MS,
+      openedMs: clock.monotonicMs(),
       timer: clock.setTimer(IDLE_MS, () => this.#close(id)),
     })
     return DONE

@@ -26,6 +26,7 @@ export type RemoteReadSources = {
   readonly workingMemory?: MemoryLeases
   /** Whether the cluster version allows read ids and cancellations. */
   readonly supportsCancellation: () => boolean
+  readonly supportsWarmReads?: () => boolean
 }
 
 export type ShardRead = {
@@ -34,6 +35,8 @@ export type ShardRead = {
   /** The view must have applied every record batch below this sequence. */
   readonly next: number
   readonly signal: AbortSignal | undefined
+  /** The replica declines unless the indexes that the read may use are ready. */
+  readonly needsWarmView?: boolean
 }
 
 type LocalRead = (read: ShardRead) => Promise<ViewReply | null>
@@ -55,7 +58,8 @@ export class RemoteReads {
     })
   }
 
-  async ask(holder: ReplicaId, { shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
+  async ask(holder: ReplicaId, read: ShardRead): Promise<ViewReply | null> {
+    const { shard, request, next, signal, needsWarmView } = read
     const { transport, supportsCancellation } = this.#sources
     signal?.throwIfAborted()
     const id = supportsCancellation() ? ++this.#lastId : null
@@ -79,6 +83,7 @@ export class RemoteReads {
         writer.varint(next)
         writeRequest(request, writer)
         if (id !== null) writer.varint(id)
+        if (needsWarmView && this.#sources.supportsWarmReads?.()) writer.varint(1)
       },
       (body) => resolve(body === null ? null : readReply(body)),
     )
@@ -95,6 +100,7 @@ export class RemoteReads {
     const read = { shard: body.byteString(), next: body.varint(), request: readRequest(body), signal }
     // Ids start at 1, so no cancellation names a read that came without one.
     const name = `${from} ${body.remaining > 0 ? body.varint() : 0}`
+    const needsWarmView = body.remaining > 0 && body.varint() === 1
     this.#serving.set(name, controller)
     const stopWatching = this.#watchGateway(from, controller)
     const lease = (this.#sources.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.peer)
@@ -105,10 +111,9 @@ export class RemoteReads {
       respond(reply === null ? null : (writer) => writeReply(reply, writer))
       lease.release()
     }
-    readLeased(lease, 'result', read.request, (request) => this.#readLocally({ ...read, request })).then(
-      finish,
-      (error: unknown) => finish(signal.aborted ? null : this.#failure(error)),
-    )
+    readLeased(lease, 'result', read.request, (request) =>
+      this.#readLocally({ ...read, request, needsWarmView }),
+    ).then(finish, (error: unknown) => finish(signal.aborted ? null : this.#failure(error)))
   }
 
   /**

@@ -5,52 +5,57 @@
  *
  * If the stored rows may not fit into memory, the load reads them twice and keeps only the live ones.
  *
+ * A preload fills the view while the group still imports the shard (docs/internals/design/warm-views.md). Imports may be merged
+ * records, so it applies exactly the stored records in order, and restarts if one of them changes.
+ *
  * Failure model: a failed read is retried after a delay. The view is reloaded when the replica's state is
  * replaced or the shard leaves the group, because its records may have been compacted elsewhere.
  */
 
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
-import { slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { StorageError } from '../../base/errors/errors.ts'
 import type { Write } from '../../base/machine.ts'
-import { holdRequest, MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import { reserveBytesFor } from '../../base/memory-plan.ts'
 import { encodeRecordBatch, extractBatch, isInsertion } from '../../collections/record-batch.ts'
 import {
-  batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   MERGES_KEY,
   NO_MERGES,
   parseHead,
   parseMerges,
+  type ShardHead,
   type ShardMerges,
   sequenceOfBatch,
   u64Bytes,
 } from '../../collections/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../collections/shard/snapshot-steps.ts'
 import { rowsWrittenBetween } from '../../collections/shard/written-keys.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Memory } from '../../env/memory.ts'
+import type { Timer } from '../../env/clock.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
-import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
-import { bytesOf } from '../../replica/state/engine-fetch.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
-import type { CollectionViews } from './collection-views.ts'
 import { CompactionPace } from './compaction/compaction-pace.ts'
 import { SmallRecordCounter } from './compaction/small-record-counter.ts'
 import { LoadBudget, residentBytes, rowBytesMin } from './load-budget.ts'
-import type { LoadQueue } from './load-queue.ts'
+import { SequenceWaiters } from './sequence-waiters.ts'
+import {
+  extractAll,
+  type FeedWorld,
+  mayDeleteRows,
+  PAGE_BYTES,
+  readPages,
+  type Sequenced,
+} from './shard-pages.ts'
+import { hasLeft, isInState, isServed } from './shard-scope.ts'
 import type { ShardDefinition } from './view-messages.ts'
+import { IndexProgress } from './warmth/index-progress.ts'
+import { agreesWith, appendsOnly } from './warmth/preload-checks.ts'
+import { ViewHandover } from './warmth/view-handover.ts'
+import type { ViewStage } from './warmth/warmth.ts'
 
-const PAGE_BATCHES = 64
-/** Small pages are freed by the young generation's collector; large ones stay in memory long after the load. */
-const PAGE_BYTES = 1024 * 1024
-const PAGE_BATCHES_MIN = 2
 const RETRY_MS = 1_000
 /** Memory used per byte of a page, including uncollected garbage. */
 const PAGE_MEMORY_FACTOR = 2
@@ -58,29 +63,9 @@ const PAGE_MEMORY_FACTOR = 2
 const ARRIVAL_MS = 100
 /** Thousands of shards may wait while a replica receives its snapshot, so the interval grows up to `RETRY_MS`. */
 const ARRIVAL_BACKOFF = 1.25
-/** An upper bound on all sequences. */
-const LAST_SEQUENCE = Number.MAX_SAFE_INTEGER
-
-export type FeedWorld = {
-  readonly clock: Clock
-  readonly logger: Logger
-  readonly views: CollectionViews
-  readonly loads: LoadQueue
-  readonly memory: () => Memory
-  readonly workingMemory?: MemoryLeases
-}
-
-type Sequenced = { readonly sequence: number; readonly value: ByteString }
-type Page = { readonly batches: readonly Sequenced[]; readonly bytes: number }
-type Waiting = {
-  readonly next: number
-  readonly resolve: (isPresent: boolean) => void
-  readonly timer: Timer
-}
 
 export class ShardFeed {
   readonly shard: ByteString
-  readonly group: AnyGroup
   /** Counts small records, to decide when to merge them. */
   readonly loose: SmallRecordCounter = new SmallRecordCounter()
   readonly pace: CompactionPace
@@ -88,7 +73,13 @@ export class ShardFeed {
   readonly #prefix: ByteString
   /** The shard is incomplete on this replica until its head has reached this sequence. */
   readonly #restoredNext: number
-  readonly #unwatch: () => void
+  #group: AnyGroup
+  #unwatch: () => void
+  #move: number | null
+  /** Set until a preloaded view serves reads. `head` is the latest stored one. */
+  #preload: { head: ShardHead | null } | null = null
+  #handover: ViewHandover | null = null
+  #handedOverMs = Number.NEGATIVE_INFINITY
   #definition: ShardDefinition
   #merges: ShardMerges = NO_MERGES
   /** Null until it has been read or written. */
@@ -96,13 +87,12 @@ export class ShardFeed {
   /** The next sequence to apply to the view. */
   #next = 1
   #countsFrom = 0
-  /** The sequence of the last wait that timed out. The replica counts as lagging until the view reaches it. */
-  #missed = 0
   /** Incremented whenever the load restarts. Results of earlier loads are discarded. */
   #run = 0
   #isLoaded = false
-  /** The last load whose indexes were completed. */
-  #indexedRun = 0
+  #loadedShare = 0
+  /** Null until the stored records are in the view. */
+  #indexes: IndexProgress | null = null
   /** The group served the shard in the state that was loaded, or is being loaded. */
   #isHere = false
   /** The shard's view is open. */
@@ -118,7 +108,7 @@ export class ShardFeed {
   #late = new Map<number, ByteString>()
   /** The load has frozen a state, so it depends on `#late` for all later batches. */
   #isReading = false
-  #waiting: Waiting[] = []
+  readonly #waiters = new SequenceWaiters()
   #timer: Timer | null = null
   #isStopped = false
 
@@ -128,21 +118,58 @@ export class ShardFeed {
     group: AnyGroup,
     definition: ShardDefinition,
     restoredNext = 0,
+    move: number | null = null,
   ) {
+    this.#move = move
     this.#restoredNext = restoredNext
     this.#world = world
     this.pace = new CompactionPace(world.clock)
     this.shard = shard
-    this.group = group
+    this.#group = group
     this.#definition = definition
     this.#prefix = shardPrefix(shard)
     this.#memoryBudget = new LoadBudget(world.clock, world.memory)
-    this.#unwatch = group.store.watch({
-      prefix: this.#prefix,
-      onWrites: (writes) => this.#onWrites(writes),
-      onInstalled: () => this.begin(),
-    })
+    this.#unwatch = this.#watch()
     this.begin()
+  }
+
+  get group(): AnyGroup {
+    return this.#group
+  }
+
+  /** The slot move that brings the shard to `group`, if the view was prepared for it. */
+  get move(): number | null {
+    return this.#move
+  }
+
+  /** The group has not taken over the shard yet. */
+  get isIncoming(): boolean {
+    return this.#move !== null && !this.#isLoaded && hasLeft(this.group.store.scope, this.shard)
+  }
+
+  /** The group is copying the shard to another. */
+  get isOutgoing(): boolean {
+    return isInState(this.group.store.scope, this.shard, 'sending')
+  }
+
+  /** The local replica that is to get the view. */
+  get successor(): AnyGroup | null {
+    return this.#handover?.target ?? null
+  }
+
+  /** The monotonic time at which `group` last changed. */
+  get handedOverMs(): number {
+    return this.#handedOverMs
+  }
+
+  get stage(): ViewStage {
+    if (this.#shortage !== null) return { kind: 'outOfMemory' }
+    if (this.#indexes === null) return { kind: 'loading', share: this.#loadedShare }
+    return this.isCold ? { kind: 'indexing', pendingRows: this.#indexes.pendingRows } : { kind: 'warm' }
+  }
+
+  get isCold(): boolean {
+    return this.#indexes?.isWarm !== true
   }
 
   /** Every record that existed when the load began is in memory. */
@@ -150,14 +177,14 @@ export class ShardFeed {
     return this.#isLoaded
   }
 
-  /** The rows are loaded, but the text indexes are still being built or the vector indexes opened. */
+  /** The rows are loaded, but the text or scalar indexes are still being built or the vector indexes opened. */
   get isIndexing(): boolean {
-    return this.#isLoaded && this.#indexedRun !== this.#run
+    return this.#isLoaded && this.#indexes?.isFinishing === true
   }
 
   /** The load is still running although a wait for it has timed out. */
   get isLoadSlow(): boolean {
-    return !this.#isLoaded && this.#missed > 0
+    return !this.#isLoaded && this.#waiters.missed > 0
   }
 
   /** The view's delete counts are exact from this sequence. Compaction may have removed the rows of earlier deletes. */
@@ -172,7 +199,7 @@ export class ShardFeed {
 
   /** An estimate of the size of the records that a running load has yet to put into memory. */
   get unloadedBytes(): number {
-    return this.#isOpen && !this.#isLoaded ? this.#unloadedBytes + this.#receivedBytes : 0
+    return this.#isOpen && this.#indexes === null ? this.#unloadedBytes + this.#receivedBytes : 0
   }
 
   get definition(): ShardDefinition {
@@ -202,7 +229,7 @@ export class ShardFeed {
 
   /** Whether the view has every batch below `next`, or can be expected to have them shortly. */
   isCloseTo(next: number): boolean {
-    return this.#isLoaded && this.#next >= Math.min(next, this.#missed)
+    return this.#isLoaded && this.#next >= Math.min(next, this.#waiters.missed)
   }
 
   hasReached(next: number): boolean {
@@ -220,15 +247,37 @@ export class ShardFeed {
     if (this.hasReached(next)) return Promise.resolve(true)
     this.#world.loads.start(this)
     if (this.#isStopped || !this.#isOpen) return Promise.resolve(false)
-    return new Promise((resolve) => {
-      const timer = this.#world.clock.setTimer(timeoutMs, () => {
-        this.#waiting = this.#waiting.filter((one) => one !== waiting)
-        this.#missed = Math.max(this.#missed, next)
-        resolve(false)
-      })
-      const waiting: Waiting = { next, resolve, timer }
-      this.#waiting.push(waiting)
+    return this.#waiters.wait(this.#world.clock, next, timeoutMs)
+  }
+
+  /** Keeps the view when `target`, which is receiving the shard, takes over. Calls `onEnd` after a success or failure. */
+  handOver(target: AnyGroup, move: number, onEnd: () => void): void {
+    if (this.#handover?.target === target && this.#handover.move === move) return
+    this.#handover?.abort()
+    this.#handover = new ViewHandover(this.#world.clock, this.shard, target, move, (writes) => {
+      this.#handover = null
+      if (writes !== null) {
+        this.#unwatch()
+        this.#group = target
+        this.#move = move
+        this.#handedOverMs = this.#world.clock.monotonicMs()
+        this.#unwatch = this.#watch()
+      }
+      this.#onWrites(writes ?? [])
+      onEnd()
     })
+  }
+
+  #watch(): () => void {
+    return this.group.store.watch({
+      prefix: this.#prefix,
+      onWrites: (writes) => this.#onWrites(writes),
+      onInstalled: () => this.begin(),
+    })
+  }
+
+  get #isReceiving(): boolean {
+    return this.#move !== null && isInState(this.group.store.scope, this.shard, 'receiving', this.#move)
   }
 
   stop(): void {
@@ -240,6 +289,7 @@ export class ShardFeed {
     this.#world.loads.cancel(this)
     this.#timer?.cancel()
     this.#leave()
+    this.#handover?.abort()
   }
 
   /** Restarts the load from the first record. */
@@ -249,6 +299,11 @@ export class ShardFeed {
     this.#run += 1
     this.#isLoaded = false
     this.#isHere = false
+    this.#preload = this.#isReceiving ? { head: null } : null
+    this.#indexes?.stop()
+    this.#indexes = null
+    this.#loadedShare = 0
+    this.#handover?.abort()
     this.#isReading = false
     this.#next = 1
     this.#late = new Map()
@@ -276,7 +331,7 @@ export class ShardFeed {
     this.#isReading = false
     this.#timer = this.#world.clock.setTimer(delayMs, () => {
       const { applied, scope } = this.group.store
-      if (applied.position.index > 0 && isServed(scope, this.shard)) this.begin()
+      if (applied.position.index > 0 && (isServed(scope, this.shard) || this.#isReceiving)) this.begin()
       else {
         this.#dropLate()
         this.#awaitArrival(Math.min(RETRY_MS, ARRIVAL_BACKOFF * delayMs))
@@ -296,13 +351,13 @@ export class ShardFeed {
     let head = EMPTY_HEAD
     try {
       // Retry later if the group does not serve the shard now, because its records may be a mix of old and new state.
-      if (!isServed(state.applied.scope, this.shard)) {
+      if (this.#preload === null && !isServed(state.applied.scope, this.shard)) {
         if (run === this.#run) this.#awaitArrival()
         return
       }
-      this.#isHere ||= run === this.#run
+      this.#isHere ||= run === this.#run && this.#preload === null
       // The shard may have left the group while the state was being frozen.
-      if (run === this.#run && hasLeft(this.group.store.scope, this.shard)) this.begin()
+      if (run === this.#run && this.#isHere && hasLeft(this.group.store.scope, this.shard)) this.begin()
       const [stored, merges, pins] = await state.values(
         [HEAD_KEY, MERGES_KEY, PINS_KEY].map((key) => this.#prefix + key),
       )
@@ -327,56 +382,41 @@ export class ShardFeed {
       await state.close()
     }
     if (run !== this.#run) return
-    // The last batches may have been compacted away, but the view must still advance to their time.
-    this.#reach(head.next)
-    const nothing = u64Bytes(head.time) + encodeRecordBatch({ kind: 'several', batches: [] })
-    this.#world.views.apply(this.shard, [extractBatch(head.next - 1, nothing)])
-    this.#isLoaded = true
     this.#shortage = null
     this.#unloadedBytes = 0
-    this.#takeLate()
-    void this.#world.views.finishLoad(this.shard).then(() => {
-      this.#indexedRun = Math.max(this.#indexedRun, run)
-    })
+    if (this.#preload === null) this.#serve(head)
+    else this.#preload.head ??= head
+    const hasVectors = this.#definition.graphs.length > 0 && head.rows > 0
+    this.#indexes = new IndexProgress(this.#world, this.shard, hasVectors)
+    if (this.#preload !== null) this.#advancePreload()
   }
 
-  /** Yields the stored records until the load is restarted. */
-  async *#pages(state: FrozenState, run: number): AsyncGenerator<Page> {
-    const to = this.#prefix + batchKey(LAST_SEQUENCE)
-    // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
-    let taken: Promise<unknown> = Promise.resolve()
-    for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN; isMore; ) {
-      const range = { from: this.#prefix + batchKey(next), to, limit, bytesMax: 4 * PAGE_BYTES }
-      const lease = (this.#world.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.load)
-      try {
-        const { records, isLast } = await this.#world.loads.pageReads.run(
-          [String(this.group.id)],
-          async () => {
-            const page = await state.page(range)
-            // Take turns with large calls, and have the garbage of earlier pages collected. After a refusal, `#ensureMemory` decides.
-            await Promise.allSettled([holdRequest(lease, bytesOf(page.records))])
-            return page
-          },
-        )
-        await taken
-        if (run !== this.#run) return
-        const batches = records.map(({ key, value }) => ({
-          sequence: this.#sequenceOf(key) as number,
-          value,
-        }))
-        const bytes = records.reduce((sum, { value }) => sum + value.length, 0)
-        limit = Math.min(
-          PAGE_BATCHES,
-          Math.max(PAGE_BATCHES_MIN, Math.floor((PAGE_BYTES * records.length) / (bytes + 1))),
-        )
-        next = (batches.at(-1)?.sequence ?? next - 1) + 1
-        isMore = !isLast
-        yield { batches, bytes }
-      } finally {
-        lease.release()
-      }
-      taken = this.#world.views.settled()
+  /** Ends the load. The view must have every stored record below `head.next`. */
+  #serve(head: ShardHead): void {
+    // The last batches may have been compacted away, but the view must still advance to their time.
+    if (head.next >= this.#next) {
+      this.#reach(head.next)
+      const nothing = u64Bytes(head.time) + encodeRecordBatch({ kind: 'several', batches: [] })
+      this.#world.views.apply(this.shard, [extractBatch(head.next - 1, nothing)])
     }
+    this.#isLoaded = true
+    this.#takeLate()
+  }
+
+  /** Applies the imported records, whose sequences may have gaps, and ends the preload after the takeover. */
+  #advancePreload(): void {
+    const imported = [...this.#late].map(([sequence, value]) => ({ sequence, value }))
+    this.#apply(imported.sort((left, right) => left.sequence - right.sequence))
+    if (!isServed(this.group.store.scope, this.shard)) return
+    const head = this.#preload?.head ?? EMPTY_HEAD
+    this.#preload = null
+    this.#isHere = true
+    this.#serve(head)
+    this.#countsFrom = this.#next
+  }
+
+  #pages(state: FrozenState, run: number): ReturnType<typeof readPages> {
+    return readPages(this.#world, this.group.id, state, this.#prefix, () => run === this.#run)
   }
 
   /** Finds the live rows, and abandons the load if they cannot fit. */
@@ -395,6 +435,8 @@ export class ShardFeed {
     for await (const { batches, bytes } of this.#pages(state, run)) {
       if (run !== this.#run) return
       const last = batches.at(-1)?.sequence ?? end
+      if (this.#preload !== null && !agreesWith(batches, this.#late)) return this.begin()
+      this.#loadedShare = Math.min(1, last / end)
       const records = extractAll(batches)
       loadedBytes += residentBytes(records, this.#definition)
       this.#unloadedBytes = (loadedBytes * Math.max(0, end - 1 - last)) / last
@@ -417,7 +459,7 @@ export class ShardFeed {
 
   /** A follower stores whatever its leader accepts, so it drops a view that outgrows its memory. Other replicas then serve the reads. */
   #checkFollowerMemory(): void {
-    if (this.#receivedBytes < PAGE_BYTES || this.group.isLeader) return
+    if (this.#receivedBytes < PAGE_BYTES || (this.group.isLeader && this.#isLoaded)) return
     this.#receivedBytes = 0
     const memory = this.#world.memory()
     if (memory.availableBytes < reserveBytesFor('write', memory)) this.#waitForMemory(PAGE_BYTES)
@@ -445,25 +487,34 @@ export class ShardFeed {
   #leave(): void {
     this.#world.views.close(this.shard)
     this.#isOpen = false
-    for (const { resolve, timer } of this.#waiting) {
-      timer.cancel()
-      resolve(false)
-    }
-    this.#waiting = []
+    this.#indexes?.stop()
+    this.#indexes = null
+    this.#waiters.settle(Number.POSITIVE_INFINITY, false)
   }
 
   #onWrites(writes: readonly Write[]): void {
-    if (!this.#isLoaded && writes.some((write) => this.#mayDeleteRows(write))) this.#memoryBudget.onDeletion()
+    if (!this.#isLoaded && writes.some((write) => mayDeleteRows(this.#prefix, write)))
+      this.#memoryBudget.onDeletion()
     // The load will read these writes from the frozen state.
     if (!this.#isOpen) return
-    if (this.#isHere && hasLeft(this.group.store.scope, this.shard)) {
+    const { scope } = this.group.store
+    const hasGone =
+      (this.#isHere || this.#preload !== null) && hasLeft(scope, this.shard) && !this.#isReceiving
+    if (hasGone && this.#isHere && this.#handover !== null) this.#handover.onLeft(scope)
+    else if (
+      hasGone ||
+      (this.#preload !== null && !appendsOnly(this.#prefix, writes, this.#next, this.#late))
+    )
       this.begin()
-      return
-    }
+    else this.#receive(writes)
+  }
+
+  #receive(writes: readonly Write[]): void {
     let isNew = false
     for (const { key, value } of writes) {
       if (value === null || !key.startsWith(this.#prefix)) continue
       const name = key.slice(this.#prefix.length)
+      if (name === HEAD_KEY && this.#preload !== null) this.#preload.head = parseHead(value)
       if (name === MERGES_KEY) this.#merges = parseMerges(value)
       if (name === PINS_KEY) this.#pinnedBelow = pinnedBelow(value)
       const sequence = sequenceOfBatch(name)
@@ -477,7 +528,8 @@ export class ShardFeed {
       }
     }
     if (isNew && this.#isLoaded) this.#takeLate()
-    if (this.#isLoaded) this.#checkFollowerMemory()
+    if (this.#preload !== null && this.#indexes !== null) this.#advancePreload()
+    if (this.#indexes !== null) this.#checkFollowerMemory()
     else if (!this.#isReading && this.#receivedBytes > PAGE_BYTES) this.#dropLate()
   }
 
@@ -485,14 +537,6 @@ export class ShardFeed {
   #dropLate(): void {
     this.#late.clear()
     this.#receivedBytes = 0
-  }
-
-  #mayDeleteRows({ key, value }: Write): boolean {
-    return (
-      key.startsWith(this.#prefix) &&
-      this.#sequenceOf(key) !== null &&
-      (value === null || !isInsertion(value))
-    )
   }
 
   /** Applies the buffered batches that directly follow the view's last sequence. */
@@ -504,7 +548,7 @@ export class ShardFeed {
       batches.push({ sequence: next, value })
     }
     this.#apply(batches)
-    this.#notifyWaiters()
+    this.#waiters.settle(this.#next, true)
   }
 
   #apply(batches: readonly Sequenced[], records = extractAll(batches)): void {
@@ -520,37 +564,4 @@ export class ShardFeed {
     this.#next = next
     for (const sequence of this.#late.keys()) if (sequence < next) this.#late.delete(sequence)
   }
-
-  #notifyWaiters(): void {
-    if (!this.#isLoaded || this.#waiting.length === 0) return
-    const reached = this.#waiting.filter(({ next }) => next <= this.#next)
-    this.#waiting = this.#waiting.filter(({ next }) => next > this.#next)
-    for (const { resolve, timer } of reached) {
-      timer.cancel()
-      resolve(true)
-    }
-  }
-
-  #sequenceOf(key: ByteString): number | null {
-    assert(key.startsWith(this.#prefix))
-    return sequenceOfBatch(key.slice(this.#prefix.length))
-  }
-}
-
-function extractAll(batches: readonly Sequenced[]): Uint8Array<ArrayBuffer>[] {
-  return batches.map(({ sequence, value }) => extractBatch(sequence, value))
-}
-
-/** Whether the group is deleting its records of the shard, or has deleted them. */
-function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
-  const scope = scopeOf(scopeText)
-  if (scope === null || isServed(scopeText, shard)) return false
-  const state = rangeOfSlot(scope, slotOfShard(shard))?.state ?? 'leaving'
-  return state === 'leaving' || state === 'receiving'
-}
-
-/** Whether the group serves the shard. If not, its records of the shard may be a mix of old and new state. */
-export function isServed(scopeText: ByteString, shard: ByteString): boolean {
-  const scope = scopeOf(scopeText)
-  return scope === null || scope.serves[slotOfShard(shard)] === 1
 }

@@ -3,10 +3,11 @@
  * only its own collections. All shards are reconciled when slots, replicas or leaders change.
  */
 
+import { slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Write } from '../../base/machine.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
+import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
 import {
   type Collection,
   type Collections,
@@ -25,8 +26,11 @@ import { shardPrefix } from '../../kv/record-keys.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { requestPurge } from '../space/space-reclaimer.ts'
 import { LoadQueue } from './load-queue.ts'
-import { type FeedWorld, ShardFeed } from './shard-feed.ts'
+import { ShardFeed } from './shard-feed.ts'
+import type { FeedWorld } from './shard-pages.ts'
+import { isInState, isServed } from './shard-scope.ts'
 import type { Graph, IndexSource, ShardDefinition } from './view-messages.ts'
+import { NOT_STARTED, type Warmth, warmthOf } from './warmth/warmth.ts'
 
 const POLL_MS = 100
 const CORRUPTION_POLL_MS = 500
@@ -80,10 +84,53 @@ export class ShardFeeds {
     ]
   }
 
-  /** Null if this node neither has the shard in memory nor is loading it. */
+  /** Null if this node neither has the shard in memory nor is loading it, or only preloads it. */
   feedOf(shard: ByteString): ShardFeed | null {
     if (this.#pending.size > 0) this.#reconcileIfPending(parseShardId(shard).collection)
-    return this.#feeds.get(shard) ?? null
+    const feed = this.#feeds.get(shard)
+    return feed === undefined || feed.isIncoming ? null : feed
+  }
+
+  /** The feeds of a group's loaded collections, after every known catalog change has reached the feeds. */
+  feedsOf(group: GroupId): readonly ShardFeed[] {
+    this.update([])
+    for (const id of this.#pending) this.#reconcileIfPending(id)
+    return [...this.#feeds.values()].filter((feed) => feed.group.id === group && feed.shard !== this.#held)
+  }
+
+  /** Changes nothing. While feeds may be missing, as when the catalog is not `isKnown`, one more view counts as loading. */
+  warmthOf(group: AnyGroup, isKnown: boolean): Warmth {
+    const own = [...this.#feeds.values()].filter((feed) => feed.group === group && !feed.isIncoming)
+    const isComplete = isKnown && this.#pending.size === 0 && this.#placement.includes(group)
+    return warmthOf([...own.map(({ stage }) => stage), ...(isComplete ? [] : [NOT_STARTED])])
+  }
+
+  /** The slot move in progress that includes the shard. */
+  moveOf(shard: ByteString): SlotMove | undefined {
+    const slot = slotOfShard(shard)
+    return this.#sources.clusterCatalog()?.moves.find(({ first, last }) => slot >= first && slot <= last)
+  }
+
+  /** Prepares the view of a shard that a local replica is receiving. Null if this node does not know the move or the shard yet. */
+  prepare(shard: ByteString, number: number): ShardFeed | null {
+    const name = parseShardId(shard)
+    this.update([name.collection])
+    this.#reconcileIfPending(name.collection)
+    const collection = collectionWithId(this.#sources.collections(), name.collection)
+    const move = this.moveOf(shard)
+    const target = move?.number === number ? this.#sources.groupHere(move.to) : null
+    if (this.#isStopped || target === null || !collection?.loaded) return null
+    if (!isInState(target.store.scope, shard, 'receiving', number)) return null
+    const feed = this.#feeds.get(shard) ?? this.#open(shard, target, collection, number)
+    if (feed.group !== target) feed.handOver(target, number, () => this.#pending.add(name.collection))
+    return feed
+  }
+
+  /** Whether the replica serves a shard whose view still follows the shard's former group. */
+  awaitsHandover(group: AnyGroup): boolean {
+    return this.#feeds
+      .values()
+      .some((feed) => feed.successor === group && isServed(group.store.scope, feed.shard))
   }
 
   /** The feeds that are loading or waiting for memory. */
@@ -94,7 +141,7 @@ export class ShardFeeds {
   /** The `unloaded` feeds of a replica, after every known catalog change has reached the feeds. */
   unloadedOf(group: AnyGroup): readonly ShardFeed[] {
     for (const id of this.#pending) this.#reconcileIfPending(id)
-    return this.unloaded.filter((feed) => feed.group === group)
+    return this.unloaded.filter((feed) => feed.group === group && !feed.isIncoming)
   }
 
   /** Calls `listener` for a local shard, loaded or not, whose records, definition, replica or leader may have changed. */
@@ -166,30 +213,45 @@ export class ShardFeeds {
     if (!this.#pending.delete(id)) return
     const collection = collectionWithId(this.#sources.collections(), id)
     for (let number = 0; number < (collection?.shardCount ?? SHARDS_MAX); number++)
-      this.#reconcile(shardId({ collection: id, number }), number, collection)
+      this.#reconcile(shardId({ collection: id, number }), collection)
   }
 
-  #reconcile(shard: ByteString, number: number, collection: Collection | null): void {
+  #reconcile(shard: ByteString, collection: Collection | null): void {
     const owner = collection === null ? null : this.#sources.groupOf(shard)
     const group = owner === null ? null : this.#sources.groupHere(owner)
-    if (group === null && !this.#local.has(shard)) return
+    const feed = this.#feeds.get(shard)
+    if (group === null && feed === undefined && !this.#local.has(shard)) return
     this.#watch(shard, group)
     this.#notify(shard)
-    const isWanted =
-      collection !== null && group !== null && (collection.loaded !== null || shard === this.#held)
-    if (!isWanted || this.#feeds.get(shard)?.group !== group) {
-      this.#feeds.get(shard)?.stop()
+    const isWanted = collection !== null && (collection.loaded !== null || shard === this.#held)
+    if (feed !== undefined && (!isWanted || !this.#belongs(feed, group))) {
+      feed.stop()
       this.#feeds.delete(shard)
     }
     if (!isWanted) return
-    const definition = this.#definitionOf(collection)
-    const feed = this.#feeds.get(shard)
-    if (feed !== undefined) feed.change(definition)
-    else
-      this.#feeds.set(
-        shard,
-        new ShardFeed(this.#sources, shard, group, definition, collection.restoredNext?.[number]),
-      )
+    if (this.#feeds.has(shard)) feed?.change(this.#definitionOf(collection))
+    else if (group !== null) this.#open(shard, group, collection, null)
+  }
+
+  /** `owner` is the local replica of the shard's group in the catalog, which may be ahead of a handover or behind it. */
+  #belongs(feed: ShardFeed, owner: AnyGroup | null): boolean {
+    if (owner !== null && (feed.group === owner || feed.successor === owner)) return true
+    const move = this.moveOf(feed.shard)
+    return move?.number === feed.move && feed.group === this.#sources.groupHere(move.to)
+  }
+
+  #open(shard: ByteString, group: AnyGroup, collection: Collection, move: number | null): ShardFeed {
+    const restoredNext = collection.restoredNext?.[parseShardId(shard).number]
+    const feed = new ShardFeed(
+      this.#sources,
+      shard,
+      group,
+      this.#definitionOf(collection),
+      restoredNext,
+      move,
+    )
+    this.#feeds.set(shard, feed)
+    return feed
   }
 
   #watch(shard: ByteString, group: AnyGroup | null): void {

@@ -90,7 +90,7 @@ export class ShardReader {
     if (request.snapshot?.step === 'open') return this.#askUntilServed(shard, request, next, signal)
     if (request.snapshot !== undefined) return this.#askHolder({ shard, request, next, signal })
     const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
-    if (feed?.hasReached(next) === true && !awaitsIndex(feed, request))
+    if (feed?.hasReached(next) === true && !isColdFor(feed, request))
       return this.#askView(feed, shard, request, signal).then(
         (reply) => reply ?? this.#askUntilServed(shard, request, next, signal),
       )
@@ -167,14 +167,18 @@ export class ShardReader {
 
   /** Prefers other replicas while the local view is loading, lagging or building an index that the read needs. */
   async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
+    const warmRead = { ...read, needsWarmView: true }
+    const reply =
+      mayUseIndex(read.request) && !this.#isHere(warmRead) ? await this.#askOthers(warmRead) : null
+    if (reply !== null) return reply
     if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
     return (await this.#askOthers(read)) ?? this.#askHere(read)
   }
 
-  #isHere({ shard, request, next }: ShardRead): boolean {
+  #isHere({ shard, request, next, needsWarmView }: ShardRead): boolean {
     if (isStored(request) || request.snapshot !== undefined) return true
     const feed = this.#sources.feeds.feedOf(shard)
-    return feed?.isCloseTo(next) === true && !awaitsIndex(feed, request)
+    return feed?.isCloseTo(next) === true && !(needsWarmView ? isColdFor : awaitsIndex)(feed, request)
   }
 
   /** Null if the local view is absent or has not reached `next`. */
@@ -235,6 +239,19 @@ export class ShardReader {
 
 function isStored(request: ViewRequest): request is StoredQuestion & { readonly isStored: true } {
   return (request.kind === 'count' || request.kind === 'query') && request.isStored === true
+}
+
+/** Whether a warm replica may answer much sooner. */
+function isColdFor(feed: ShardFeed, request: ViewRequest): boolean {
+  if (request.kind === 'search') return feed.isCold
+  if (!feed.isIndexing) return false
+  return (
+    awaitsIndex(feed, request) || (mayUseIndex(request) && (feed.definition.scalarIndexes ?? []).length > 0)
+  )
+}
+
+function mayUseIndex(request: ViewRequest): boolean {
+  return 'choice' in request
 }
 
 /** It only chooses among replicas, so a guess from the filter's text suffices. */

@@ -31,7 +31,7 @@ import { shardPrefix } from '../../kv/record-keys.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
 import type { CollectionViews } from './collection-views.ts'
-import { isServed } from './shard-feed.ts'
+import { isServed } from './shard-scope.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The shard id of the temporary view. It cannot collide with a real shard, because no collection has the id 0. */

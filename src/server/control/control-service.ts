@@ -28,6 +28,7 @@ import { GroupReconciler } from './group-reconciler.ts'
 import { KnownPeers } from './known-peers.ts'
 import { LeadershipBalance } from './leadership-balance.ts'
 import { keepMembership } from './membership-reconciler.ts'
+import type { VoterWarmUp } from './voter-warm-up.ts'
 
 const KEEP_MS = 100
 /**
@@ -45,6 +46,7 @@ export type ControlServiceOptions = {
   readonly transport: Transport
   readonly host: GroupHost
   readonly router: ControlRouter
+  readonly warmUp: VoterWarmUp
   readonly self: ReplicaId
   /** The facts that this node announces. */
   readonly facts: NodeFacts
@@ -199,7 +201,7 @@ export class ControlService {
     if (!this.#isAnnounced && !this.#isAnnouncing && this.members.length > 0) this.#announce()
     if (catalog === null) return
     for (const group of this.#options.host.groups.values())
-      if (group.health.kind === 'healthy') keepMembership(group, catalog)
+      if (group.health.kind === 'healthy') keepMembership(group, catalog, this.#options.warmUp)
     // After a WAL loss, require the newest catalog seen. A stale one could make this node recreate a group that it created
     // earlier and that still runs on other nodes.
     const { hasLosses } = this.#options.host

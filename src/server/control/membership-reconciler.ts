@@ -11,6 +11,7 @@ import { controlVoters } from '../../cluster/replicas.ts'
 import type { Membership } from '../../raft/membership.ts'
 import type { RaftStatus } from '../../raft/raft.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { VoterWarmUp } from './voter-warm-up.ts'
 
 /** A learner within this many entries of the commit index may be promoted. */
 const CAUGHT_UP_ENTRIES = 1_000
@@ -87,7 +88,7 @@ function isAlive({ id, progress }: RaftStatus, replica: ReplicaId): boolean {
 const settled = new WeakMap<AnyGroup, { readonly catalog: Catalog; readonly membership: Membership }>()
 
 /** Proposes the group's next membership change, if one is needed. Call periodically. */
-export function keepMembership(group: AnyGroup, catalog: Catalog): void {
+export function keepMembership(group: AnyGroup, catalog: Catalog, warmUp: VoterWarmUp): void {
   const { id, raft } = group
   if (raft.role !== 'leader') return
   const before = settled.get(group)
@@ -104,6 +105,8 @@ export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   const mustGo = wanted.voters.length > 0 && !wanted.voters.includes(raft.id)
   const next = nextMembership(status, mustGo ? withVoter(wanted, raft.id) : wanted)
   if (next !== null) {
+    if (mayWaitForViews(status, wanted, next) && !warmUp.allows(group, membership.voters, wanted.voters))
+      return
     if (raft.proposeMembership(next).kind === 'accepted') group.schedule()
     return
   }
@@ -111,6 +114,16 @@ export function keepMembership(group: AnyGroup, catalog: Catalog): void {
     !status.membershipPending && wanted.voters.every((one) => status.membership.voters.includes(one))
   // Transfer leadership and let the next leader remove this replica, which avoids an election timeout.
   if (mustGo && isReplaced) group.handOver()
+}
+
+/** Only the replacement of working voters waits. A change that restores or adds fault tolerance does not. */
+function mayWaitForViews(status: RaftStatus, wanted: Members, next: Members): boolean {
+  const { voters } = status.membership
+  return (
+    !isSame(voters, next.voters) &&
+    voters.some((one) => !wanted.voters.includes(one)) &&
+    voters.every((one) => isAlive(status, one) && !isRepairing(status, one))
+  )
 }
 
 /** Whether the committed voters are exactly the desired ones. */

@@ -141,12 +141,11 @@ export function askCluster(
   })
 }
 
-/** `sentBytes` is known only for the moves that this node drives. */
+/** `sentBytes` and `views` are known only for the moves that this node drives. */
 function describe(catalog: Catalog, sources: PlacementSources): object {
   const { configuration, nodes, groups, moves } = catalog
   const nameOf = (replica: ReplicaId | null): string | null =>
     nodes.find(({ replicaId }) => replicaId === replica)?.nodeId ?? null
-  const sent = new Map((sources.moves()?.movers ?? []).map(({ move, sentBytes }) => [move.number, sentBytes]))
   return {
     configuration,
     nodes: nodes.map(({ nodeId, replicaId, redis, leaving }) => ({ nodeId, replicaId, redis, leaving })),
@@ -154,6 +153,9 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
     changes: pendingChanges(catalog),
     pinReason: pinReason(catalog),
     isBalancingPaused: catalog.isBalancingPaused === true,
-    moves: moves.map((move) => ({ ...move, sentBytes: sent.get(move.number) ?? null })),
+    moves: moves.map((move) => {
+      const progress = sources.moves()?.progressOf(move.number)
+      return { ...move, sentBytes: progress?.copiedBytes ?? null, views: progress?.views }
+    }),
   }
 }

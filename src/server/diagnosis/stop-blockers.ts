@@ -1,11 +1,12 @@
 /**
- * Decides whether a node can be stopped: in every group in which it votes, all other voters have caught up and form a
- * majority (docs/operations/restarts.md).
+ * Decides whether a node can be stopped: in every group in which it votes, all other voters have caught up, have warm views
+ * and form a majority (docs/operations/restarts.md).
  *
  * The decision compares two rounds of `/status`. A voter has caught up if in the second round it has applied what its
  * leader had committed in the first. That holds at any write rate, and needs only fields that every release reports.
  */
 import type { GroupId, NodeId } from '../../base/ids.ts'
+import { describeWarmth, isWarming } from '../collections/warmth/warmth.ts'
 import type { GroupStatus, NodeStatus, ReplicaStatus } from '../monitoring/node-status.ts'
 import { newestOfGroups } from './newest-of-groups.ts'
 
@@ -69,7 +70,10 @@ function findVoterProblem(voter: ReplicaStatus, leader: GroupStatus, round: Stat
   if (group.term !== leader.term || group.leader !== leader.leader)
     return `${nodeId} does not follow the leader`
   const lag = leader.commit - group.local.applied
-  return lag > 0 ? `${nodeId} is ${lag} entries behind the leader` : null
+  if (lag > 0) return `${nodeId} is ${lag} entries behind the leader`
+  // A view that does not fit is no blocker, because the restart may be the one that adds memory.
+  const { views } = group.local
+  return views !== undefined && isWarming(views) ? `${nodeId} is ${describeWarmth(views)}` : null
 }
 
 function groupOf({ groups }: NodeStatus, gid: GroupId): GroupStatus | undefined {

@@ -10,6 +10,7 @@ import type { Transport } from '../../replica/transport/transport.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
 import type { CollectionCounts } from '../collections/catalog-copy.ts'
+import type { Warmth } from '../collections/warmth/warmth.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import { countKeys } from '../redis/count-keys.ts'
 import type { Role } from '../roles.ts'
@@ -51,6 +52,7 @@ export type StatusSources = StorageSources & {
   readonly commits: CommitProgress
   readonly replicaMoves: ReplicaMoveProgress
   readonly progressOf: (move: number) => MoveProgress | null
+  readonly warmthOf: (group: AnyGroup) => Warmth
   readonly clients: ClientStatus
   readonly alerts: NodeStatus['alerts']
   readonly backup: BackupStatus | null
@@ -149,7 +151,7 @@ function groupStatus(group: AnyGroup, sources: StatusSources): GroupStatus {
   }
 }
 
-function localStatus(group: AnyGroup, { commits, engines }: StatusSources): LocalReplicaStatus {
+function localStatus(group: AnyGroup, { commits, engines, warmthOf }: StatusSources): LocalReplicaStatus {
   const status = group.raft.status()
   const isLearner = status.membership.learners.includes(status.id)
   const role = status.role === 'preCandidate' ? 'candidate' : status.role
@@ -160,6 +162,7 @@ function localStatus(group: AnyGroup, { commits, engines }: StatusSources): Loca
     logEntries: Math.max(0, status.lastIndex - status.firstIndex + 1),
     stateBytes: engines?.get(groupEngineName(group.id))?.dataBytes ?? 0,
     commitStalledMs: commits.stalledMs(group.id, status),
+    ...(group.id !== CONTROL_GROUP && { views: warmthOf(group) }),
     healthy: group.health.kind === 'healthy',
     reason: group.health.kind === 'healthy' ? null : group.health.reason,
   }

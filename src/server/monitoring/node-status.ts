@@ -14,6 +14,7 @@ import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
 import type { AlertStatus } from '../alerts/alert-monitor.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
+import type { Warmth } from '../collections/warmth/warmth.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
@@ -169,6 +170,8 @@ export type LocalReplicaStatus = {
   readonly stateBytes?: number
   /** How long entries have waited while the commit index did not advance. Absent before release 0.3.0. */
   readonly commitStalledMs?: number
+  /** Absent for the control group, and before release 0.7.0. */
+  readonly views?: Warmth
   readonly healthy: boolean
   /** Why the replica is unhealthy; null if it is healthy. */
   readonly reason: string | null

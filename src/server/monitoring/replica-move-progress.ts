@@ -7,7 +7,9 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import { movesInProgress } from '../../cluster/replica-moves.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
+import { isWarming, type Warmth } from '../collections/warmth/warmth.ts'
 import { isCaughtUp, wantedMembers } from '../control/membership-reconciler.ts'
+import type { VoterWarmUp } from '../control/voter-warm-up.ts'
 
 /** A replica that the catalog assigns to a node and that does not vote yet. */
 export type ReplicaMoveStatus = {
@@ -18,14 +20,18 @@ export type ReplicaMoveStatus = {
   /** Acknowledged bytes of the snapshot in transfer; null if there is none. */
   readonly snapshotBytes: number | null
   readonly stalledMs: number
+  /** The replica's views, while its promotion waits for them. */
+  readonly views?: Warmth
 }
 
 export class ReplicaMoveProgress {
   readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #warmUp: VoterWarmUp
   /** When each current position (group, term, target, match index and snapshot bytes) was first sampled. */
   #sinceMs = new Map<string, number>()
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>, warmUp: VoterWarmUp) {
+    this.#warmUp = warmUp
     this.#clock = clock
   }
 
@@ -57,10 +63,19 @@ export class ReplicaMoveProgress {
         ].join()
         // Moving replicas are promoted together, so one that has caught up and waits for the others does not count as stalled.
         const isWaiting = isAnyBehind && isCaughtUp(status, target)
-        const sinceMs = isWaiting ? nowMs : (previous.get(position) ?? nowMs)
+        const views = this.#warmUp.warmthOf(group, target)
+        const sinceMs =
+          isWaiting || (views !== null && isWarming(views)) ? nowMs : (previous.get(position) ?? nowMs)
         this.#sinceMs.set(position, sinceMs)
         const from = nameOf(retiring.find(({ successor }) => successor === target)?.replica)
-        moves.push({ group: group.id, from, to, snapshotBytes, stalledMs: Math.round(nowMs - sinceMs) })
+        moves.push({
+          group: group.id,
+          from,
+          to,
+          snapshotBytes,
+          stalledMs: Math.round(nowMs - sinceMs),
+          ...(views && { views }),
+        })
       }
     }
     return moves

@@ -1,14 +1,21 @@
 /**
  * Measures how long each slot migration that this node drives has made no progress. Progress is a batch of records that the
- * target group has accepted. Retrying is not progress, and waiting behind migrations that advance is not a stall.
+ * target group has accepted, or a view that it is loading.
+ * Retrying is not progress, and waiting behind migrations that advance is not a stall.
  */
 import type { Clock } from '../../env/clock.ts'
+import type { Warmth } from '../collections/warmth/warmth.ts'
 
-export type MoveProgress = { readonly copiedBytes: number; readonly stalledMs: number }
+export type MoveProgress = {
+  readonly copiedBytes: number
+  readonly stalledMs: number
+  /** The views of one replica of the target, while the move waits for them. */
+  readonly views?: Warmth
+}
 
 export class MoveProgressTracker {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #moves = new Map<number, { copiedBytes: number; progressMs: number }>()
+  readonly #moves = new Map<number, { copiedBytes: number; progressMs: number; views?: Warmth | undefined }>()
   #anyProgressMs = Number.NEGATIVE_INFINITY
 
   constructor(clock: Pick<Clock, 'monotonicMs'>) {
@@ -16,6 +23,7 @@ export class MoveProgressTracker {
   }
 
   onAttempt(move: number): void {
+    this.onViews(move, undefined)
     if (!this.#moves.has(move))
       this.#moves.set(move, { copiedBytes: 0, progressMs: this.#clock.monotonicMs() })
   }
@@ -26,6 +34,12 @@ export class MoveProgressTracker {
     this.#anyProgressMs = this.#clock.monotonicMs()
     known.progressMs = this.#anyProgressMs
     known.copiedBytes += bytes
+  }
+
+  onViews(move: number, views: Warmth | undefined): void {
+    const known = this.#moves.get(move)
+    if (known !== undefined) known.views = views
+    if (views?.outOfMemory === 0) this.onCopied(move, 0)
   }
 
   /** The move is waiting for other migrations of this node, so their progress counts as its own. */
@@ -46,6 +60,7 @@ export class MoveProgressTracker {
     return {
       copiedBytes: known.copiedBytes,
       stalledMs: Math.round(this.#clock.monotonicMs() - known.progressMs),
+      ...(known.views && { views: known.views }),
     }
   }
 }

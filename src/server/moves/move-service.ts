@@ -11,11 +11,14 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
+import { isWarm } from '../collections/warmth/warmth.ts'
+import type { WarmthProbe } from '../collections/warmth/warmth-probe.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
 import { type MoveProgress, MoveProgressTracker } from './move-progress-tracker.ts'
 import { isPastFreeze, type MoveSource, SlotMover } from './slot-mover.ts'
+import { TargetWarmUp } from './target-warm-up.ts'
 
 const POLL_MS = 100
 /** The retry delay after a failure, or if one of the groups was not ready. */
@@ -46,6 +49,8 @@ export type MoveServiceOptions = {
   readonly groupHere: (group: GroupId) => MoveSource | null
   readonly keys: Pick<GroupRouter<KvCommand, Reply>, 'submit'>
   readonly cluster: Pick<ControlRouter, 'submit'>
+  /** Absent on a node without collections. */
+  readonly warmth?: Pick<WarmthProbe, 'shardsOf' | 'ask'>
 }
 
 export class MoveService {
@@ -114,6 +119,7 @@ export class MoveService {
     const { clock, logger } = this.#options
     const { number, first, last, from, to } = move
     const lanes = new WriteLanes()
+    const warmUp = new TargetWarmUp()
     const mover = new SlotMover(
       {
         clock,
@@ -128,6 +134,7 @@ export class MoveService {
         inTurn: (copyPage) => this.#pageCopies.run([String(to)], copyPage),
         slotsOf: (group) => allSlotsOf(this.#options.catalog()?.groups.find((one) => one.group === group)),
         isCancelled: () => this.#isCancelled(number),
+        warmTarget: () => this.#warmTarget(move, warmUp),
         nextEpoch: (term) => {
           this.#epochs += 1
           return term * EPOCHS_PER_TERM + this.#epochs
@@ -139,6 +146,7 @@ export class MoveService {
     this.#progress.onAttempt(number)
     try {
       const outcome = await mover.run()
+      const bytes = this.progressOf(number)?.copiedBytes
       if (outcome === 'not yet') this.#pause(number)
       else {
         await this.#end(move, source, outcome === 'done')
@@ -149,7 +157,7 @@ export class MoveService {
           slots: `${first}-${last}`,
           from,
           to,
-          bytes: mover.sentBytes,
+          bytes,
         })
       }
     } catch (error) {
@@ -159,6 +167,33 @@ export class MoveService {
       this.#movers.delete(number)
       if (!this.#isStopped) this.#poll()
     }
+  }
+
+  async #warmTarget(move: SlotMove, warmUp: TargetWarmUp): Promise<boolean> {
+    const { catalog, clock, logger, warmth } = this.#options
+    const { number, from, to } = move
+    if (this.#isStopped) throw new Error('the node is stopping')
+    const shards = warmth?.shardsOf(from, move) ?? []
+    if (warmth === undefined || shards.length === 0) return true
+    const [source, target] = [from, to].map((id) => catalog()?.groups.find(({ group }) => group === id))
+    const answers = await Promise.all(
+      (target?.replicas ?? []).map((one) => warmth.ask(one, to, shards, number)),
+    )
+    this.#progress.onViews(number, answers.find((one) => one !== null && !isWarm(one)) ?? undefined)
+    const verdict = warmUp.judge(answers, clock.monotonicMs())
+    if (verdict === 'stalled')
+      logger.warning('the target group has stalled while loading collections; moving the slots anyway', {
+        move: number,
+      })
+    // The removal of a group would start a cancelled move again, so its moves wait for memory.
+    if (verdict === 'outOfMemory' && source?.isLeaving !== true) {
+      logger.error(
+        'the collections do not fit into the memory of the target group; cancelling the slot migration',
+        { move: number, to },
+      )
+      await this.#submitToCluster({ kind: 'cancelMove', move: number })
+    }
+    return verdict === 'warm' || verdict === 'stalled'
   }
 
   #transferLeadershipIfStalled<Answer>(

@@ -36,8 +36,6 @@ export class RecordSender {
   readonly #open: Open[] = []
   #sequence = 0
   #pageRecords = FIRST_PAGE_RECORDS
-  /** Key and value bytes. */
-  sentBytes = 0
 
   constructor(
     ask: (command: KvCommand, bytes: number) => Promise<Reply>,
@@ -106,7 +104,6 @@ export class RecordSender {
       bytes += key.length + (value?.length ?? 0)
       count += 1
     }
-    this.sentBytes += bytes
     if (count > 0) {
       const fitting = Math.floor((IMPORT_BYTES * count) / Math.max(1, bytes))
       this.#pageRecords = Math.max(1, Math.min(fitting, 2 * this.#pageRecords, IMPORT_RECORDS_MAX))

@@ -6,6 +6,7 @@
  * target is responding and little is left to send.
  */
 
+import { backoff } from '../../base/backoff.ts'
 import { isBucketSlot } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -51,6 +52,8 @@ export type MoverWorld = {
   readonly slotsOf: (group: GroupId) => readonly (readonly [number, number])[]
   readonly inTurn: InTurn
   readonly isCancelled: () => boolean
+  /** Makes the target's replicas load the views of the moving shards, and returns whether the move may proceed. */
+  readonly warmTarget: () => Promise<boolean>
   /** Returns an epoch higher than any that an earlier driver used for this move. */
   readonly nextEpoch: (term: Term) => number
 }
@@ -70,6 +73,8 @@ const ROUNDS_MAX = 12
 /** How often slots whose hashes differ after the freeze are resent before the move restarts. */
 const RESENDS_MAX = 3
 const CHANGED_KEY_BYTES_MAX = 8 * 1024 * 1024
+const WARM_POLL_MS_MIN = 10
+const WARM_POLL_MS_MAX = 250
 const STEP_BYTES = 64
 const BYTES_PER_HASH = 8
 
@@ -80,17 +85,12 @@ export class SlotMover {
   /** The source group's state machine version. The target must reach it before it imports a record. */
   readonly #version: number
   #epoch = 0
-  #sentBytes = 0
 
   constructor(world: MoverWorld, move: SlotMove) {
     this.#world = world
     this.move = move
     this.#term = world.source.raft.term
     this.#version = world.source.store.applied.machineVersion
-  }
-
-  get sentBytes(): number {
-    return this.#sentBytes
   }
 
   async run(): Promise<MoveOutcome> {
@@ -182,11 +182,22 @@ export class SlotMover {
     const { first, last } = this.move
     const data = dataOf(differing, await this.#usedDatabases())
     await this.#copyRanges(sender, changed, [...data, ...companionRangesOfSlots(first, last, 1)])
+    await this.#warmTarget(sender, changed)
     for (let round = 0; round < ROUNDS_MAX && changed.count > CHANGES_LEFT_MAX; round++)
       await this.#sendChanges(sender, changed)
     await this.#step(this.move.from, { kind: 'freezeSlots', move: number })
     await this.#sendChanges(sender, changed)
     return this.#takeOver(sender)
+  }
+
+  /** Keeps the target's records current while it loads its views. Frozen slots cannot wait. */
+  async #warmTarget(sender: RecordSender, changed: ChangedRecords): Promise<void> {
+    const { clock, source, warmTarget } = this.#world
+    for (let polls = 0; !isPastFreeze(source, this.move) && !(await warmTarget()); polls++) {
+      await sleep(clock, backoff(WARM_POLL_MS_MIN, WARM_POLL_MS_MAX, polls))
+      this.#requireCurrent()
+      await this.#sendChanges(sender, changed)
+    }
   }
 
   /**
@@ -267,7 +278,6 @@ export class SlotMover {
       return rest
     } finally {
       await state.close()
-      this.#count(sender)
     }
   }
 
@@ -281,13 +291,7 @@ export class SlotMover {
       await sender.settle()
     } finally {
       await state.close()
-      this.#count(sender)
     }
-  }
-
-  #count(sender: RecordSender): void {
-    this.#sentBytes += sender.sentBytes
-    sender.sentBytes = 0
   }
 
   #hashes(): string {
@@ -308,13 +312,18 @@ export class SlotMover {
   /**
    * Throws if leadership has changed, since the local state may then be stale, or if the move was cancelled.
    */
-  #ask(group: GroupId, command: KvCommand, bytes: number): Promise<Reply> {
-    const { source, isCancelled, ask } = this.#world
+  #requireCurrent(): void {
+    const { source, isCancelled } = this.#world
     if (!source.isLeader || source.raft.term !== this.#term)
       throw new Error('another node leads the group now')
     if (!this.move.isCancelled && isCancelled()) throw new Error('it was cancelled')
     if (source.store.applied.machineVersion !== this.#version)
       throw new Error('the version of the source group rose during the move')
+  }
+
+  #ask(group: GroupId, command: KvCommand, bytes: number): Promise<Reply> {
+    const { source, ask } = this.#world
+    this.#requireCurrent()
     if (command.kind === 'importRecords') source.onCopied(bytes)
     return ask(group, command, bytes)
   }

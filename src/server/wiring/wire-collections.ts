@@ -1,5 +1,6 @@
 /** Connects a node's collection service to its groups and routers. */
 
+import { departingVoters } from '../../cluster/replica-moves.ts'
 import { UNLIMITED_MEMORY } from '../../env/memory.ts'
 import { CollectionService } from '../collections/collection-service.ts'
 import { createLocalViews } from '../collections/collection-views.ts'
@@ -26,11 +27,14 @@ export function wireCollections(node: NodeContext, disk: DiskPressure): Collecti
     },
     workingMemory: node.workingMemory,
     transport: node.transport,
+    self: () => node.self,
     routers: () => node.routers,
     clusterCatalog: () => node.cluster.catalog,
     groupHere: (group) => node.groupHere(group),
     othersWith: (group) =>
-      node.cluster.replicasOf(group).filter((replica) => node.transport.isConnected(replica)),
+      [...node.cluster.replicasOf(group), ...departingVoters(node.cluster.catalog, group)].filter((replica) =>
+        node.transport.isConnected(replica),
+      ),
     isHolder: (group) =>
       node.groupHere(group) !== null ||
       node.cluster.replicasOf(group).some((replica) => replica === node.self),

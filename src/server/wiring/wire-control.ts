@@ -4,13 +4,20 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { NodeFacts } from '../../cluster/catalog.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
 import type { BalanceService } from '../balance/balance-service.ts'
+import type { WarmthProbe } from '../collections/warmth/warmth-probe.ts'
 import { bootstrapCluster } from '../control/bootstrap-cluster.ts'
 import { ControlService } from '../control/control-service.ts'
+import type { VoterWarmUp } from '../control/voter-warm-up.ts'
 import { MoveService } from '../moves/move-service.ts'
 import type { Routers } from '../routing/routers.ts'
 import type { NodeContext } from './node-context.ts'
 
-export function wireControl(node: NodeContext, facts: NodeFacts, balance: BalanceService): ControlService {
+export function wireControl(
+  node: NodeContext,
+  facts: NodeFacts,
+  balance: BalanceService,
+  warmUp: VoterWarmUp,
+): ControlService {
   const { host, routers, self } = node
   assert(host !== null && routers !== null && self !== null)
   return new ControlService({
@@ -22,6 +29,7 @@ export function wireControl(node: NodeContext, facts: NodeFacts, balance: Balanc
     router: routers.cluster,
     self,
     facts,
+    warmUp,
     reachable: () => node.reachable(),
     balancesOwnLeaders: () => balance.balancesOwnLeaders,
     inherited: () => ({
@@ -52,7 +60,7 @@ export function startBootstrap(
   bootstrapCluster(parts, { kind: 'bootstrap', clusterId, node: facts, groups }, isFirst)
 }
 
-export function wireMoves(node: NodeContext): MoveService {
+export function wireMoves(node: NodeContext, warmth: WarmthProbe): MoveService {
   const { keys, cluster } = node.routers as Routers
   return new MoveService({
     clock: node.world.clock,
@@ -60,6 +68,7 @@ export function wireMoves(node: NodeContext): MoveService {
     catalog: () => node.cluster.catalog,
     groupHere: (group) => node.groupHere(group),
     keys,
+    warmth,
     cluster,
   })
 }

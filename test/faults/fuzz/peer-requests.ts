@@ -119,6 +119,7 @@ function requestBodies(
     },
     versions: varints(random.below(3), 3),
     cancelShardRead: varints(1),
+    viewWarmth: varints(GROUP, random.below(2), SHARD_ID_BYTES, ...new Array<number>(SHARD_ID_BYTES).fill(0)),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
     balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
     discover: varints(),

@@ -19,9 +19,9 @@ import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
-import type { ShardStatus } from '../view/view-host.ts'
+import type { ShardStatus } from '../view/shard-status.ts'
 import { ReleasedShards } from './released-shards.ts'
-import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
+import { type CompactionWorld, isPausedForMove, ShardCompaction } from './shard-compaction.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 1_000
@@ -129,6 +129,7 @@ export class CompactionScheduler {
   }
 
   async #compactIfDue(feed: ShardFeed, status: ShardStatus): Promise<void> {
+    if (isPausedForMove(feed, this.#sources.disk)) return this.#schedule.add(feed.shard)
     const { merges, loose, pinnedBelow } = feed
     const before = this.#swept.get(feed)
     // Subtract the dead rows that the last compaction removed, unless a reload has already reset the count.

@@ -34,8 +34,9 @@ import type { Clock } from '../../../env/clock.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { FrozenState } from '../../../replica/state/frozen-state.ts'
 import type { CollectionViews } from '../collection-views.ts'
-import { isServed, type ShardFeed } from '../shard-feed.ts'
+import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardRouter } from '../shard-router.ts'
+import { isServed } from '../shard-scope.ts'
 import { RUN_BYTES } from './compaction-pace.ts'
 
 /** The size of one run while writes outpace the compaction. */
@@ -99,7 +100,7 @@ export class ShardCompaction {
     for await (const run of runsOf(readPage, this.#prefix, first, horizon, runBytesMax)) {
       while (disk.isReclaiming && !isStopped()) await pause(RECLAIM_POLL_MS)
       const beganMs = clock.monotonicMs()
-      if (run === null || !(await this.#merge(run))) return false
+      if (run === null || isPausedForMove(this.#feed, disk) || !(await this.#merge(run))) return false
       pace.onCompacted({
         records: run.length,
         bytes: run.reduce((sum, { record }) => sum + record.length, 0),
@@ -158,6 +159,11 @@ export class ShardCompaction {
     this.#merges += 1
     return true
   }
+}
+
+/** During a slot move, each merged record would be copied again and would restart the target's preload. */
+export function isPausedForMove(feed: ShardFeed, disk: DiskPressure): boolean {
+  return feed.isOutgoing && !disk.isAnyDiskFull
 }
 
 function canBeJoined(run: readonly SequencedRecord[]): boolean {

@@ -30,23 +30,30 @@ export class ScalarIndexBuilds {
     for (const [shard, lagging] of this.#lagging) {
       const { view, rowCount } = lagging
       lagging.rowCount = view.rowCount
-      if (view.rowCount - rowCount >= LARGE_BUILD_ROWS) continue
-      const { revision } = view.schema
-      const isOpen = (): boolean => this.#lagging.get(shard) === lagging && view.schema.revision === revision
-      for (const index of view.laggingIndexes) {
-        if (!isOpen()) break
-        try {
-          for (const step of view.read(ALL_ROWS, ({ snapshots }) => index.partsFor(snapshots))) {
-            yield step
-            if (!isOpen()) break
-          }
-        } catch (error) {
-          // The node reloads a view whose file is corrupt.
-          if (!view.isCorrupt || !isCorruption(error)) throw error
-          if (isOpen()) this.close(shard)
-        }
-      }
-      if (isOpen() && view.laggingIndexes.length === 0) this.#lagging.delete(shard)
+      if (view.rowCount - rowCount < LARGE_BUILD_ROWS) yield* this.build(shard)
     }
+  }
+
+  /** Builds the lagging indexes of a shard that fit into memory. */
+  *build(shard: ByteString): Task<void> {
+    const lagging = this.#lagging.get(shard)
+    if (lagging === undefined) return
+    const { view } = lagging
+    const { revision } = view.schema
+    const isOpen = (): boolean => this.#lagging.get(shard) === lagging && view.schema.revision === revision
+    for (const index of view.laggingIndexes) {
+      if (!isOpen()) break
+      try {
+        for (const step of view.read(ALL_ROWS, ({ snapshots }) => index.partsFor(snapshots))) {
+          yield step
+          if (!isOpen()) break
+        }
+      } catch (error) {
+        // The node reloads a view whose file is corrupt.
+        if (!view.isCorrupt || !isCorruption(error)) throw error
+        if (isOpen()) this.close(shard)
+      }
+    }
+    if (isOpen() && view.laggingIndexes.length === 0) this.#lagging.delete(shard)
   }
 }

@@ -114,6 +114,10 @@ export class SegmentIndexes {
     return this.#isBuilding ? (this.#folder.builder.allocatedBytes?.() ?? 0) : null
   }
 
+  get isFailing(): boolean {
+    return this.#failures > 0
+  }
+
   /** False once a build has shown that the field's vectors cannot be quantised, which makes its indexes four times as large. */
   hasCodes(shard: ByteString, graph: Graph): boolean {
     const tracked = this.#shards.get(shard)

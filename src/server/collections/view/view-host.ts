@@ -56,6 +56,7 @@ import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
 import type { PostingsFiles } from './postings-files.ts'
 import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
+import { type ShardSelection, type ShardStatus, statusOf } from './shard-status.ts'
 import type { SpillFiles } from './spill-files.ts'
 import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
@@ -89,35 +90,6 @@ export type Read = {
   readonly checkCancelled: () => void
 }
 export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }
-
-/** The shards whose status is wanted. Shards that are not loaded are omitted. */
-export type ShardSelection = readonly ByteString[] | 'corrupt' | 'all'
-
-export type ShardStatus = {
-  readonly shard: ByteString
-  readonly rowCount: number
-  readonly memoryBytes: number
-  /** `ShardView.isCorrupt`. */
-  readonly isCorrupt: boolean
-  /** `ShardView.wasteCount`. */
-  readonly wasteCount: number
-  /** `ShardView.wasteBytes`. */
-  readonly wasteBytes: number
-  /** `ShardView.droppedValueCount`. */
-  readonly droppedValueCount: number
-  /** The sum of `Segment.liveBytes`. */
-  readonly liveBytes: number
-  /** `ShardView.oldestSeconds`. */
-  readonly oldestSeconds: number
-  /** Per field, the number of rows that are being indexed or soon will be. */
-  readonly pending: readonly { readonly field: number; readonly rows: number }[]
-  /** `rowCount` includes deleted rows. */
-  readonly segments: readonly {
-    readonly rowCount: number
-    readonly aliveCount: number
-    readonly memoryBytes: number
-  }[]
-}
 
 export class ViewHost {
   readonly #arena: VectorArena
@@ -203,7 +175,9 @@ export class ViewHost {
   finishLoad(shard: ByteString): Promise<void> {
     this.#indexes?.finishLoad(shard)
     this.#postings?.finishLoad(shard)
-    return this.maintenance.finishLoad(this.#hosted(shard).view)
+    const { view } = this.#hosted(shard)
+    if (view.laggingIndexes.length > 0) view.runInBackground(this.scalarBuilds.build(shard))
+    return this.maintenance.finishLoad(view)
   }
 
   *#maintain(shard: ByteString, task: Task<void>): Task<void> {
@@ -444,23 +418,7 @@ export class ViewHost {
       typeof selection === 'string'
         ? [...this.#shards.values()].filter(({ view }) => selection === 'all' || view.isCorrupt)
         : selection.flatMap((shard) => this.#shards.get(shard) ?? [])
-    return selected.map(({ shard, view }) => ({
-      shard,
-      rowCount: view.rowCount,
-      memoryBytes: view.memoryBytes,
-      isCorrupt: view.isCorrupt,
-      wasteCount: view.wasteCount,
-      wasteBytes: view.wasteBytes,
-      droppedValueCount: view.droppedValueCount,
-      liveBytes: view.segments.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
-      oldestSeconds: view.oldestSeconds,
-      pending: this.#indexes?.pendingRows(shard) ?? [],
-      segments: view.segments.map(({ count, aliveCount, memoryBytes }) => ({
-        rowCount: count,
-        aliveCount,
-        memoryBytes,
-      })),
-    }))
+    return selected.map(({ shard, view }) => statusOf(shard, view, this.#indexes))
   }
 
   #hosted(shard: ByteString): Loaded {
