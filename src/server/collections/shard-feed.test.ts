@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { makeColumn, makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import { MemoryShard, rangeOf } from '../../../test/support/collections/memory-shard.ts'
@@ -46,6 +47,57 @@ test('batches applied during the initial load follow the stored ones, exactly on
     await world.ids(),
     Array.from({ length: 101 }, (_, id) => BigInt(id)),
   )
+})
+
+test('a preloaded view has the rows of the source, in whatever order records and merges are imported', async () => {
+  for (let seed = 1; seed <= 200; seed++) {
+    const random = createSimRandom(seed)
+    const [source, target] = [new World(), new World()]
+    const keys = () => [...source.shard.records.keys(), ...target.shard.records.keys()]
+    const copySome = (): void => {
+      for (const key of keys()) if (random.chance(0.7)) target.copy(source, key)
+    }
+    target.moveTo('receiving')
+    for (const id of [1, 2, 3]) source.insert(id)
+    copySome()
+    const gate = Promise.withResolvers<void>()
+    target.pageGate = gate
+    const feed = target.feed(1)
+    for (const step of [
+      () => source.remove(2),
+      () => random.chance(0.5) && copySome(),
+      () => random.chance(0.5) && source.merge(1, 4, 0b101),
+      () => keys().map((key) => target.copy(source, key)),
+      () => assert.equal(feed.isLoaded, false),
+      () => target.moveTo('serving'),
+      () => target.insert(4),
+    ]) {
+      if (random.chance(0.2)) gate.resolve()
+      await target.run(1)
+      step()
+    }
+    gate.resolve()
+    assert.equal(await target.settle(feed.reached(6, 1_000)), true, `seed ${seed}`)
+    assert.deepEqual(await target.ids(), [1n, 3n, 4n], `seed ${seed}`)
+  }
+})
+
+test('a handover keeps the writes of a target replica that is ahead of the source replica', async () => {
+  const [source, target] = [new World(), new World()]
+  const feed = source.feed()
+  await source.run(1)
+  target.moveTo('receiving')
+  const unused = target.feed()
+  unused.stop()
+  feed.handOver(unused.group, 1, () => {})
+  target.insert(1)
+  target.moveTo('serving')
+  target.insert(2)
+  source.insert(1)
+  assert.equal(feed.hasReached(3), false)
+  source.moveTo('leaving')
+  target.insert(3)
+  assert.deepEqual(await source.ids(), [1n, 2n, 3n])
 })
 
 test('a merge during or after the load does not change the view', async () => {
@@ -226,7 +278,16 @@ class World {
     this.shard.run(formatMerge({ ...order, living: Uint8Array.of(living) }))
   }
 
-  feed(): ShardFeed {
+  /** Imports one record of `source`, or its absence. */
+  copy(source: World, key: ByteString): void {
+    const value = source.shard.records.get(key) ?? null
+    if (value === (this.shard.records.get(key) ?? null)) return
+    if (value === null) this.shard.records.delete(key)
+    else this.shard.records.set(key, value)
+    this.#watcher?.onWrites([{ partition: 0, key: PREFIX + key, value }], false)
+  }
+
+  feed(move: number | null = null): ShardFeed {
     const views: CollectionViews = {
       ...this.#views,
       apply: (id, batches) => {
@@ -260,6 +321,8 @@ class World {
       SHARD,
       { store, isLeader: this.isLeader } as unknown as AnyGroup,
       DEFINITION,
+      0,
+      move,
     )
   }
 

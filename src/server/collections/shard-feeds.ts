@@ -128,9 +128,9 @@ export class ShardFeeds {
 
   /** Whether the replica serves a shard whose view still follows the shard's former group. */
   awaitsHandover(group: AnyGroup): boolean {
-    return this.#feeds
-      .values()
-      .some((feed) => feed.successor === group && isServed(group.store.scope, feed.shard))
+    return [...this.#feeds.values()].some(
+      (feed) => feed.successor === group && isServed(group.store.scope, feed.shard),
+    )
   }
 
   /** The feeds that are loading or waiting for memory. */

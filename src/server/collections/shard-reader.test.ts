@@ -96,6 +96,22 @@ test('a node that builds its text index serves other reads, and text reads only 
   }
 })
 
+test('a read that may use a scalar index prefers a warm replica, and falls back to a cold one', async () => {
+  const cold = { reaches: NEXT, laterMs: 0, isIndexing: true, scalarIndexes: [{}] }
+  const warm = { ...cold, isIndexing: false }
+  for (const [replicas, servedBy] of [
+    [[cold, cold, warm], 2],
+    [[cold, cold], 0],
+    [[null, cold], 1],
+  ] as const) {
+    const { scheduler, nodes } = createWorld(replicas)
+    const reply: unknown = await driveUntilSettled(scheduler, async () =>
+      nodes[0]?.reader.ask(SHARD, COUNT, true),
+    )
+    assert.deepEqual(reply, { kind: 'count', count: servedBy })
+  }
+})
+
 test('an internal error on another node is reported at once, without a retry', async () => {
   const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, fails: 'out of luck' }])
   const reply = driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
@@ -153,6 +169,7 @@ type Here = {
   readonly searchMs?: number
   readonly isLoading?: boolean
   readonly isIndexing?: boolean
+  readonly scalarIndexes?: readonly object[]
 }
 
 /** Each node replies with its own number. A null node has no view of the shard. */
@@ -187,6 +204,7 @@ function createNode(
   }
   const log = createSimLog(scheduler)
   const reader = new ShardReader({
+    supportsWarmReads: () => true,
     readSnapshots: { serve: async () => null },
     clock,
     logger: log.logger('node'),
@@ -230,14 +248,14 @@ function createNode(
 
 function feedOf(
   clock: ReturnType<typeof createSimClock>,
-  { reaches, laterMs, isLoading, isIndexing }: Here,
+  { reaches, laterMs, isLoading, isIndexing, scalarIndexes }: Here,
 ): unknown {
   return {
     isIndexing,
     isLoaded: isLoading !== true,
     isCloseTo: () => isLoading !== true,
     hasReached: (next: number) => isLoading !== true && next <= reaches,
-    definition: { lifeSeconds: 10, schema: { fields: [] } },
+    definition: { scalarIndexes, lifeSeconds: 10, schema: { fields: [] } },
     reached: (next: number) =>
       next <= reaches
         ? Promise.resolve(true)

@@ -64,6 +64,7 @@ function startingNode(hasLosses: boolean = false) {
     router: { submit: () => {}, clusterVersion: FEATURE_VERSIONS.balancing },
     facts: { peer: { host: 'n3', port: 7400 } },
     reachable: () => [],
+    warmUp: null,
     balancesOwnLeaders: () => true,
     inherited: () => assert.fail('no node joins in these tests'),
     onRemoved: () => seen.expulsions++,

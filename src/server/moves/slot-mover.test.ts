@@ -23,6 +23,7 @@ async function stepsOf(applied: { machineVersion: number }, reply: () => Reply):
       inTurn: (copyPage) => copyPage(),
       slotsOf: () => [],
       isCancelled: () => false,
+      warmTarget: async () => true,
       nextEpoch: () => 1,
     },
     MOVE,
