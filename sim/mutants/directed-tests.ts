@@ -243,6 +243,22 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'callback-shares-arguments': { file: CALLBACKS, title: 'copy their arguments' },
   'read-snapshot-skips-loading': { file: READ_ONLY, title: 'waits for loading' },
   'read-snapshot-before-upgrade': { file: READ_ONLY, title: 'version 6' },
+  'preload-ignores-changed-records': {
+    file: 'src/server/collections/shard-feed.test.ts',
+    title: 'a preloaded view',
+  },
+  'preload-ignores-outdated-page': {
+    file: 'src/server/collections/shard-feed.test.ts',
+    title: 'a preloaded view',
+  },
+  'handover-drops-early-writes': {
+    file: 'src/server/collections/shard-feed.test.ts',
+    title: 'a handover keeps',
+  },
+  'move-ignores-cold-views': {
+    file: 'sim/regressions/cluster/warm-views.test.ts',
+    title: 'a slot move waits',
+  },
   'claim-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },

@@ -1,4 +1,4 @@
-/** Bugs in the guards of callbacks, claims and read snapshots. No random simulation is required to find them. */
+/** Bugs in the guards of callbacks, claims, read snapshots and moving views. No random simulation is required to find them. */
 import { edit, type Mutant } from './mutant.ts'
 
 const LIBRARY = 'src/library/transactions'
@@ -17,6 +17,34 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
     `${LIBRARY}/turns.ts`,
     'isWrite: written.has(name)',
     'isWrite: true',
+  ),
+  bug(
+    'preload-ignores-changed-records',
+    'an import that changes an applied record restarts the preload',
+    'src/server/collections/warmth/preload-checks.ts',
+    'value !== null && sequence >= next && !buffered.has(sequence)',
+    'true',
+  ),
+  bug(
+    'preload-ignores-outdated-page',
+    'an import during the load may precede a stored record',
+    'src/server/collections/warmth/preload-checks.ts',
+    'sequence <= last &&',
+    'false &&',
+  ),
+  bug(
+    'handover-drops-early-writes',
+    'the target replica may be ahead of the source replica',
+    'src/server/collections/warmth/view-handover.ts',
+    'this.#end(this.#writes)',
+    'this.#end([])',
+  ),
+  bug(
+    'move-ignores-cold-views',
+    'a slot move waits for a warm view',
+    'src/server/moves/move-service.ts',
+    "verdict === 'warm' ||",
+    'true ||',
   ),
   bug(
     'callback-writes-outside',

@@ -172,7 +172,8 @@ test('closing a shard ends its compaction, frees the copy and ends the wait for 
   const indexed = shard.host.finishLoad(SHARD)
   shard.step(1)
   shard.host.close(SHARD)
-  assert(shard.step() <= 1)
+  // The compaction and the queued scalar index build each end in one step.
+  assert(shard.step() <= 2)
   assert.deepEqual(
     shard.files.map(({ isRemoved }) => isRemoved),
     [true, true],
