@@ -105,7 +105,7 @@ export const FEATURE_VERSIONS = {
   smallBatches: 7,
   /** A Raft snapshot may end with the records that changed during its transfer. */
   snapshotUpdates: 7,
-  /** Peer requests for the state of views, and shard reads that need a warm view. */
+  /** Peer requests for the state of views and of copied records, and shard reads that need a warm view. */
   warmViews: 7,
   /** Changes to the fields of a collection, the library's defaults, and merges that erase dropped fields. */
   schemaChanges: 7,

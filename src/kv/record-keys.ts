@@ -399,6 +399,10 @@ export function companionRangesOfSlots(first: number, last: number, limit: numbe
   return rangesOfSlots(COMPANION_PREFIXES, first, last, limit)
 }
 
+export function isShardRange({ from }: KeyRange): boolean {
+  return from.startsWith(SHARD_PREFIX)
+}
+
 function rangesOfSlots(
   prefixes: readonly ByteString[],
   first: number,

@@ -14,6 +14,7 @@ export const RequestKind = {
   versions: 15,
   cancelShardRead: 16,
   viewWarmth: 17,
+  copiedRecords: 18,
   archive: 19,
   diskSpace: 24,
   balance: 30,

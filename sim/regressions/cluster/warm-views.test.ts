@@ -41,7 +41,7 @@ async function start(seed: number, nodes: number) {
       dimension: 2,
       metric: 'L2',
       analyzer: 'english',
-      schema: { version: 'integer' },
+      schema: { version: 'integer', padding: 'string?' },
     })
   const rows = await run(open())
   await run(rows.insert(Array.from({ length: ROWS }, (_, id) => rowOf(id, 0))))
@@ -123,6 +123,32 @@ test('a slot move waits for the views of its target, shows its progress and load
     [1, 1, 1],
   )
   for (const { views } of holdersOf(1)) assert.deepEqual(await views.status(), [])
+})
+
+test('a new leader copies only the records that the target lacks or has in an older form', async () => {
+  const { cluster, run, rows, holdersOf, move, untilMoved, hasMoved } = await start(6, 6)
+  const padding = 'x'.repeat(60_000)
+  for (let batch = 1; batch <= 10; batch++)
+    await run(
+      rows.insert(Array.from({ length: 20 }, (_, at) => ({ ...rowOf(100 * batch + at, 0), padding }))),
+    )
+  const finish = delayIndexes(holdersOf(2))
+  const copiedOn = (node: SimNode) => node.running?.status().migrations?.[0]?.progress?.copiedBytes ?? 0
+  await move(2)
+  await cluster.run(2_000)
+  const driver = cluster.nodes.find((node) => copiedOn(node) > 12e6) ?? assert.fail('nothing was copied')
+  // This changes the first and the last of three pages.
+  await run(rows.delete([1]))
+  driver.crash('reset', false)
+  await cluster.run(4_000)
+  const copiedBytes = Math.max(...cluster.nodes.map(copiedOn))
+  assert.ok(copiedBytes > 4e6 && copiedBytes < 9e6, `${copiedBytes} bytes were copied again`)
+  driver.start()
+  finish()
+  await cluster.run(2_000)
+  await untilMoved()
+  assert.ok(hasMoved())
+  assert.equal(await run(rows.count()), ROWS + 199)
 })
 
 test('a node that has both groups keeps its view through a slot move', async (t) => {

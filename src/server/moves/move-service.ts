@@ -16,6 +16,7 @@ import type { WarmthProbe } from '../collections/warmth/warmth-probe.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
+import type { CopiedRecords } from './copied-records.ts'
 import { type MoveProgress, MoveProgressTracker } from './move-progress-tracker.ts'
 import { isPastFreeze, type MoveSource, SlotMover } from './slot-mover.ts'
 import { TargetWarmUp } from './target-warm-up.ts'
@@ -49,7 +50,8 @@ export type MoveServiceOptions = {
   readonly groupHere: (group: GroupId) => MoveSource | null
   readonly keys: Pick<GroupRouter<KvCommand, Reply>, 'submit'>
   readonly cluster: Pick<ControlRouter, 'submit'>
-  /** Absent on a node without collections. */
+  /** Both are absent on a node without collections. */
+  readonly copied?: Pick<CopiedRecords, 'missing'>
   readonly warmth?: Pick<WarmthProbe, 'shardsOf' | 'ask'>
 }
 
@@ -134,6 +136,7 @@ export class MoveService {
         inTurn: (copyPage) => this.#pageCopies.run([String(to)], copyPage),
         slotsOf: (group) => allSlotsOf(this.#options.catalog()?.groups.find((one) => one.group === group)),
         isCancelled: () => this.#isCancelled(number),
+        missing: async (epoch, range) => this.#options.copied?.missing(move, epoch, range) ?? [range],
         warmTarget: () => this.#warmTarget(move, warmUp),
         nextEpoch: (term) => {
           this.#epochs += 1

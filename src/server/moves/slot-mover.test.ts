@@ -24,6 +24,7 @@ async function stepsOf(applied: { machineVersion: number }, reply: () => Reply):
       slotsOf: () => [],
       isCancelled: () => false,
       warmTarget: async () => true,
+      missing: async (_epoch, range) => [range],
       nextEpoch: () => 1,
     },
     MOVE,

@@ -20,6 +20,7 @@ import type { KeyCounts } from '../../kv/key-counts.ts'
 import {
   companionRangesOfSlots,
   dataRangesOfSlots,
+  isShardRange,
   keyCountKey,
   moveProgressKey,
   readU64,
@@ -52,6 +53,8 @@ export type MoverWorld = {
   readonly slotsOf: (group: GroupId) => readonly (readonly [number, number])[]
   readonly inTurn: InTurn
   readonly isCancelled: () => boolean
+  /** The parts of a range that the target lacks at the start of the epoch. */
+  readonly missing: (epoch: number, range: KeyRange) => Promise<readonly KeyRange[]>
   /** Makes the target's replicas load the views of the moving shards, and returns whether the move may proceed. */
   readonly warmTarget: () => Promise<boolean>
   /** Returns an epoch higher than any that an earlier driver used for this move. */
@@ -179,15 +182,21 @@ export class SlotMover {
       number,
       this.#epoch,
     )
-    const { first, last } = this.move
     const data = dataOf(differing, await this.#usedDatabases())
-    await this.#copyRanges(sender, changed, [...data, ...companionRangesOfSlots(first, last, 1)])
+    await this.#copyRanges(sender, changed, [...data, ...(await this.#companionRanges())])
     await this.#warmTarget(sender, changed)
     for (let round = 0; round < ROUNDS_MAX && changed.count > CHANGES_LEFT_MAX; round++)
       await this.#sendChanges(sender, changed)
     await this.#step(this.move.from, { kind: 'freezeSlots', move: number })
     await this.#sendChanges(sender, changed)
     return this.#takeOver(sender)
+  }
+
+  async #companionRanges(): Promise<readonly KeyRange[]> {
+    const ranges = companionRangesOfSlots(this.move.first, this.move.last, 1).map(async (range) =>
+      isShardRange(range) ? this.#world.missing(this.#epoch, range) : [range],
+    )
+    return (await Promise.all(ranges)).flat()
   }
 
   /** Keeps the target's records current while it loads its views. Frozen slots cannot wait. */

@@ -1,5 +1,6 @@
 /** Connects the control plane of a node: membership, bootstrap and slot moves. */
 import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { NodeFacts } from '../../cluster/catalog.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
@@ -8,6 +9,7 @@ import type { WarmthProbe } from '../collections/warmth/warmth-probe.ts'
 import { bootstrapCluster } from '../control/bootstrap-cluster.ts'
 import { ControlService } from '../control/control-service.ts'
 import type { VoterWarmUp } from '../control/voter-warm-up.ts'
+import { CopiedRecords } from '../moves/copied-records.ts'
 import { MoveService } from '../moves/move-service.ts'
 import type { Routers } from '../routing/routers.ts'
 import type { NodeContext } from './node-context.ts'
@@ -62,6 +64,18 @@ export function startBootstrap(
 
 export function wireMoves(node: NodeContext, warmth: WarmthProbe): MoveService {
   const { keys, cluster } = node.routers as Routers
+  const { self, transport } = node
+  assert(self !== null)
+  const copied = new CopiedRecords({
+    ...node.world,
+    transport,
+    self,
+    groupHere: (group) => node.groupHere(group),
+    replicasOf: (group) =>
+      node.upgrade.clusterVersion < FEATURE_VERSIONS.warmViews
+        ? []
+        : node.cluster.replicasOf(group).filter((one) => one === self || transport.isConnected(one)),
+  })
   return new MoveService({
     clock: node.world.clock,
     logger: node.world.logger,
@@ -69,6 +83,7 @@ export function wireMoves(node: NodeContext, warmth: WarmthProbe): MoveService {
     groupHere: (group) => node.groupHere(group),
     keys,
     warmth,
+    copied,
     cluster,
   })
 }
