@@ -66,7 +66,7 @@ async function start(seed: number, nodes: number) {
 function delayIndexes(nodes: readonly SimNode[]): () => void {
   const { promise, resolve } = Promise.withResolvers<void>()
   for (const { views } of nodes) {
-    const { finishLoad } = views
+    const finishLoad = views.finishLoad.bind(views)
     views.finishLoad = (shard) => finishLoad(shard).then(() => promise)
   }
   return resolve

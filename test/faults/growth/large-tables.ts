@@ -71,7 +71,10 @@ function orderOf(id: number) {
 
 /** The words follow Zipf's law, and one occurs only in this text. */
 function articleOf(id: number) {
-  const words = Array.from({ length: TEXT_WORDS - 1 }, () => `w${Math.floor(VOCABULARY ** Math.random())}`)
+  const words = Array.from(
+    { length: TEXT_WORDS - 1 },
+    () => `w${Math.floor(VOCABULARY ** (randomInt(1e9) / 1e9))}`,
+  )
   return { id, text: `${words.join(' ')} article${id}` }
 }
 
@@ -121,7 +124,7 @@ async function repeat(name: string, call: () => Promise<void>): Promise<void> {
     const beganMs = performance.now()
     await call().catch((error: unknown) => {
       failures.push(error)
-      console.error(`${name} failed: ${error}`)
+      console.error(`${name} failed: ${String(error)}`)
     })
     waitsMs[name] = Math.max(waitsMs[name] ?? 0, Math.round(performance.now() - beganMs))
     callCount += 1
