@@ -206,7 +206,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-constraint-unvalidated',
     'a new constraint is checked against the existing rows',
     `${SERVICE}/define-constraints.ts`,
-    'await validate(call, collection, fields).catch(asRejection)',
+    'await validate(call, collection, number, fields).catch(asRejection)',
     'null',
   ),
   bug(

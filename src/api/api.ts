@@ -21,6 +21,8 @@ import type {
   PageOptions,
   RowPage,
   Selection,
+  ShardedCollection,
+  ShardedOptions,
   TypedCollection,
   TypedOptions,
 } from './schema-types.ts'
@@ -39,6 +41,7 @@ import type {
   QueryOptions,
   ReadOptions,
   Row,
+  RowKey,
   SearchOptions,
   SearchQuery,
 } from './value-types.ts'
@@ -58,6 +61,7 @@ export type {
   QueryOptions,
   ReadOptions,
   Row,
+  RowKey,
   SearchOptions,
   SearchQuery,
   Vector,
@@ -230,6 +234,8 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
 type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 
 export interface Collections extends SchemaChanges {
+  /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
+  create<const O extends ShardedOptions>(name: string, options: O): Promise<ShardedCollection<O>>
   /**
    * Creates, indexes and loads a collection with a column for each field of `schema`. If it exists, checks it against the
    * options and adds the optional fields, the defaults and the indexes that it lacks, unless a migration has removed them.
@@ -254,6 +260,13 @@ export interface Collections extends SchemaChanges {
    * @throws `collectionExists` if it exists with other options.
    */
   create<R extends object = Row>(name: string, options: UntypedOptions): Promise<Collection<R>>
+  /** Rebuilds a collection as a sharded table. */
+  rebuild<const O extends ShardedOptions, Old extends object = Row>(
+    name: string,
+    options: O,
+    transform?: RowTransform<Old, NoInfer<KeyedRowOf<O>>>,
+    settings?: RebuildOptions,
+  ): Promise<ShardedCollection<O>>
   /**
    * Copies a collection through `transform` into one with the given options of `create`, which then replaces it atomically.
    * Reads continue meanwhile, and writes reject with `collectionRebuilding`.
@@ -276,6 +289,8 @@ export interface Collections extends SchemaChanges {
     transform?: RowTransform<Old, Row>,
     settings?: RebuildOptions,
   ): Promise<Collection>
+  /** A typed handle on a sharded table. */
+  get<const O extends ShardedOptions>(name: string, options: O): ShardedCollection<O>
   /**
    * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node.
    *
@@ -358,10 +373,10 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   upsert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
-  update(rows: Selection<Id, Row>, changes: Changes<R>, options: LimitOptions & Returning): Promise<R[]>
+  update(rows: Selection<RowKey, Row>, changes: Changes<R>, options: LimitOptions & Returning): Promise<R[]>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update(
-    rows: Selection<Id, Row>,
+    rows: Selection<RowKey, Row>,
     changes: Changes<R>,
     options: (LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number>
@@ -374,7 +389,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<Id, Row>, changes: Changes<R>): Promise<number>
+  update(rows: Selection<RowKey, Row>, changes: Changes<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -382,7 +397,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * const [row] = await books.get([1], { fields: ['year'] })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released.
    */
-  get(ids: readonly Id[], options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R[]>
+  get(ids: readonly RowKey[], options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R[]>
   /**
    * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
    *
@@ -456,10 +471,10 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
   /** Resolves with the deleted rows, ordered by key. */
-  delete(rows: Selection<Id, Row>, options: LimitOptions & Returning): Promise<R[]>
+  delete(rows: Selection<RowKey, Row>, options: LimitOptions & Returning): Promise<R[]>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete(
-    rows: Selection<Id, Row>,
+    rows: Selection<RowKey, Row>,
     options: (LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number | null>
   /**
@@ -472,7 +487,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<Id, Row>): Promise<number | null>
+  delete(rows: Selection<RowKey, Row>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

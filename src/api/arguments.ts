@@ -48,6 +48,7 @@ export const CREATE_OPTIONS: Readonly<Record<keyof TypedOptions, true>> = {
   optionalVector: true,
   longStrings: true,
   hashTag: true,
+  shardBy: true,
 }
 
 /** The calls on collections in one transaction. */

@@ -2,7 +2,7 @@
 
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
-import type { Argument, CommandReply, Id, Row } from './value-types.ts'
+import type { Argument, CommandReply, Id, Row, RowKey } from './value-types.ts'
 import type { Changes, InsertOptions, LimitOptions } from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
@@ -75,7 +75,7 @@ export interface AtomicOperation {
    */
   updateRows<C extends string | { readonly name: string }>(
     collection: C,
-    rows: Selection<Id, RowOfHandle<C>>,
+    rows: Selection<RowKey, RowOfHandle<C>>,
     changes: C extends { update(rows: never, changes: infer Given): unknown } ? Given : Changes<Row>,
     options?: LimitOptions,
   ): this
@@ -87,7 +87,7 @@ export interface AtomicOperation {
    */
   deleteRows<C extends string | { readonly name: string }>(
     collection: C,
-    rows: Selection<Id, RowOfHandle<C>>,
+    rows: Selection<RowKey, RowOfHandle<C>>,
     options?: LimitOptions,
   ): this
   /**

@@ -199,12 +199,21 @@ type Fields<Name> = ReadOptions & {
 }
 type Hits<O extends TypedOptions, Name> = Hit<Selected<O, NoInfer<Name>>, IdOf<O>>[]
 type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
+type KeyOf<O extends TypedOptions, ShardKey> = [ShardKey] extends ['id'] ? IdOf<O> : Selected<O, ShardKey>
+type Mutable<O extends TypedOptions, ShardKey> = Flatten<
+  [ShardKey] extends ['id'] ? Content<O> : Omit<Content<O>, ShardKey & string>
+>
+
+export type ShardedOptions = TypedOptions & { readonly shardBy: string }
+
+/** A table with `shardBy`. Its reads always return that field, and a key has the form `{ tenant, id }`, unless the field is `id`. */
+export type ShardedCollection<O extends ShardedOptions> = TypedCollection<O, O['shardBy']>
 
 /**
  * A {@link Collection} whose rows, keys and field names the compiler checks against the options `O`. `fields` narrows the
  * type of a result. A read also rejects with `schemaMismatch` if a stored value does not fit its field.
  */
-export interface TypedCollection<O extends TypedOptions>
+export interface TypedCollection<O extends TypedOptions, ShardKey extends string = never>
   extends Indexes<FieldOf<O>, RowOf<O>>,
     Aggregates<RowOf<O>> {
   readonly name: string
@@ -212,7 +221,7 @@ export interface TypedCollection<O extends TypedOptions>
   insert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly NewRowOf<O>[],
     options: InsertOptions & Returning<Name>,
-  ): Promise<Returned<Rows<O, Name>, Name>>
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** Resolves with the keys of the rows that were not skipped. */
   insert(rows: readonly NewRowOf<O>[], options: InsertOptions | undefined): Promise<IdOf<O>[]>
   /**
@@ -228,7 +237,7 @@ export interface TypedCollection<O extends TypedOptions>
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
     options: Returning<Name>,
-  ): Promise<Returned<Rows<O, Name>, Name>>
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /**
    * Like `insert`, but each row has its key, even with `id: 'auto'`.
    *
@@ -240,14 +249,14 @@ export interface TypedCollection<O extends TypedOptions>
   upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<IdOf<O>, RowOf<O>>,
-    changes: Changes<Flatten<Content<O>>>,
+    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    changes: Changes<Mutable<O, ShardKey>>,
     options: LimitOptions & Returning<Name>,
-  ): Promise<Returned<Rows<O, Name>, Name>>
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<IdOf<O>, RowOf<O>>,
-    changes: Changes<Flatten<Content<O>>>,
+    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    changes: Changes<Mutable<O, ShardKey>>,
     options: (LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
   /**
@@ -258,7 +267,10 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<IdOf<O>, RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
+  update(
+    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    changes: Changes<Mutable<O, ShardKey>>,
+  ): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -267,9 +279,9 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released.
    */
   get<Name extends FieldOf<O> = FieldOf<O>>(
-    ids: readonly IdOf<O>[],
+    ids: readonly KeyOf<O, ShardKey>[],
     options?: Fields<Name>,
-  ): Promise<Rows<O, Name>>
+  ): Promise<Rows<O, Name | ShardKey>>
   /**
    * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
    *
@@ -280,7 +292,7 @@ export interface TypedCollection<O extends TypedOptions>
   getBy<Name extends FieldOf<O> = FieldOf<O>>(
     values: FieldValues<RowOf<O>>,
     options?: Fields<Name>,
-  ): Promise<Rows<O, Name>[number] | null>
+  ): Promise<Rows<O, Name | ShardKey>[number] | null>
   /**
    * Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit.
    *
@@ -296,7 +308,7 @@ export interface TypedCollection<O extends TypedOptions>
         readonly offset?: number
         readonly orderBy?: OrderBy<FieldOf<O>>
       },
-  ): Promise<Rows<O, Name>>
+  ): Promise<Rows<O, Name | ShardKey>>
   /**
    * One page of the matching rows, ordered by `orderBy` and then by key.
    *
@@ -307,7 +319,7 @@ export interface TypedCollection<O extends TypedOptions>
    */
   page<Name extends FieldOf<O> = FieldOf<O>>(
     options?: Matching<RowOf<O>> & Fields<Name> & PageOptions<FieldOf<O>>,
-  ): Promise<RowPage<Rows<O, Name>[number]>>
+  ): Promise<RowPage<Rows<O, Name | ShardKey>[number]>>
   /**
    * Iterates over any number of rows in key order.
    *
@@ -317,7 +329,7 @@ export interface TypedCollection<O extends TypedOptions>
    */
   scan<Name extends FieldOf<O> = FieldOf<O>>(
     options?: Matching<RowOf<O>> & Fields<Name>,
-  ): AsyncIterable<Rows<O, Name>[number]>
+  ): AsyncIterable<Rows<O, Name | ShardKey>[number]>
   /**
    * The number of matching rows.
    *
@@ -350,7 +362,7 @@ export interface TypedCollection<O extends TypedOptions>
   search<Name extends FieldOf<O> = FieldOf<O>>(
     query: SearchQuery,
     options?: Omit<SearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
-  ): Promise<Hits<O, Name>>
+  ): Promise<Hits<O, Name | ShardKey>>
   /**
    * Runs several searches and fuses their hits into one list.
    *
@@ -361,15 +373,15 @@ export interface TypedCollection<O extends TypedOptions>
   hybridSearch<Name extends FieldOf<O> = FieldOf<O>>(
     queries: readonly SearchQuery[],
     options?: Omit<HybridSearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
-  ): Promise<Hits<O, Name>>
+  ): Promise<Hits<O, Name | ShardKey>>
   /** Resolves with the deleted rows, ordered by key. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<IdOf<O>, RowOf<O>>,
+    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
     options: LimitOptions & Returning<Name>,
-  ): Promise<Returned<Rows<O, Name>, Name>>
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<IdOf<O>, RowOf<O>>,
+    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
     options: (LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number | null>
   /**
@@ -381,7 +393,7 @@ export interface TypedCollection<O extends TypedOptions>
    * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
    * filter or key.
    */
-  delete(rows: Selection<IdOf<O>, RowOf<O>>): Promise<number | null>
+  delete(rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

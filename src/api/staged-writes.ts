@@ -2,9 +2,12 @@
  * Decides whether a client can answer a transaction's write without the node. An invalid write is previewed, so the node reports
  * every error. A wrong decision costs another attempt, because the commit validates and executes the write.
  */
-import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
+import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
+import { isKeyField, shardKeyOf } from '../collections/sharding.ts'
 import type { Id, Row } from './api.ts'
-import { rowSource } from './operations/row-encoding.ts'
+import { isPlainObject } from './arguments.ts'
+import { isInt64, rowSource } from './operations/row-encoding.ts'
+import { idInKey } from './operations/row-keys.ts'
 import { sizeOf } from './operations/value-size.ts'
 import type { RowChange } from './operations/write-operations.ts'
 import { partsOf } from './write-arguments.ts'
@@ -33,14 +36,16 @@ export function stagedIds(change: RowChange, schema: Schema, present?: ReadonlyS
   if ('onConflict' in options && (method !== 'Insert' || options.onConflict !== 'replace')) return null
   const [key, isPartial] = [primaryKeyOf(schema), method === 'Update' || method === 'Delete']
   const { changes = {}, increments = [] } = options
-  const ids: unknown[] = isPartial ? [...rows] : rows.map((row: Row) => row[key.name])
+  const ids: unknown[] = isPartial
+    ? Array.from(rows, (row: unknown) => (shardKeyOf(schema)?.isPrimaryKey === false ? idInKey(row) : row))
+    : rows.map((row: Row) => row[key.name])
   const values: Row[] = isPartial ? [changes] : rows
   if (!areKeys(schema, ids) || new Set(ids).size < ids.length || sizeOf(values) > STAGED_BYTES_MAX)
     return null
   if (isPartial && (key.name in changes || !ids.every((id) => present?.has(id)))) return null
   if (!increments.every(([name, by]) => name !== key.name && isPlainAmount(schema, name, by))) return null
   try {
-    const fields = isPartial ? schema.fields.filter((field) => field !== key) : schema.fields
+    const fields = isPartial ? schema.fields.filter((field) => !isKeyField(field)) : schema.fields
     const autoId = method === 'Upsert' ? 'required' : 'refused'
     rowSource(values, required)({ ...schema, fields }, { autoId, isPartial })
     return ids
@@ -50,8 +55,19 @@ export function stagedIds(change: RowChange, schema: Schema, present?: ReadonlyS
   }
 }
 
+/** The value of the shard key in a change that `stagedIds` accepts. Null unless all its rows have the same valid one. */
+export function stagedValue(change: RowChange, { name, type, isPrimaryKey }: Field): string | null {
+  const values = (partsOf(change).rows as readonly unknown[]).map((row) =>
+    isPlainObject(row) ? row[name] : isPrimaryKey && row,
+  )
+  const [first] = values
+  const isValid = type === DataType.int64 ? isInt64(first) : typeof first === 'string'
+  return isValid && values.every((value) => value === first) ? String(first) : null
+}
+
 function isPlainAmount(schema: Schema, name: string, by: unknown): boolean {
-  const type = fieldNamed(schema, name)?.type
+  const field = fieldNamed(schema, name)
+  const type = field?.isShardKey ? null : field?.type
   const fits = type === DataType.double || (type === DataType.int64 && Number.isInteger(by))
   return fits && typeof by === 'number' && Math.abs(by) <= AMOUNT_MAX
 }

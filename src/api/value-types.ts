@@ -8,6 +8,8 @@ export type CommandReply<Text = string> = Text | number | bigint | null | Comman
 
 /** A primary key. Int64 values are returned as numbers, or as bigints if they are not safe integers. */
 export type Id = number | bigint | string
+/** Names a row: by its ID, or in a sharded table by its shard key and ID, as in `{ tenant: 'acme', id: 7 }`. */
+export type RowKey = Id | Readonly<Row>
 /**
  * A row of an untyped handle. The columns of a collection that a Milvus client created have these values:
  *
@@ -76,6 +78,11 @@ export type CollectionOptions = {
    * both.
    */
   readonly hashTag?: string
+  /**
+   * Spreads the rows over the groups of a cluster, by `'id'` or by a required string or integer field of `schema`. The field is
+   * immutable, and part of each row's key and of every unique constraint. A transaction covers one of its values.
+   */
+  readonly shardBy?: string
 }
 
 export type Filter = {

@@ -52,6 +52,10 @@ export type Field = {
   readonly isAutoId: boolean
   readonly isPartitionKey: boolean
   readonly isNullable: boolean
+  /** The `shardBy` field of a sharded table (sharding.ts). */
+  readonly isShardKey?: true
+  /** The ID in a table whose primary key combines it with the shard key. */
+  readonly isRowId?: true
   /** `isClusteringKey` and `hints` are stored for DescribeCollection. Only the `holdfast.` hints affect results. */
   readonly isClusteringKey?: true
   readonly hints?: Readonly<Record<string, string>>

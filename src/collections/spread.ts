@@ -6,24 +6,32 @@ import assert from 'node:assert/strict'
 import { type Column, hasValue } from './column.ts'
 import { consecutiveRows } from './gather-rows.ts'
 
+const BASIS = 0x811c_9dc5
 const MULTIPLIER = 0x0100_0193
 
 /** A 32-bit hash. A null hashes like an empty string, or like 0 in a numeric column. */
 export function hashOfValue(column: Column, row: number): number {
-  let hash = 0x811c_9dc5
-  if (column.kind === 'texts') {
-    if (hasValue(column.validity, row)) {
-      const end = column.offsets[row + 1] as number
-      for (let at = column.offsets[row] as number; at < end; at++)
-        hash = Math.imul(hash ^ (column.values[at] as number), MULTIPLIER)
-    }
-  } else {
-    assert(column.kind === 'longs' || column.kind === 'numbers' || column.kind === 'booleans')
-    const value = hasValue(column.validity, row) ? BigInt(column.values[row] as number | bigint) : 0n
-    hash = Math.imul(hash ^ Number(BigInt.asIntN(32, value)), MULTIPLIER)
-    hash = Math.imul(hash ^ Number(BigInt.asIntN(32, value >> 32n)), MULTIPLIER)
-  }
-  hash = Math.imul(hash ^ (hash >>> 16), 0x7feb_352d)
+  const isNull = !hasValue(column.validity, row)
+  if (column.kind === 'texts')
+    return hashOfBytes(
+      column.values,
+      column.offsets[row] as number,
+      isNull ? 0 : (column.offsets[row + 1] as number),
+    )
+  assert(column.kind === 'longs' || column.kind === 'numbers' || column.kind === 'booleans')
+  const value = isNull ? 0n : BigInt(column.values[row] as number | bigint)
+  const low = Math.imul(BASIS ^ Number(BigInt.asIntN(32, value)), MULTIPLIER)
+  return mix(Math.imul(low ^ Number(BigInt.asIntN(32, value >> 32n)), MULTIPLIER))
+}
+
+export function hashOfBytes(bytes: Uint8Array, from: number, to: number): number {
+  let hash = BASIS
+  for (let at = from; at < to; at++) hash = Math.imul(hash ^ (bytes[at] as number), MULTIPLIER)
+  return mix(hash)
+}
+
+function mix(state: number): number {
+  let hash = Math.imul(state ^ (state >>> 16), 0x7feb_352d)
   hash = Math.imul(hash ^ (hash >>> 15), 0x846c_a68b)
   return (hash ^ (hash >>> 16)) >>> 0
 }

@@ -4,7 +4,7 @@
  */
 
 import { isTypedArray } from 'node:util/types'
-import type { Argument, Filter, Id } from '../api/api.ts'
+import type { Argument, Id } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
@@ -23,7 +23,7 @@ import { checkWrittenKey, decodeReply, encodeArgument, encodeCommand, refuseTtl 
 import { type Lease, leaseOf } from './queues/lease.ts'
 import { addCommand, batchCommands } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
-import { type RowChanges, rowChanges } from './row-changes.ts'
+import { type RowChanges, rowChanges, type Selection } from './row-changes.ts'
 import { trace } from './tracing.ts'
 import { reportUnknown } from './unknown-options.ts'
 
@@ -94,19 +94,14 @@ export class AtomicBuilder implements AtomicOperation {
     return this
   }
 
-  updateRows(
-    collection: Named,
-    rows: readonly Id[] | Filter,
-    changes: unknown,
-    options?: LimitOptions,
-  ): this {
+  updateRows(collection: Named, rows: Selection, changes: unknown, options?: LimitOptions): this {
     this.#changes.push(
       this.#changesTo(collection).update(rows, changes as object, this.#limitOf('updateRows()', options)),
     )
     return this
   }
 
-  deleteRows(collection: Named, rows: readonly Id[] | Filter, options?: LimitOptions): this {
+  deleteRows(collection: Named, rows: Selection, options?: LimitOptions): this {
     this.#changes.push(this.#changesTo(collection).delete(rows, this.#limitOf('deleteRows()', options)))
     return this
   }

@@ -1,5 +1,5 @@
 /** Builds the `RowChange` of each kind of write, for collection handles, commits and transactions. */
-import type { Filter, Id, Row } from '../api/api.ts'
+import type { Filter, Row, RowKey } from '../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { isIncrement } from '../api/increment.ts'
 import type { ChangeOptions, ChangeResult, RowChange } from '../api/operations/write-operations.ts'
@@ -9,7 +9,7 @@ import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
 import { refuseNullOperands } from './strict-conditions.ts'
 import type { Transport } from './transport.ts'
 
-type Selection = readonly Id[] | Filter
+export type Selection = readonly RowKey[] | Filter
 
 export type RowChanges = {
   put(method: 'Insert' | 'Upsert', rows: readonly object[], options?: unknown): RowChange

@@ -151,7 +151,7 @@ export function encodeField(stored: Field): FieldSchemaMessage {
         Object.entries(field.hints ?? {}).map(([key, value]) => ({ key, value })),
       ),
     is_primary_key: field.isPrimaryKey,
-    autoID: field.isAutoId,
+    autoID: field.isAutoId && field.isPrimaryKey,
     is_partition_key: field.isPartitionKey,
     is_clustering_key: field.isClusteringKey ?? false,
     is_dynamic: field.isDynamic,

@@ -15,6 +15,7 @@ import {
   isDropped,
   namesOf,
 } from '../../collections/schema.ts'
+import { declaredSchema, shardKeyOf } from '../../collections/sharding.ts'
 import { isOptional } from '../../collections/values/spread-column.ts'
 import {
   alterSchema,
@@ -42,9 +43,10 @@ import type { ServiceClient } from './service-client.ts'
 export type FieldHistory = {
   readonly renamed: readonly (readonly string[])[]
   readonly relaxed: readonly string[]
-  /** This and the next member serve migrations. A rebuild keeps the collection's creation time. */
+  /** This and the next members serve migrations. A rebuild keeps the collection's creation time. */
   readonly createdMs: number
   readonly hasNamedPartitions: boolean
+  readonly shardBy?: string | undefined
 }
 
 export type AlterOperations = Omit<SchemaChanges, 'dropField'> & {
@@ -102,6 +104,7 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
       const fields = [...schema.fields, ...dropped]
       return {
         createdMs,
+        shardBy: shardKeyOf(schema)?.name,
         hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
         renamed: fields.map(namesOf).filter(({ length }) => length > 1),
         relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
@@ -128,7 +131,7 @@ function resolve({ name: collection, schema }: Collection, name: string): Field 
   if (field !== null || isDropped(schema, name)) return field
   const near = nearNames(
     name,
-    schema.fields.map((one) => one.name),
+    declaredSchema(schema).fields.map((one) => one.name),
   )
   throw invalidArgument(`collection '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
 }

@@ -9,19 +9,16 @@ import { type Collection, collectionNamed } from '../../collections/catalog/coll
 import { GRAPH_PARAMETERS, graphParameter } from '../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
 import { metricOf } from '../../collections/catalog/index-types.ts'
-import {
-  DataType,
-  type Field,
-  fieldNamed,
-  isVector,
-  primaryKeyOf,
-  type Schema,
-} from '../../collections/schema.ts'
+import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../collections/schema.ts'
+import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import { databaseOf, describedCollection, nameOf } from '../../server/collections/service/call.ts'
 import { defineCollection, visibleCollections } from '../../server/collections/service/define-collections.ts'
-import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
+import {
+  requireShardKeyIn,
+  requireTransactions,
+} from '../../server/collections/service/define-constraints.ts'
 import { defineIndex } from '../../server/collections/service/define-indexes.ts'
 import {
   type CreateOptions,
@@ -120,7 +117,7 @@ async function ensureCollection(
     const wanted = schemaOf(name, definition, clusterVersion)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of definition.indexes) parseIndex(wanted, index)
-    for (const fields of definition.unique) parseUnique(wanted, fields)
+    for (const fields of definition.unique) requireShardKeyIn(wanted, parseUnique(wanted, fields))
     return wanted
   }
   try {
@@ -139,10 +136,11 @@ async function ensureCollection(
 function requireDefinition(
   name: string,
   { schema, properties }: Collection,
-  { hashTag, analyzerParams, id }: Definition,
+  { hashTag, analyzerParams, id, shardBy }: Definition,
 ): void {
   if (hashTag !== undefined) requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
-  const key = primaryKeyOf(schema)
+  if (shardBy !== undefined) requireSame(name, 'shardBy', shardKeyOf(schema)?.name, shardBy)
+  const key = idFieldOf(schema)
   if (analyzerParams !== undefined)
     requireSame(name, 'analyzer', fieldNamed(schema, 'text')?.analyzerParams, analyzerParams)
   requireSame(name, 'id', key.isAutoId ? 'auto' : key.type === DataType.int64 ? 'integer' : 'string', id)

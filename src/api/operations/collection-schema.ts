@@ -23,6 +23,7 @@ import {
   VALUE_BYTES_MAX,
   withDefault,
 } from '../../collections/schema.ts'
+import { COMPOSITE_KEY_NAME, shardedSchema } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { CREATE_OPTIONS, checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { parseSchema, type SchemaField } from '../field-types.ts'
@@ -72,6 +73,7 @@ export function parseDefinition(options: CreateOptions): Definition {
       `the options id, dimension and analyzer declare the field '${taken.name}'; omit it from schema`,
     )
   checkFieldOptions(definition)
+  checkShardBy(definition)
   return definition
 }
 
@@ -88,6 +90,22 @@ function checkFieldOptions({ columns, defaults = {}, expiryField }: Definition):
     columns?.find(({ name }) => name === expiryField)?.type !== DataType.timestamptz
   )
     throw invalidArgument(`expiryField must name a date field of schema, not ${showValue(expiryField)}`)
+}
+
+function checkShardBy({ shardBy, columns, hashTag, defaults = {} }: Definition): void {
+  if (shardBy === undefined) return
+  if (hashTag !== undefined)
+    throw invalidArgument('hashTag keeps a table in one group, so it cannot be combined with shardBy')
+  if (shardBy === 'id') return
+  const column = columns?.find(({ name }) => name === shardBy)
+  if (column?.isOptional !== false || (column.type !== DataType.varChar && column.type !== DataType.int64))
+    throw invalidArgument(
+      `shardBy must be 'id' or name a required string, integer or bigint field of schema, not ${showValue(shardBy)}`,
+    )
+  if (Object.hasOwn(defaults, shardBy))
+    throw invalidArgument(`the shard key '${shardBy}' cannot have a default`)
+  if (columns?.some(({ name }) => name === COMPOSITE_KEY_NAME))
+    throw invalidArgument(`a sharded table reserves the field name '${COMPOSITE_KEY_NAME}'`)
 }
 
 /** The properties of a new collection. */
@@ -112,7 +130,7 @@ function checkVectorIndex({ vectorIndex, dimension }: CreateOptions): void {
 
 /** The schema of a new collection. */
 export function schemaOf(name: string, definition: Definition, clusterVersion: number): Schema {
-  const { dimension, analyzerParams, columns, hashTag } = definition
+  const { dimension, analyzerParams, columns, hashTag, shardBy } = definition
   if (dimension !== undefined && (dimension < 1 || dimension > DIMENSION_MAX))
     throw invalidArgument(`dimension must be from 1 to ${DIMENSION_MAX}, not ${dimension}`)
   if (hashTag !== undefined && !isHashTag(hashTag))
@@ -126,12 +144,13 @@ export function schemaOf(name: string, definition: Definition, clusterVersion: n
   ]
   checkFields(name, fields)
   if (columns === null) fields.push(makeDynamicField(0))
-  return {
+  const schema = {
     fields: fields.map((field, at) => ({
       ...withStringLimit(field, clusterVersion),
       id: FIRST_FIELD_ID + at,
     })),
   }
+  return shardBy === undefined ? schema : shardedSchema(schema, shardBy)
 }
 
 /** Gives a new string field the highest limit that all nodes support. */

@@ -18,11 +18,12 @@ import {
   type ScalarValue,
   type Schema,
 } from '../../collections/schema.ts'
+import { COMPOSITE_KEY_NAME, declaredSchema, isKeyField, keyBound } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import { isEncodable, withoutDate } from './row-encoding.ts'
+import { isEncodable, isInt64, withoutDate } from './row-encoding.ts'
 
 const DEPTH_MAX = 64
 const RANGES = { gt: '>', gte: '>=', lt: '<', lte: '<=' } as const
@@ -36,6 +37,7 @@ type Target = {
   readonly text: string
   readonly kind: Kind
   readonly isArray: boolean
+  readonly isRowId: boolean
   readonly isTextKey: boolean
   readonly ignoresCase: boolean
   /** Stored times are finer than a `Date`, which therefore stands for its whole millisecond. */
@@ -58,7 +60,7 @@ export function resolveName(schema: Schema, name: string, what: string): ReturnT
   if (dynamic !== null) return { field: dynamic, path: [name] }
   const near = nearNames(
     name,
-    schema.fields.map((each) => each.name),
+    declaredSchema(schema).fields.map((each) => each.name),
   )
   throw invalidArgument(`${what} has '${name}', which is not a field; the collection has ${near.join(', ')}`)
 }
@@ -93,7 +95,8 @@ class Lowering {
       text: field.name + path.map((step) => `[${JSON.stringify(step)}]`).join(''),
       kind: kindOfField(field),
       isArray: field.type === DataType.array && path.length === 0,
-      isTextKey: field.isPrimaryKey && field.type === DataType.varChar,
+      isRowId: field.isRowId === true,
+      isTextKey: isKeyField(field) && field.type === DataType.varChar,
       ignoresCase: false,
       hasMicroseconds: field.type === DataType.timestamptz && hasMicroseconds(field),
     }
@@ -144,6 +147,11 @@ class Lowering {
 
   #range(target: Target, operator: keyof typeof RANGES, value: unknown, what: string): string {
     const bound = scalar(target.kind, value, what)
+    // A range of the composite key lets a read in key order start at its first match.
+    if (target.isRowId && (typeof bound === 'string' || isInt64(bound))) {
+      const side = operator === 'gt' || operator === 'lte' ? 'after' : 'before'
+      return `${target.text} ${RANGES[operator]} ${this.#bind(bound)} and ${COMPOSITE_KEY_NAME} ${RANGES[operator]} ${this.#bind(keyBound(bound, side))}`
+    }
     const isEnd = target.hasMicroseconds && isDate(value) && (operator === 'gt' || operator === 'lte')
     return `${target.text} ${RANGES[operator]} ${this.#bind(isEnd ? narrow(BigInt(bound) + 999n) : bound)}`
   }

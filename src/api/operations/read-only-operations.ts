@@ -1,9 +1,11 @@
 /** The gateway's side of a read-only transaction. One replica holds its snapshot (read-snapshots.ts), and any node serves its calls. */
 import { storageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
+import { type Collection, collectionWithId } from '../../collections/catalog/collections.ts'
 import { primaryKeyOf, type ScalarValue } from '../../collections/schema.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
+import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
+import { crossShardError } from '../../collections/shard-rule.ts'
+import { bucketOf, type ShardValues } from '../../collections/sharding.ts'
 import { randomHex } from '../../env/random.ts'
 import { fingerprintOf } from '../../server/collections/read-snapshots.ts'
 import {
@@ -17,23 +19,29 @@ import { scalarsOf } from '../../server/collections/service/staged-rows.ts'
 import { SNAPSHOT_LOST, type SnapshotUse, type ViewRequest } from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
+import { valuesOfRead } from './read-options.ts'
 import { type RowOperations, rowOperations } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
 
 const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
 
-/** `name` and `collection` are those of the first read, which chose the group. */
+/** `name`, `collection` and `shardValue` are those of the first read, which chose the group. */
 export type ReadToken = {
   readonly id: string
   readonly name: string
   readonly collection: number
   /** Set by a caller that recovers from `crossGroup`, so that its reads do not pin the key slots. */
   readonly expectsGroups?: true
+  readonly shardValue?: string
 }
 
 export type ReadOnlyOperations = {
-  /** Takes a snapshot of all collections in the group of this one. */
-  openRead(name: string): Promise<ReadToken>
+  /** Takes a snapshot of all collections in the group of the first read. Null if that read of a sharded table can match no row. */
+  openRead(
+    name: string,
+    operation?: keyof RowOperations,
+    args?: readonly unknown[],
+  ): Promise<ReadToken | null>
   /** `args` are those of `operation` after the name. */
   readAt(
     token: ReadToken,
@@ -46,11 +54,21 @@ export type ReadOnlyOperations = {
 
 export function readOnlyOperations({ collections: caller }: OperationContext): ReadOnlyOperations {
   return {
-    openRead: (name) =>
+    openRead: (name, operation = 'count', args = [{}]) =>
       caller.run('Query', name, async (call, target) => {
         const collection = await describedCollection(call, target)
         requireLoaded(collection)
-        const token = { id: randomHex(call.random, 16), name, collection: collection.id }
+        if (!Array.isArray(args)) throw invalidArgument('the arguments of a read must be an array')
+        const shardValues = valuesOfRead(collection.schema, operation, args)
+        const error = crossShardError([{ collection, shardValues }], false)
+        if (error !== null) throw error
+        if (shardValues?.length === 0) return null
+        const token = {
+          id: randomHex(call.random, 16),
+          name,
+          collection: collection.id,
+          ...(shardValues && { shardValue: shardValues[0] as string }),
+        }
         await control(call, token, 'open')
         return token
       }),
@@ -61,6 +79,9 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           name,
           async (call, target) => {
             const collection = await describedCollection(call, target)
+            const shardValues = valuesOfRead(collection.schema, operation, args)
+            requireCovered(call, token, collection, shardValues)
+            if (shardValues?.length === 0) return action(call, collection)
             const [database, fingerprint] = [databaseOf(call, target), fingerprintOf(collection)]
             const use = { step: 'read', id: token?.id, database, name, fingerprint } as const
             return action({ ...call, reader: snapshotReader(call, token, collection, use) }, collection)
@@ -86,7 +107,26 @@ function firstShard(call: Call, token: ReadToken): string {
     token.collection < 0
   )
     throw invalidArgument('the token of a read-only transaction is not valid')
-  return shardId({ collection: token.collection, number: 0 })
+  return shardId({
+    collection: token.collection,
+    number: typeof token.shardValue === 'string' ? bucketOf(token.shardValue) : 0,
+  })
+}
+
+function requireCovered(
+  call: Call,
+  token: ReadToken,
+  collection: Collection,
+  shardValues: ShardValues,
+): void {
+  const first =
+    collectionWithId(call.catalog.known, parseShardId(firstShard(call, token)).collection) ?? collection
+  const opened = {
+    collection: first,
+    shardValues: typeof token.shardValue === 'string' ? [token.shardValue] : null,
+  }
+  const error = crossShardError([opened, { collection, shardValues }], false)
+  if (error !== null) throw error
 }
 
 async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {

@@ -12,18 +12,22 @@ import {
   RESULTS_MAX,
 } from '../../collections/request/read-plans.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { compareKeys, lowestKeys } from '../../collections/view/key-order.ts'
+import { valuesOfFilter } from '../../server/collections/service/shard-routing.ts'
+import { scalarsOf } from '../../server/collections/service/staged-rows.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'
-import type { Filter, Id, QueryOptions } from '../value-types.ts'
+import type { Filter, Id, QueryOptions, RowKey } from '../value-types.ts'
 import type { Matching } from '../where-types.ts'
 import { needsCodec } from '../wire/clone-limits.ts'
 import { refuseMistakes } from './filter-mistakes.ts'
 import { lowerWhere } from './lower-where.ts'
 import { isEncodable, isInt64, refuseIllFormedIds, withoutDate } from './row-encoding.ts'
+import { storedIds } from './row-keys.ts'
 
 export const FILTER_OPTIONS = ['where', 'filter', 'values'] as const
 export const QUERY_OPTIONS = ['where', 'filter', 'values', 'limit', 'offset', 'fields'] as const
@@ -125,10 +129,11 @@ function checkIds(schema: Schema, ids: readonly Id[]): void {
 }
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */
-export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | Matching): BoundFilter {
+export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[] | Matching): BoundFilter {
   if (Array.isArray(rows)) {
-    refuseIllFormedIds(rows)
-    return bindValues(byIds(schema, rows))
+    const ids = storedIds(schema, rows)
+    refuseIllFormedIds(ids)
+    return bindValues(byIds(schema, ids))
   }
   checkOptions(what, rows, FILTER_OPTIONS)
   const filter = filterOf(schema, rows as Matching)
@@ -137,6 +142,17 @@ export function selectionOf(what: string, schema: Schema, rows: readonly Id[] | 
       `${what} needs a condition in where; to select every row, pass { id: { notIn: [] } }`,
     )
   return filter
+}
+
+/** The values of the shard key that a row operation can reach. `args` follow the name of the collection. */
+export function valuesOfRead(schema: Schema, operation: string, args: readonly unknown[]): ShardValues {
+  if (shardKeyOf(schema) === null) return null
+  const selection = args[operation === 'countBy' ? 1 : 0]
+  // The operation itself refuses options that are not an object.
+  if (operation !== 'get')
+    return isPlainObject(selection) ? valuesOfFilter(schema, filterOf(schema, selection)) : []
+  const ids = storedIds(schema, selection as RowKey[])
+  return [...new Set(valuesOfKeys(schema, scalarsOf(sortedKeys(schema, ids))))]
 }
 
 /** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */

@@ -13,12 +13,14 @@ import { fenceRevision, REBUILD_ENDED } from '../../collections/catalog/change-r
 import { type Collection, collectionWithId, fieldWithId } from '../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
-import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { DataType, type Field, fieldNamed, type Schema } from '../../collections/schema.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { parseRanges } from '../../collections/shard/given-keys.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import { FenceLevel } from '../../collections/shard/write-fence.ts'
+import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import { AUTO_ID_MIN_LIMIT, floorOf } from '../../server/collections/service/auto-ids.ts'
 import {
@@ -33,7 +35,13 @@ import { shardNumbers } from '../../server/collections/service/mutation.ts'
 import { requireLoaded } from '../../server/collections/service/read-rows.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
-import { type CreateOptions, parseDefinition, propertiesOf, schemaOf } from './collection-schema.ts'
+import {
+  type CreateOptions,
+  type Definition,
+  parseDefinition,
+  propertiesOf,
+  schemaOf,
+} from './collection-schema.ts'
 import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
 import type { ServiceClient } from './service-client.ts'
 import { parseUnique } from './unique-constraints.ts'
@@ -46,6 +54,7 @@ export type RebuildPlan = {
   readonly unique: readonly (readonly string[])[]
   readonly dateFields: readonly string[]
   readonly hasExpiry: boolean
+  readonly shardBy: string | undefined
 }
 
 export type RebuildOperations = {
@@ -133,7 +142,7 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
   if (
     source.partitions.length > 1 ||
     lifeSecondsOf(source.properties) !== null ||
-    primaryKeyOf(source.schema).name !== 'id'
+    idFieldOf(source.schema).name !== 'id'
   )
     throw invalidArgument(
       `rebuild() cannot keep Milvus partitions, collection.ttl.seconds or a primary key other than 'id'; copy '${name}' and switch an alias instead`,
@@ -146,6 +155,9 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
     fields: wanted.fields.map((field) => withHints(field, fieldNamed(source.schema, field.name))),
   }
   const { [EXPIRY_FIELD_PROPERTY]: _expiryField, ...inherited } = withoutCompoundIndexes(source.properties)
+  if (definition.shardBy !== undefined) Reflect.deleteProperty(inherited, HASH_TAG_PROPERTY)
+  // Check before the staging collection exists, so that a refusal leaves none behind.
+  inheritedUnique(source, schema, definition)
   const expiry = fieldNamed(schema, expiryFieldOf(source)?.name ?? '')
   const properties = {
     ...inherited,
@@ -166,21 +178,36 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
       await call.catalog.change({ kind: 'beginRebuild', source: id, updatedMs, creation }),
       id,
     ) ?? source
-  const unique = constraintsOf(current).unique.map(({ fields }) =>
-    fields.map((field) => (fieldWithId(current, field) as Field).name),
-  )
   return {
     source: current.name,
     staging,
     indexes: indexedPaths(current).filter(
       (path) => fits(() => parseIndex(schema, path)) && hasIndex(current, path),
     ),
-    unique: unique.filter((fields) => fits(() => parseUnique(schema, fields))),
+    unique: inheritedUnique(current, schema, definition),
+    shardBy: shardKeyOf(current.schema)?.name,
     dateFields: current.schema.fields.flatMap((field) =>
       field.type === DataType.timestamptz ? field.name : [],
     ),
     hasExpiry: expiryFieldOf({ schema, properties }) !== null,
   }
+}
+
+/** A constraint without the new shard key is never weakened silently: the options must declare its replacement. */
+function inheritedUnique(source: Collection, schema: Schema, { shardBy, unique }: Definition): string[][] {
+  const declared = unique.map((fields) => parseUnique(schema, fields))
+  return constraintsOf(source)
+    .unique.map(({ fields }) => fields.map((field) => (fieldWithId(source, field) as Field).name))
+    .filter((names) => {
+      if (!fits(() => parseUnique(schema, names))) return false
+      if (shardBy === undefined || names.includes(shardBy)) return true
+      const ids = parseUnique(schema, names)
+      if (declared.some((one) => one.length === ids.length + 1 && ids.every((id) => one.includes(id))))
+        return false
+      throw invalidArgument(
+        `the unique constraint (${names.join(', ')}) of '${source.name}' lacks the shard key; declare ${JSON.stringify([shardBy, ...names])} in unique to replace it, or drop it first`,
+      )
+    })
 }
 
 /** Values, constraints and expiry are copied by current name, so a field that is declared by a former one would lose them. */

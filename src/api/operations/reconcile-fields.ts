@@ -14,6 +14,7 @@ import {
   namesOf,
   type Schema,
 } from '../../collections/schema.ts'
+import { declaredSchema } from '../../collections/sharding.ts'
 import { isOptional } from '../../collections/values/spread-column.ts'
 import { declaredType } from '../field-types.ts'
 import { HoldfastError } from '../holdfast-error.ts'
@@ -29,7 +30,7 @@ export async function reconcileFields(
   definition: Definition,
 ): Promise<string[]> {
   const { columns, defaults = {} } = definition
-  const { schema } = found
+  const schema = declaredSchema(found.schema)
   const wanted = (columns ?? []).map((column) => ({
     declared: column.declared,
     field: columnField(column, defaults),

@@ -22,6 +22,7 @@ import {
   VALUE_BYTES_MAX,
   vectorBytes,
 } from '../../collections/schema.ts'
+import { isKeyField } from '../../collections/sharding.ts'
 import { typeName } from '../../collections/type-names.ts'
 import { BadValue, showValue } from '../../collections/values/bad-value.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
@@ -55,7 +56,7 @@ export function rowSource(rows: readonly Row[], required: readonly string[] = []
         if (!rules.isPartial && !isListed(field, required)) refuseUndeclared(field)
         continue
       }
-      if (field.isPrimaryKey) refuseIllFormedIds(values)
+      if (isKeyField(field)) refuseIllFormedIds(values)
       const what = field.isDynamic ? 'every extra field' : `field '${field.name}'`
       const encode = isVector(field.type) ? encodeVector : encodeScalar
       const encoded = values.map((value, row) =>
@@ -264,8 +265,8 @@ export function refuseIllFormedIds(ids: readonly unknown[]): void {
 }
 
 /** A string field that `longStrings` applies to. */
-export function hasShortStrings({ type, isPrimaryKey, maxLength }: Field): boolean {
-  return type === DataType.varChar && !isPrimaryKey && maxLength < VALUE_BYTES_MAX
+export function hasShortStrings(field: Field): boolean {
+  return field.type === DataType.varChar && !isKeyField(field) && field.maxLength < VALUE_BYTES_MAX
 }
 
 /** Validates a default, and converts it to the form of `Field.defaultValue`. */

@@ -7,11 +7,12 @@ import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
+import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import type { Action, Call } from '../../server/collections/service/call.ts'
 import { PlanCache } from '../../server/collections/service/plan-cache.ts'
 import { queryRows, requireCursors } from '../../server/collections/service/query-rows.ts'
 import { askForRows, partitionIdsOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
-import type { Filter, Id, QueryOptions, Row } from '../api.ts'
+import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
@@ -30,7 +31,8 @@ import {
   QUERY_OPTIONS,
   sortedKeys,
 } from './read-options.ts'
-import { type Cursor, type Page, readPage } from './row-pages.ts'
+import { storedIds, visibleOutput } from './row-keys.ts'
+import { type Cursor, type Page, readBucketPage, readPage } from './row-pages.ts'
 import type { ServiceClient } from './service-client.ts'
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
@@ -40,7 +42,7 @@ type ResultPage = { readonly rows: ResultRows; readonly next: RowPage<Row>['next
 export type RowOperations = {
   get(
     name: string,
-    ids: readonly Id[],
+    ids: readonly RowKey[],
     options?: Pick<QueryOptions, 'fields'>,
     mayPack?: boolean,
   ): Promise<ResultRows>
@@ -83,7 +85,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
       return caller.read(
         'Query',
         name,
-        (call, collection) => runGet(call, collection, ids, options, mayPack),
+        (call, collection) => runGet(call, collection, storedIds(collection.schema, ids), options, mayPack),
         ids,
       )
     },
@@ -94,12 +96,19 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
     scan(name, options, cursor, mayPack) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
       const read: Action<Collection, Page<ResultRows>> = (call, collection) =>
-        readPage(
-          (page) => runQuery(call, collection, page, mayPack),
-          primaryKeyOf(collection.schema).name,
-          options,
-          cursor,
-        )
+        shardKeyOf(collection.schema) !== null
+          ? readBucketPage(
+              (page, bucket) => runQuery({ ...call, shards: [bucket] }, collection, page, mayPack),
+              collection,
+              options,
+              cursor,
+            )
+          : readPage(
+              (page) => runQuery(call, collection, page, mayPack),
+              primaryKeyOf(collection.schema).name,
+              options,
+              cursor,
+            )
       return caller.read('Query', name, read, options)
     },
     async count(name, options) {
@@ -186,13 +195,16 @@ function projectionOf(collection: Collection, options: OrderedQuery): Projection
   const { schema, properties } = collection
   const order = orderOf(options.orderBy)
   const key = options.fields === undefined ? `*${order}` : JSON.stringify(outputOf(options)) + order
-  return (
-    projections.get(collection, key) ??
-    projections.set(collection, key, {
-      output: resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] }),
-      orderBy: parseOrderBy(schema, order, 'orderBy'),
-    })
+  const known = projections.get(collection, key)
+  if (known) return known
+  const output = resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] })
+  // A composite key starts with the ID, and every index ends with that key.
+  const orderBy = parseOrderBy(schema, order, 'orderBy').map((one, at, { length }) =>
+    at === length - 1 && one.field === idFieldOf(schema).id
+      ? { ...one, field: primaryKeyOf(schema).id }
+      : one,
   )
+  return projections.set(collection, key, { output: output && visibleOutput(schema, output), orderBy })
 }
 
 export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {

@@ -17,11 +17,12 @@ import {
   withTimeZone,
 } from '../../collections/request/read-plans.ts'
 import { type Field, isDenseVector, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { idFieldOf } from '../../collections/sharding.ts'
 import { storedValues } from '../../collections/values/stored-values.ts'
 import { readOffsetPage } from '../../server/collections/search/offset-pages.ts'
 import { searchCollection } from '../../server/collections/search/prepared-searches.ts'
 import { type Found, runHybridSearch } from '../../server/collections/search/run-search.ts'
-import type { Call } from '../../server/collections/service/call.ts'
+import type { Action, Call } from '../../server/collections/service/call.ts'
 import { explainRead } from '../../server/collections/service/explain-read.ts'
 import { queryRows } from '../../server/collections/service/query-rows.ts'
 import type { Hits } from '../../server/collections/view-messages.ts'
@@ -33,6 +34,7 @@ import type { ExplainOptions } from '../schema-types.ts'
 import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../value-types.ts'
 import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'
 import { encodeVector } from './row-encoding.ts'
+import { visibleOutput } from './row-keys.ts'
 import { ORDERED_QUERY_OPTIONS, planQuery } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
 
@@ -51,14 +53,15 @@ export function searchOperations(caller: ServiceClient): SearchOperations {
   return {
     search(name, query, options, mayPack) {
       checkOptions('search()', options, SEARCH_OPTIONS)
-      return caller.read('Search', name, async (call, collection) => {
+      const read: Action<Collection, FlatHits> = async (call, collection) => {
         const { hits, prepared } = await search(call, collection, query, options)
         return flatten(collection, prepared.plan, hits, mayPack)
-      })
+      }
+      return caller.read('Search', name, read, undefined, options)
     },
     hybridSearch(name, queries, options) {
       checkOptions('hybridSearch()', options, [...QUERY_OPTIONS, 'vectorFields', 'weights', 'candidates'])
-      return caller.read('HybridSearch', name, async (call, collection) => {
+      const read: Action<Collection, FlatHits> = async (call, collection) => {
         const plan = planHybridSearch(collection, queries, options)
         if (plan.offset === 0) return flatten(collection, plan, await runHybridSearch(call, collection, plan))
         const page = { ...plan, countedField: primaryKeyOf(collection.schema).id }
@@ -67,7 +70,8 @@ export function searchOperations(caller: ServiceClient): SearchOperations {
           return runHybridSearch(call, collection, planHybridSearch(collection, queries, best))
         })
         return flatten(collection, plan, hits)
-      })
+      }
+      return caller.read('HybridSearch', name, read, undefined, options)
     },
     explain(name, options) {
       const isSearch = isPlainObject(options) && options.search !== undefined
@@ -179,7 +183,7 @@ function planResult({ schema, properties }: Collection, options: QueryOptions): 
   const output = resolveOutputFields(schema, [primaryKeyOf(schema).name, ...outputOf(options)])
   return {
     partitions: [],
-    output: { ...output, time: { zone: timeZoneOf(properties), parts: [] } },
+    output: { ...visibleOutput(schema, output), time: { zone: timeZoneOf(properties), parts: [] } },
     consistency: ConsistencyLevel.strong,
     roundDecimal: null,
     orderBy: [],
@@ -214,7 +218,7 @@ function encodeText({ name }: Field, query: unknown): Uint8Array {
 }
 
 function flatten({ schema }: Collection, { output }: SearchPlan, hits: Hits, mayPack?: boolean): FlatHits {
-  const key = primaryKeyOf(schema)
+  const key = idFieldOf(schema)
   const keys = hits.rows.columns.get(key.id) ?? assert.fail('hits have the primary key')
   const scores: number[] = []
   for (const score of hits.scores) scores.push(score)

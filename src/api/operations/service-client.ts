@@ -3,6 +3,7 @@
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
+import type { Field } from '../../collections/schema.ts'
 import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
 import {
   type Action,
@@ -21,6 +22,7 @@ import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
 import type { RequestWindow } from './request-window.ts'
+import { expectedValues } from './row-keys.ts'
 import { sizeOf } from './value-size.ts'
 
 const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearch', 'Delete', 'UpdateRows'])
@@ -68,17 +70,20 @@ export class ServiceClient {
     return this.#admit(sizeOf(input), () => retryWhileLoading(execute, READS_ROWS.has(method)))
   }
 
-  /** As `run`, for a strong read of a collection's rows. */
+  /** As `run`, for a strong read of a collection's rows. `selection` is its keys or options. */
   read<Result>(
     method: string,
     name: string,
     action: Action<Collection, Result>,
     input?: unknown,
+    selection: unknown = input,
   ): Promise<Result> {
+    const expected = (shardKey: Field): string[] => expectedValues(shardKey, selection)
     return this.run(
       method,
       name,
-      async (call, target) => await readWithNewFields(call, await collectionToRead(call, target), action),
+      async (call, target) =>
+        await readWithNewFields(call, await collectionToRead(call, target, undefined, expected), action),
       input,
     )
   }

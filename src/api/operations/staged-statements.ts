@@ -6,19 +6,20 @@ import type { RowRequest } from '../../server/collections/service/commit-plan.ts
 import type { Amount } from '../../server/collections/service/increments.ts'
 import { deleteByKey, updateByKey } from '../../server/collections/service/keyed-writes.ts'
 import type { Planner } from '../../server/collections/service/mutation.ts'
-import type { Id, Row } from '../api.ts'
+import type { Id, Row, RowKey } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { areKeys, STAGED_ROWS_MAX } from '../staged-writes.ts'
 import { partsOf } from '../write-arguments.ts'
 import { rowSource } from './row-encoding.ts'
+import { idInKey, storedIds } from './row-keys.ts'
 import type { ServiceClient } from './service-client.ts'
 import { type RowChange, requestOf } from './write-operations.ts'
 
 /** Consecutive staged writes of one shape, which execute as one statement. Each row or ID must change exactly one row. */
 export class StagedRun {
   readonly #changes: RowChange[] = []
-  /** For an update or delete, the position of the change that names each ID. */
-  readonly #ids = new Map<Id, number>()
+  /** For an update or delete, the key with each ID, and the position of the change that names it. */
+  readonly #ids = new Map<unknown, readonly [RowKey, number]>()
   #shape = ''
   #count = 0
 
@@ -34,9 +35,9 @@ export class StagedRun {
     const fits =
       shape === this.#shape &&
       this.#count + rows.length <= STAGED_ROWS_MAX &&
-      !ids.some((id) => this.#ids.has(id))
+      !ids.some((id) => this.#ids.has(idInKey(id)))
     if (!fits && this.#changes.length > 0) return false
-    for (const id of ids) this.#ids.set(id, this.#changes.length)
+    for (const id of ids) this.#ids.set(idInKey(id), [id, this.#changes.length])
     this.#changes.push(change)
     this.#shape = shape
     this.#count += rows.length
@@ -59,7 +60,11 @@ export class StagedRun {
 
   readonly #planByKey: Planner = (call, collection) => {
     const { name } = primaryKeyOf(collection.schema)
-    const ids = [...this.#ids.keys()]
+    const named = [...this.#ids.values()]
+    const ids = storedIds(
+      collection.schema,
+      named.map(([key]) => key),
+    )
     const all = this.#changes.map((change) => partsOf(change).options)
     const { method, required, options } = partsOf(this.#changes[0] as RowChange)
     if (!areKeys(collection.schema, ids) || options.changes?.[name] !== undefined)
@@ -71,7 +76,7 @@ export class StagedRun {
       ([field], at) => [field, all.map(({ increments }) => increments?.[at]?.[1] as Amount)] as const,
     )
     return updateByKey(
-      this.#ids,
+      new Map(named.map(([, position], at) => [ids[at] as Id, position])),
       rowSource(
         all.map(({ changes = {} }): Row => changes),
         required,

@@ -9,8 +9,17 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import type { Rows } from '../../collections/column.ts'
-import { DataType, primaryKeyOf } from '../../collections/schema.ts'
+import { DataType, type Field, primaryKeyOf } from '../../collections/schema.ts'
 import { hashesOf, type Watches } from '../../collections/shard/watches.ts'
+import { crossShardError } from '../../collections/shard-rule.ts'
+import {
+  declaredSchema,
+  hasCompositeKey,
+  idFieldOf,
+  isKeyField,
+  type ShardValues,
+  shardKeyOf,
+} from '../../collections/sharding.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { claimFor } from '../../server/collections/conflict-loop.ts'
 import type {
@@ -25,13 +34,19 @@ import {
   findCollection,
   type OfCollection,
 } from '../../server/collections/service/call.ts'
-import { CommitPlan, type RowRequest, statementOf } from '../../server/collections/service/commit-plan.ts'
+import {
+  CommitPlan,
+  type Statement as Planned,
+  type RowRequest,
+  statementOf,
+} from '../../server/collections/service/commit-plan.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { asRejection, Rejection } from '../../server/collections/service/mutation.ts'
 import { guardOf, guardOfDraft, type ReadGuard } from '../../server/collections/service/read-guards.ts'
 import { isReadableByKey, type KeyRead } from '../../server/collections/service/shard-draft.ts'
+import { routeValues } from '../../server/collections/service/shard-routing.ts'
 import { hashesOfField, rowsOfKeys } from '../../server/collections/service/staged-rows.ts'
-import type { Id, QueryOptions, Row } from '../api.ts'
+import type { Id, QueryOptions, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
 import { type ResultRows, unpackRows } from '../packed-rows.ts'
@@ -40,7 +55,9 @@ import { withEncoding } from '../wire/value-codec.ts'
 import { type Check, parseKeyChanges } from './atomic-operations.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
+import { valuesOfRead } from './read-options.ts'
 import { withoutDropped } from './row-encoding.ts'
+import { storedIds } from './row-keys.ts'
 import { rowOperations } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
 import { StagedRun } from './staged-statements.ts'
@@ -82,6 +99,8 @@ type Written = {
 
 export type Preview = {
   readonly collection: number
+  /** Of a sharded table. The client checks that all its statements have one value, and so does the commit. */
+  readonly shardValues?: ShardValues
   readonly observed: Observed
   readonly result?: unknown
   /** An error that depends on the stored rows. */
@@ -250,13 +269,8 @@ function preview(
     const collection = findCollection(catalog, call, target)
     const isUpgraded = call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites
     const isGuarded = isUpgraded && request.read !== undefined
-    const key = primaryKeyOf(collection.schema)
+    const key = idFieldOf(collection.schema)
     const plan = new CommitPlan(isPartial === true || isGuarded)
-    const earlier: RowChange[] =
-      rows.length > 0 ? [['Upsert', name, withoutDropped(collection.schema, rows)]] : []
-    if (deleted.length > 0) earlier.push(['Delete', name, deleted])
-    for (const change of earlier)
-      await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
     let written: Written | undefined
     const output: RowRequest['output'] = (_, changed, effects) => {
       const keepsFields =
@@ -274,15 +288,20 @@ function preview(
         drawn.firstKey = effects[0].result
       return request.output?.(collection, changed, effects)
     }
-    const outcome = await plan.run(statementOf(call, collection, { ...request, output })).catch(asRejection)
+    const planned = statementOf(call, collection, { ...request, output })
+    const sharding = checkedValues(collection, planned.shardValues)
+    for (const change of earlierChanges(planned, rows, deleted))
+      await plan.run(statementOf(call, collection, requestOf(caller, change, { kind: 'commit' })))
+    const outcome = await plan.run(planned).catch(asRejection)
     const guard = isGuarded ? guardOfDraft(plan.drafts, catalog.version) : undefined
     const needsLayout = isUpgraded && !isGuarded && (layoutVersion ?? catalog.version) !== catalog.version
     return {
       collection: collection.id,
       observed: { digest: digestOf(collection, outcome), guard, ...drawn },
+      ...sharding,
       ...(needsLayout &&
         isReadableByKey(collection) && {
-          layout: { catalogVersion: catalog.version, schema: collection.schema },
+          layout: { catalogVersion: catalog.version, schema: declaredSchema(collection.schema) },
         }),
       ...(isPartial && { watches: plan.drafts.map(({ watches }) => watches) }),
       ...(outcome instanceof Rejection ? { error: fieldsOf(outcome) } : { result: outcome, written }),
@@ -295,14 +314,49 @@ function preview(
   ])
 }
 
+function checkedValues(
+  collection: Collection,
+  shardValues: ShardValues,
+): Pick<Preview, 'shardValues'> | null {
+  if (shardKeyOf(collection.schema) === null) return null
+  const error = crossShardError([{ collection, shardValues }], false, true)
+  if (error !== null) throw error
+  return { shardValues }
+}
+
+/** The client lists deleted rows by ID. In a sharded table, they have the value of the statement. */
+function earlierChanges(
+  { collection: { schema, name }, shardValues }: Planned,
+  rows: readonly Row[],
+  deleted: readonly Id[],
+): RowChange[] {
+  const changes: RowChange[] = rows.length > 0 ? [['Upsert', name, withoutDropped(schema, rows)]] : []
+  if (deleted.length === 0) return changes
+  if (!hasCompositeKey(schema)) return [...changes, ['Delete', name, deleted]]
+  const { name: field, type } = shardKeyOf(schema) as Field
+  const keys = (shardValues ?? [])
+    .slice(0, 1)
+    .flatMap((value) =>
+      deleted.map((id) => ({ id, [field]: type === DataType.int64 ? BigInt(value) : value })),
+    )
+  return [...changes, ['Delete', name, keys]]
+}
+
 /** Most previews are lookups by key that see no earlier write. They need no draft, and take the path of a plain read. */
-function previewGet(caller: ServiceClient, request: RowRequest, [ids]: readonly unknown[]): Promise<Preview> {
+function previewGet(
+  caller: ServiceClient,
+  request: RowRequest,
+  [keys]: readonly unknown[],
+): Promise<Preview> {
   const { method, collection_name: name } = request
   const action: Action<Collection, Preview> = async (call, collection) => {
     requireTransactions(call, 'a transaction')
     const { id, schema } = collection
     const { known } = call.catalog
-    const sequence = await call.earlySequences.of(id, 0)
+    const { shards, shardValues } = routeValues(collection, valuesOfRead(schema, 'get', [keys]))
+    const sharding = checkedValues(collection, shardValues)
+    const ids = storedIds(schema, keys as RowKey[])
+    const sequence = await call.earlySequences.of(id, shards[0] ?? 0)
     const result = await request.read?.(call, collection)
     const fields = [primaryKeyOf(schema).id]
     const isGuarded =
@@ -317,9 +371,9 @@ function previewGet(caller: ServiceClient, request: RowRequest, [ids]: readonly 
           [{ fields, hashes: hashesOf(rowsOfKeys(schema, ids), fields) }],
         ])
       : undefined
-    return { collection: id, observed: { digest: digestOf(collection, result), guard }, result }
+    return { collection: id, observed: { digest: digestOf(collection, result), guard }, result, ...sharding }
   }
-  return caller.read(method, name, action, ids)
+  return caller.read(method, name, action, keys)
 }
 
 /** A query stores the seed of its sample in `drawn`, unless that has one. */
@@ -345,15 +399,17 @@ function statementRequest(caller: ServiceClient, statement: Statement, drawn: Dr
     return operations[operation](name, args[0], args[1], mayPack)
   }
   const keyRead = operation === 'get' ? (collection: Collection) => keyReadOf(collection, args) : undefined
-  return { method, read, keyRead, ...caller.targetOf(method, name) }
+  const shardValues = ({ schema }: Collection): ShardValues => valuesOfRead(schema, operation, args)
+  return { method, read, keyRead, shardValues, ...caller.targetOf(method, name) }
 }
 
 /** It only selects what is prefetched, so it may miss keys and fields. */
-function keyReadOf({ schema }: Collection, [ids, options]: readonly unknown[]): KeyRead | null {
+function keyReadOf({ schema }: Collection, [keys, options]: readonly unknown[]): KeyRead | null {
+  const ids = storedIds(schema, keys as RowKey[])
   const names: unknown = (options as QueryOptions | undefined)?.fields
   if (!Array.isArray(ids) || ids.length > STAGED_ROWS_MAX || !areKeys(schema, ids)) return null
   const fields = schema.fields.filter(
-    ({ name, bm25 }) => !bm25 && (!Array.isArray(names) || names.includes(name)),
+    (field) => !field.bm25 && (!Array.isArray(names) || names.includes(field.name) || isKeyField(field)),
   )
   return { keys: ids, fields: fields.map(({ id }) => id) }
 }

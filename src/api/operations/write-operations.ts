@@ -10,6 +10,7 @@ import {
 } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { dynamicFieldOf, fieldNamed, primaryKeyOf } from '../../collections/schema.ts'
+import { declaredSchema, isKeyField } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
@@ -23,15 +24,16 @@ import { type UpdateOptions, updateRows } from '../../server/collections/service
 import { upsertDeclared } from '../../server/collections/service/upsert-declared.ts'
 import { writeOnce } from '../../server/collections/service/write-once.ts'
 import { insertRows, type RowSource, upsertRows } from '../../server/collections/service/write-rows.ts'
-import type { Filter, Id, Row } from '../api.ts'
+import type { Filter, Id, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { partsOf } from '../write-arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
 import { selectionOf } from './read-options.ts'
 import { rowSource } from './row-encoding.ts'
+import { visibleOutput } from './row-keys.ts'
 import type { ServiceClient } from './service-client.ts'
 
-type Selection = readonly Id[] | Filter
+type Selection = readonly RowKey[] | Filter
 type Required = readonly string[] | undefined
 type Returned = Returning['returning']
 
@@ -162,7 +164,7 @@ function plannerOf(
   const wanted = use.kind === 'transaction' ? kind === 'Update' || (returning ?? []) : returning
   return (call, collection) => {
     const filter = selectionOf(what, collection.schema, rows as Selection)
-    const returned = wanted && outputOf(collection, wanted).fields
+    const returned = wanted && withPrimaryKey(collection.schema, outputOf(collection, wanted)).fields
     if (kind === 'Delete')
       return deleteRows(filter, { returned, limit, countsRows: use.kind === 'single' })(call, collection)
     if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
@@ -171,9 +173,13 @@ function plannerOf(
       !increments.every((one) => Array.isArray(one) && typeof one[0] === 'string')
     )
       throw invalidArgument('increments must be pairs of a field and an amount')
-    const key = primaryKeyOf(collection.schema).name
-    if (changes[key] !== undefined)
-      throw invalidArgument(`${what} cannot change the primary key '${key}'; insert a new row instead`)
+    const key = collection.schema.fields.find(
+      (field) => isKeyField(field) && changes[field.name] !== undefined,
+    )
+    if (key !== undefined)
+      throw invalidArgument(
+        `${what} cannot change the ${key.isShardKey ? 'shard' : 'primary'} key '${key.name}'; insert a new row instead`,
+      )
     return updateRows(filter, rowSource([changes], required), { increments, returned, limit })(
       call,
       collection,
@@ -212,7 +218,8 @@ export function resultOf(change: RowChange, collection: Collection, { count, row
   })
 }
 
-export function idsOf({ schema }: Collection, rows: Rows | null): Id[] {
+export function idsOf(collection: Collection, rows: Rows | null): Id[] {
+  const schema = declaredSchema(collection.schema)
   return rows === null ? [] : (storedValues(primaryKeyOf(schema), keyColumnOf(schema, rows)) as Id[])
 }
 
@@ -223,5 +230,5 @@ export function objectsOf(collection: Collection, rows: Rows, returning: Returne
 
 function outputOf({ schema, properties }: Collection, returning: Returned): OutputFields {
   const output = withPrimaryKey(schema, resolveOutputFields(schema, returning === true ? ['*'] : returning))
-  return { ...output, time: { zone: timeZoneOf(properties), parts: [] } }
+  return { ...visibleOutput(schema, output), time: { zone: timeZoneOf(properties), parts: [] } }
 }

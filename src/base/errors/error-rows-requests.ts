@@ -67,6 +67,15 @@ export const REQUEST_ERRORS = {
     what: 'The rebuild was abandoned, and has changed nothing.',
     hint: 'Repeat the call. If it fails again, check that the application does not block its event loop.',
   },
+  crossShard: {
+    code: 5030,
+    type: 'permanent',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 400,
+    what: 'A transaction or commit on sharded tables covers more than one value of the shard key, or other data. Nothing was written.',
+    hint: 'Name the same value in every row, key and where. Use separate calls for other values, keys, queues and unsharded tables.',
+  },
   tooManyConnections: {
     code: 5003,
     type: 'resourceExhausted',

@@ -14,6 +14,7 @@ import {
   type ScalarValue,
   withDefault,
 } from '../schema.ts'
+import { isKeyField } from '../sharding.ts'
 import { type Outcome, put, refuse, withProperties } from './change.ts'
 import {
   type Collection,
@@ -79,8 +80,9 @@ function refuseFixed(field: Field): string | null {
     : null
 }
 
-function isFixed({ isPrimaryKey, isPartitionKey, isDynamic, type, analyzerParams }: Field): boolean {
-  return isPrimaryKey || isPartitionKey || isDynamic || isVector(type) || analyzerParams !== undefined
+function isFixed(field: Field): boolean {
+  const { isPartitionKey, isDynamic, type, analyzerParams } = field
+  return isKeyField(field) || isPartitionKey || isDynamic || isVector(type) || analyzerParams !== undefined
 }
 
 /** A string is the reason for a refusal. */

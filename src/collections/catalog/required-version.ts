@@ -13,6 +13,7 @@ export function collectionVersion({
 }
 
 export function fieldsVersion(fields: readonly Field[]): number {
+  if (fields.some(({ isShardKey }) => isShardKey)) return FEATURE_VERSIONS.buckets
   if (fields.some(({ backfill }) => backfill !== undefined)) return FEATURE_VERSIONS.schemaChanges
   if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))
     return FEATURE_VERSIONS.correctedAnalyzers

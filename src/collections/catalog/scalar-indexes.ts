@@ -2,19 +2,21 @@
 import { isIndexable } from '../scalar-index/key-column.ts'
 import type { ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
 import { DataType } from '../schema.ts'
+import { isKeyField } from '../sharding.ts'
 import type { Collection } from './collections.ts'
 import { compoundIndexesOf } from './compound-indexes.ts'
 import { pathWithin } from './json-index-path.ts'
 import { expiryFieldOf } from './row-life.ts'
 
-/** Declared indexes of any type, unique constraints, the partition key, and the expiry field, which the leader polls. */
+/** Declared indexes of any type, unique constraints, the partition key, the parts of a composite key, and the expiry field, which the leader polls. */
 export function scalarIndexesOf(
   collection: Pick<Collection, 'schema' | 'indexes' | 'properties' | 'constraints'>,
 ): ScalarIndexDefinition[] {
   const expiryField = expiryFieldOf(collection)
   const single = collection.schema.fields.flatMap((field) => {
     if (field.isPrimaryKey) return []
-    if (field.isPartitionKey || field === expiryField) return [{ field: field.id, path: [] }]
+    if (field.isPartitionKey || isKeyField(field) || field === expiryField)
+      return [{ field: field.id, path: [] }]
     return collection.indexes
       .filter((index) => index.field === field.id)
       .map(({ parameters }) => (field.type === DataType.json ? pathWithin(field.name, parameters) : []))

@@ -3,6 +3,7 @@
  * malformed definition would fail on every node at every start.
  */
 
+import { BUCKET_COUNT } from '../../base/buckets.ts'
 import {
   integerBetween,
   isBoolean,
@@ -24,8 +25,10 @@ import {
   type Field,
   isDenseVector,
   isVector,
+  primaryKeyOf,
   type Schema,
 } from '../schema.ts'
+import { hasCompositeKey, isKeyField, shardKeyOf } from '../sharding.ts'
 import { isValidAnalyzer } from '../text/analyzer.ts'
 import { type Collection, SHARDS_MAX } from './collections.ts'
 
@@ -48,6 +51,8 @@ const hasFieldShape = objectWith({
   isPartitionKey: isBoolean,
   isNullable: isBoolean,
   isDynamic: isBoolean,
+  isShardKey: optional(oneOf([true])),
+  isRowId: optional(oneOf([true])),
   backfill: optional(objectWith({ revision: isCount })),
   original: optional(objectWith({ isNullable: isBoolean })),
   formerNames: optional(listOf(isString)),
@@ -102,7 +107,21 @@ export function isValidCollection(value: unknown): boolean {
     (constraints?.unique ?? []).every(
       (one) => one.fields.length > 0 && one.fields.every((id) => fields.some((field) => field.id === id)),
     ) &&
-    partitions.length > 0
+    partitions.length > 0 &&
+    hasValidSharding(value as Collection)
+  )
+}
+
+function hasValidSharding({ schema, shardCount }: Collection): boolean {
+  const shardKey = shardKeyOf(schema)
+  if (shardKey === null) return !hasCompositeKey(schema)
+  const parts = schema.fields.filter(isKeyField)
+  return (
+    shardCount === BUCKET_COUNT &&
+    parts.every(({ type, isNullable }) => KEY_TYPES.includes(type) && !isNullable) &&
+    (hasCompositeKey(schema)
+      ? parts.length === 3 && primaryKeyOf(schema).type === DataType.varChar
+      : parts.length === 1)
   )
 }
 

@@ -3,15 +3,23 @@
  * it overwrites no concurrent write, and neither a repeated step nor a second process updates a row again.
  */
 
-import type { Collection, Id, Row, Transaction } from '../../api/api.ts'
+import type { Collection, Id, Row, RowKey, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { isIncrement } from '../../api/increment.ts'
 import type { MigrationStep } from '../../api/migration-types.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
+import { unpackRows } from '../../api/packed-rows.ts'
 import type { Where } from '../../api/where-types.ts'
+import {
+  BUCKET_JOURNAL,
+  bucketOf,
+  COMPOSITE_KEY_NAME,
+  compositeKey,
+  valueInKey,
+} from '../../collections/sharding.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
-import type { Journal, MigratedDatabase, Position } from './journal.ts'
+import { type Journal, keyInBucket, type MigratedDatabase, type Position } from './journal.ts'
 import { historyOf, scopedKey } from './recorded-calls.ts'
 import { keepPrecision, mapRows, type RunningStep } from './running-step.ts'
 
@@ -28,6 +36,7 @@ type Request = {
   /** All names of each renamed field. */
   readonly renamed: readonly (readonly string[])[]
   readonly hasNamedPartitions: boolean
+  readonly shardBy?: string | undefined
 }
 
 const FIRST_BATCH_ROWS = 16
@@ -80,11 +89,16 @@ class Backfill {
     const { name } = this.#untyped
     let position = await journal.position(this.#key)
     if (position.isDone) return
+    await journal.requireOrder(this.#key, this.#request.shardBy, position)
+    const { shardBy } = this.#request
+    if (shardBy !== undefined) await journal.createBuckets()
     const total = position.rows + (await this.#untyped.count({ where: this.#remaining(position) }))
     while (!position.isDone) {
       const limit = this.#batchRows
       try {
-        position = await this.#batch(position, limit)
+        position = await (shardBy === undefined
+          ? this.#batch(position, limit)
+          : this.#bucketBatch(position, limit, shardBy))
       } catch (error) {
         if (hasCode(error, 'crossGroup') && position.journal === undefined)
           position = await journal.relocate(this.#key, await transport.call('hashTagOf', name))
@@ -113,33 +127,66 @@ class Backfill {
     const commit = async (tx: Transaction): Promise<Position> => {
       const stored = await journal.current(this.#key, from, tx)
       if (stored.rows !== from.rows || stored.isDone || stored.journal !== from.journal) return stored
-      if (ids.length > 0) await this.#update(tx, ids)
+      if (ids.length > 0) await this.#update(tx, found)
       await journal.advance(this.#key, to, tx)
       return to
     }
     return db.transaction(commit, { signal: step.signal })
   }
 
+  /** Each bucket has its own position. A repeated step starts at the first bucket, and skips ahead to each position that it finds. */
+  async #bucketBatch(from: Position, limit: number, shardBy: string): Promise<Position> {
+    const { db, journal, step, transport } = this.#context
+    const cursor = from.after === null ? null : { after: from.after, limit, shardBy }
+    const options = { where: { and: this.#request.conditions }, fields: ['id'] }
+    const found = unpackRows((await transport.call('scan', this.#untyped.name, options, cursor)).rows).slice(
+      0,
+      limit,
+    )
+    const last = found.at(-1)
+    if (last === undefined)
+      return journal.finish(this.#key, from.rows).then(() => ({ ...from, isDone: true }))
+    const bucketAt = (key: Id): number => bucketOf(shardBy === 'id' ? String(key) : valueInKey(key as string))
+    const after = storedKey(last, shardBy)
+    const key = keyInBucket(this.#key, bucketAt(after))
+    const expected = from.after !== null && bucketAt(from.after) === bucketAt(after) ? from.after : null
+    const to = { after, rows: from.rows + found.length, isDone: false, journal: BUCKET_JOURNAL }
+    const commit = async (tx: Transaction): Promise<Position> => {
+      const stored = await journal.current(key, { ...to, after: null }, tx)
+      if (stored.after !== expected) return stored
+      await this.#update(tx, found)
+      await journal.advance(key, to, tx)
+      return to
+    }
+    return db.transaction(commit, { signal: step.signal })
+  }
+
   /** Also chooses the size of the next batch. */
-  async #update(tx: Transaction, ids: readonly Id[]): Promise<void> {
+  async #update(tx: Transaction, found: readonly Row[]): Promise<void> {
     const {
       transport: { env },
       step,
     } = this.#context
-    const { handle, change, conditions, renamed, hasNamedPartitions } = this.#request
+    const { handle, change, conditions, renamed, hasNamedPartitions, shardBy = 'id' } = this.#request
+    const keyOf = (row: Row): RowKey =>
+      shardBy === 'id' ? (row['id'] as Id) : { id: row['id'], [shardBy]: row[shardBy] }
+    const ids = found.map(keyOf)
+    const listed = {
+      [shardBy === 'id' ? 'id' : COMPOSITE_KEY_NAME]: { in: found.map((row) => storedKey(row, shardBy)) },
+    }
     const untyped = tx.collection(this.#untyped)
     const stored = await untyped.get(ids)
-    const byId = new Map(stored.map((row) => [row['id'], row]))
+    const byId = new Map(stored.map((row) => [storedKey(row, shardBy), row]))
     const typed = tx.collection(handle as Collection)
     const rows = await (conditions.length === 0
       ? typed.get(ids)
-      : typed.query({ where: { and: [{ id: { in: ids } }, ...conditions] } }))
-    const originals = rows.map((row) => byId.get(row['id']) ?? row)
+      : typed.query({ where: { and: [listed, ...conditions] } }))
+    const originals = rows.map((row) => byId.get(storedKey(row, shardBy)) ?? row)
     const startedMs = env.clock.monotonicMs()
     const changes = await mapRows(env, rows, step.signal, change)
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
-      changes[at] === null ? [] : [withChanges(row, changes[at], renamed)],
+      changes[at] === null ? [] : [withChanges(row, changes[at], renamed, shardBy)],
     )
     const growth = Math.min(
       tx.attempt > 1 ? 0.5 : 2,
@@ -148,19 +195,29 @@ class Backfill {
     )
     this.#batchRows = Math.min(BATCH_ROWS_MAX, Math.ceil(ids.length * growth))
     // An upsert is faster, but would move the rows to the default partition.
-    if (hasNamedPartitions) for (const { id, ...values } of changed) await untyped.update([id as Id], values)
+    if (hasNamedPartitions)
+      for (const row of changed)
+        await untyped.update([keyOf(row)], { ...row, id: undefined, [shardBy]: undefined })
     else await untyped.upsert(changed)
   }
 }
 
-function withChanges(stored: Row, changes: unknown, renamed: Request['renamed']): Row {
+function storedKey(row: Row, shardBy: string): Id {
+  if (shardBy === 'id') return row['id'] as Id
+  if (row[shardBy] === undefined)
+    throw invalidArgument(`the handle of a backfill must declare the shard key '${shardBy}'`)
+  return compositeKey(row['id'] as Id, row[shardBy] as Id)
+}
+
+function withChanges(stored: Row, changes: unknown, renamed: Request['renamed'], shardBy: string): Row {
   if (
     !isPlainObject(changes) ||
     (changes['id'] ?? stored['id']) !== stored['id'] ||
+    String((changes[shardBy] ?? stored[shardBy]) as Id) !== String(stored[shardBy]) ||
     Object.values(changes).some(isIncrement)
   )
     throw invalidArgument(
-      `a backfill must return null or plain new values, and keep the ID, but did not for the row with ID ${String(stored['id'])}`,
+      `a backfill must return null or plain new values, and keep the ID${shardBy === 'id' ? '' : ' and the shard key'}, but did not for the row with ID ${String(stored['id'])}`,
     )
   const row = { ...stored }
   for (const [given, value] of Object.entries(changes)) {

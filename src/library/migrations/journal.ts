@@ -4,11 +4,13 @@
  */
 
 import type { Database, Id, Transaction } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
 import { increment } from '../../api/increment.ts'
 import type { TypedCollection } from '../../api/schema-types.ts'
 import { MIGRATION_JOURNAL } from '../../base/ids.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import type { ClientEnv } from '../../client/client-env.ts'
+import { BUCKET_JOURNAL, bucketOf } from '../../collections/sharding.ts'
 
 export type MigratedDatabase = Pick<Database, 'collections' | 'transaction'>
 /** `after` is the last key that a backfill has passed, and `rows` the number of rows up to it. */
@@ -113,6 +115,26 @@ export class Journal {
     await tx.collection(name).upsert([{ id: key, value: toWideJson(position), count: position.rows }])
   }
 
+  /** Positions follow the order of a scan, so an interrupted backfill cannot continue after `shardBy` has changed. */
+  async requireOrder(key: string, shardBy: string | undefined, { after }: Position): Promise<void> {
+    const id = `${key} shardBy`
+    if (shardBy !== undefined && after === null)
+      await this.#rows.insert([{ id, value: shardBy, count: 0 }], { onConflict: 'ignore' })
+    if ((await this.#rows.get([id]))[0]?.value !== shardBy)
+      throw invalidArgument(
+        'shardBy has changed since the backfill was interrupted; rebuild the table with its previous shardBy, or rename the step to update all rows again',
+      )
+  }
+
+  async createBuckets(): Promise<void> {
+    await this.#db.collections.create(BUCKET_JOURNAL, { ...OPTIONS, shardBy: 'id' })
+  }
+
+  /** Records that a backfill of a sharded table has passed all buckets. */
+  finish(key: string, rows: number): Promise<void> {
+    return this.#db.transaction((tx) => this.advance(key, { after: null, rows, isDone: true }, tx))
+  }
+
   /** Continues a backfill's positions in the slot of its collection, because a transaction cannot span groups. */
   async relocate(key: string, hashTag: string): Promise<Position> {
     const { name: journal } = await this.#db.collections.create(`${MIGRATION_JOURNAL}_${hashTag}`, {
@@ -124,4 +146,9 @@ export class Journal {
     )
     return this.position(key)
   }
+}
+
+/** The ID of the row that holds a backfill's position in one bucket, and is itself stored in that bucket. */
+export function keyInBucket(key: string, bucket: number): string {
+  for (let suffix = 0; ; suffix++) if (bucketOf(`${key} ${suffix}`) === bucket) return `${key} ${suffix}`
 }

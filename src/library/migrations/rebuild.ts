@@ -6,7 +6,7 @@
  */
 
 import { createHash } from 'node:crypto'
-import type { Collection, Collections, Row } from '../../api/api.ts'
+import type { Collection, Collections, Id, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RebuildOptions, RowProgress } from '../../api/migration-types.ts'
@@ -218,9 +218,24 @@ async function transformRows(
   })
 }
 
+/** Rows with one ID differ only in their shard key, so they collide if the rebuild removes or changes it. */
+async function refuseCollisions(
+  { plan, options: { shardBy = 'id' }, transform, target }: Copy,
+  rows: readonly Row[],
+): Promise<void> {
+  if ((plan.shardBy ?? 'id') === 'id' || (plan.shardBy === shardBy && transform === undefined)) return
+  const keys = rows.map(({ id, [shardBy]: value }) =>
+    shardBy === 'id' ? (id as Id) : { id, [shardBy]: value },
+  )
+  const distinct = new Set(rows.map((row) => JSON.stringify([String(row['id']), String(row[shardBy])])))
+  if (distinct.size < rows.length || (await target.get(keys, { fields: [] })).length > 0)
+    throw invalidArgument(`rows with different values of '${plan.shardBy}' would get the same key`)
+}
+
 /** Bisects a refused batch, to name the invalid row or to fit the node's memory. */
 async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
   try {
+    await refuseCollisions(copy, rows)
     await copy.target.upsert(rows)
   } catch (error) {
     if (

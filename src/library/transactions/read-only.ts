@@ -17,23 +17,27 @@ export async function runReadOnly(
   callback: (tx: ReadOnlyTransaction) => unknown,
   { deadlineMs, signal }: TransactionOptions,
 ): Promise<unknown> {
-  let token: Promise<ReadToken> | undefined
+  let token: Promise<ReadToken | null> | undefined
   let hasEnded = false
-  const open = async (name: string): Promise<ReadToken> => {
+  const open = async (name: string, operation: 'get', args: unknown[]): Promise<ReadToken | null> => {
     if (hasEnded)
       throw new HoldfastError({
         code: 'closed',
         message: 'the transaction has ended; await every call on tx inside its callback',
       })
+    const begin = (): Promise<ReadToken | null> => transport.call('openRead', name, operation, args)
     // The error of an earlier read may concern only its own collection.
-    token = token?.catch(() => transport.call('openRead', name)) ?? transport.call('openRead', name)
+    token = token?.then((opened) => opened ?? begin(), begin) ?? begin()
     return token
   }
   const call = async (operation: 'get', name: string, ...given: unknown[]): Promise<unknown> => {
     if (!READS.includes(operation)) refuse()
     const reader = abortable(transport, { signal: takeSignal(given) ?? signal })
     const args = copyOf(given) as unknown[]
-    return reader.call('readAt', await open(name), operation, name, args)
+    const opened = await open(name, operation, args)
+    return opened === null
+      ? reader.call(operation, name, ...(args as [never]))
+      : reader.call('readAt', opened, operation, name, args)
   }
   const tx = {
     attempt: 1,
@@ -58,7 +62,7 @@ export async function runReadOnly(
     hasEnded = true
     timer?.cancel()
     // If this fails, the snapshot ends by its idle timeout.
-    void Promise.allSettled([token?.then((opened) => transport.call('closeRead', opened))])
+    void Promise.allSettled([token?.then((opened) => opened && transport.call('closeRead', opened))])
   }
 }
 

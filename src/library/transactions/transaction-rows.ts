@@ -3,14 +3,17 @@
 import type { Id, QueryOptions, Row } from '../../api/api.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
+import { idInKey } from '../../api/operations/row-keys.ts'
 import type { Observed, Preview, Statement } from '../../api/operations/transaction-operations.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
-import { stagedIds } from '../../api/staged-writes.ts'
+import { stagedIds, stagedValue } from '../../api/staged-writes.ts'
 import { partsOf } from '../../api/write-arguments.ts'
 import { toWideJson } from '../../base/wide-json.ts'
 import { namesOf } from '../../collections/schema.ts'
 import { WatchIndex } from '../../collections/shard/watch-index.ts'
+import { twoValuesError } from '../../collections/shard-rule.ts'
+import { BUCKET_JOURNAL, shardKeyOf } from '../../collections/sharding.ts'
 import type { Transport } from '../transport.ts'
 import type { Layouts } from './layouts.ts'
 
@@ -47,6 +50,8 @@ export class TransactionRows {
   /** The IDs of the rows that the attempt has read or written, and has not deleted. */
   readonly #present = new Map<number, Set<unknown>>()
   readonly #readFields = new Set<string>()
+  /** The value of the shard key that the attempt covers. With it, an ID identifies a row. */
+  #shardValue: string | undefined
 
   constructor(transport: Pick<Transport, 'call'>, touched: Touched, layouts: Layouts, mayStage: boolean) {
     this.#transport = transport
@@ -70,6 +75,7 @@ export class TransactionRows {
       return this.#runAfter(earlier, known, statement)
     const preview = await this.#preview(statement, this.#own.get(known), ids)
     const { collection, result } = preview
+    this.#cover(name, preview.shardValues ?? [])
     this.#learn(statement, preview)
     if (known === undefined && (this.#own.has(collection) || this.#staged.has(collection)))
       return this.run(statement)
@@ -80,13 +86,28 @@ export class TransactionRows {
       return this.#runAfter(earlier, known, statement)
     this.statements.push([statement, preview.observed])
     const filters = ids === null && method === 'Query' ? [toWideJson(statement)] : []
-    for (const id of ids ?? filters) this.#touched.read.add(`${collection} ${id}`)
+    for (const id of ids ?? filters) this.#touched.read.add(this.#touchedName(collection, id))
     for (const field of fieldsReadBy(statement, ids)) this.#readFields.add(`${collection} ${field}`)
     if (preview.error !== undefined) throw new HoldfastError(preview.error)
     this.#remember(statement, preview)
     if (statement[0] === 'Query') this.#setPresent(collection, found ?? [], true)
     else this.#recordWrite(statement, collection, preview.written?.ids ?? [])
     return rows ?? result
+  }
+
+  #cover(name: string, values: readonly string[]): void {
+    const first = this.#shardValue ?? values[0]
+    const other = values.find((value) => value !== first)
+    // A backfill covers a bucket. It reads no row after writing it, so equal IDs do no harm.
+    if (other !== undefined && !this.#collections.has(BUCKET_JOURNAL)) {
+      const { message, hint } = twoValuesError(name, first as string, other)
+      throw new HoldfastError({ code: 'crossShard', message, hint })
+    }
+    this.#shardValue = first
+  }
+
+  #touchedName(collection: number, id: Id): string {
+    return `${collection} ${id}${this.#shardValue === undefined ? '' : ` ${this.#shardValue}`}`
   }
 
   /** Obtains the rows of the staged writes first. The commit still checks their staged results. */
@@ -103,6 +124,12 @@ export class TransactionRows {
     const { collection, layout } = entry
     const ids = stagedIds(change, layout.schema, this.#present.get(collection))
     if (ids === null) return null
+    const shardKey = shardKeyOf(layout.schema)
+    if (shardKey !== null) {
+      const value = stagedValue(change, shardKey)
+      if (value === null) return null
+      this.#cover(name, [value])
+    }
     const isPut = method === 'Insert' || method === 'Upsert'
     this.statements.push([change, 'staged'])
     const staged: Staged = this.#staged.get(collection) ?? { changes: [], ids: new Set(), fields: new Set() }
@@ -150,7 +177,7 @@ export class TransactionRows {
     const isSeen = (field: string): boolean => this.#readFields.has(`${collection} ${field}`)
     const onlyAdds = method === 'Update' && returning === undefined && Object.keys(changes).length === 0
     if (onlyAdds && !isSeen(ALL_FIELDS) && !increments.some(([field]) => isSeen(field))) return
-    for (const id of ids) this.#touched.written.add(`${collection} ${id}`)
+    for (const id of ids) this.#touched.written.add(this.#touchedName(collection, id))
   }
 
   #setPresent(collection: number, ids: readonly unknown[], isPresent: boolean): void {
@@ -217,10 +244,11 @@ function idsReadBy(statement: Statement): readonly string[] | null {
     const { onConflict, strictFields } = partsOf(statement).options
     return (onConflict ?? 'replace') === 'replace' && strictFields === undefined ? [] : null
   }
-  const ids = selectionOf(statement)
+  const keys = selectionOf(statement)
+  const ids = Array.isArray(keys) ? keys.map(idInKey) : null
   const isCanonical = (id: unknown): boolean =>
     typeof id === 'string' ? id.isWellFormed() : typeof id === 'bigint' || Number.isSafeInteger(id)
-  return Array.isArray(ids) && ids.every(isCanonical) ? ids.map(String) : null
+  return ids?.every(isCanonical) ? ids.map(String) : null
 }
 
 /** The fields on which the result of a statement may depend. */

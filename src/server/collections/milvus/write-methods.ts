@@ -5,6 +5,7 @@ import { collectionWithId } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
+import { COMPOSITE_KEY_NAME, hasCompositeKey } from '../../../collections/sharding.ts'
 import { decodeFilter } from '../../../milvus/filter.ts'
 import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
@@ -101,6 +102,14 @@ async function writeRows(
 ): Promise<{ readonly time: HybridTime; readonly keys: Column }> {
   const { schema_timestamp: seen } = request
   const written = await writeOnce(call, request, write, (collection) => {
+    if (
+      hasCompositeKey(collection.schema) &&
+      request.fields_data.some(({ field_name }) => field_name === COMPOSITE_KEY_NAME)
+    )
+      throw new RequestError(
+        'parameterInvalid',
+        `collection ${collection.name} is a sharded table, whose ${COMPOSITE_KEY_NAME} cannot be chosen; write its rows with the Holdfast library`,
+      )
     if (seen === '0' || seen === schemaTimestamp(collection)) return collection
     throw new RequestError(
       'schemaMismatch',

@@ -17,6 +17,7 @@ import {
   type Refusal,
   type WriteGuards,
 } from '../../../collections/shard/guarded-write.ts'
+import { crossShardError } from '../../../collections/shard-rule.ts'
 import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
@@ -179,6 +180,8 @@ class Committer {
 
   async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
+    if (!obeysShardRule(this.#request, resolved))
+      return { result: { outcome: NOTHING, note: formatNote({ isStale: true }) } }
     const { position, transaction } = this.#request
     if (resolved.statements.some(({ mutation }) => mutation?.footprint)) await position?.earlierEnded
     if (retry.reserve !== undefined && !(await this.#reserve(retry)))
@@ -373,6 +376,21 @@ function validate(call: Call, request: CommitRequest): void {
         `'${info.name}' cannot be part of an atomic commit: ${reason}`,
       )
   }
+}
+
+/** A single commit throws its error. A group is declined, so that only the member at fault gets it. */
+function obeysShardRule(
+  { checks, commands, members, isGroup }: CommitRequest,
+  { statements }: Resolved,
+): boolean {
+  const error = crossShardError(statements, checks.length + commands.length > 0)
+  if (error === null) return true
+  if (members !== undefined)
+    return [...Map.groupBy(statements, ({ request }) => request.member?.at ?? 0)].every(
+      ([at, own]) => crossShardError(own, members.commands[at]?.length !== 0) === null,
+    )
+  if (isGroup === true) return false
+  throw error
 }
 
 function reasonToExclude(info: CommandInfo): string | null {

@@ -13,9 +13,11 @@ import {
   type KeyRange,
   parseRanges,
 } from '../../../collections/shard/given-keys.ts'
+import { declaredSchema, idFieldOf } from '../../../collections/sharding.ts'
 import { type Call, requireVersion3 } from './call.ts'
 import { constrain } from './define-constraints.ts'
 import { type Mutation, shardNumbers } from './mutation.ts'
+import { requireLoaded } from './read-rows.ts'
 import { newestVersion, ShardDraft } from './shard-draft.ts'
 import { type Key, keysOf, rowsOfKeys } from './staged-rows.ts'
 
@@ -57,7 +59,7 @@ export async function allocateRowIds(
 ): Promise<number> {
   const { call, collection } = drafts[0] as ShardDraft
   const isUnused = async (first: number): Promise<boolean> => {
-    const keys = keysOf(collection.schema, generatedKeys(collection.schema, first, count))
+    const keys = keysOf(declaredSchema(collection.schema), generatedKeys(collection.schema, first, count))
     return (await Promise.all(drafts.map((draft) => keysInUse(draft, keys)))).every(({ size }) => size === 0)
   }
   if (preferred !== undefined && (await isUnused(preferred))) return preferred
@@ -110,8 +112,8 @@ export async function overtakenRows(draft: ShardDraft, rows: Rows): Promise<numb
 
 /** The keys of the rows that the collection could generate. Those that an import copies from Milvus are beyond that range. */
 export function generableKeys(schema: Schema, rows: Rows): number[] {
-  if (!primaryKeyOf(schema).isAutoId) return []
-  return keysOf(schema, rows)
+  if (!idFieldOf(schema).isAutoId) return []
+  return keysOf(declaredSchema(schema), rows)
     .map(Number)
     .filter((key) => Number.isSafeInteger(key) && key >= 0)
 }
@@ -152,7 +154,7 @@ export async function declareGivenKeys(
 
 export function generatedKeys(schema: Schema, first: number, count: number): Rows {
   return rowsOfKeys(
-    schema,
+    declaredSchema(schema),
     Array.from({ length: count }, (_, row) => first + row),
   )
 }
@@ -168,18 +170,21 @@ export function floorOf({ properties, minRowId = 0, constraints }: Collection): 
 
 async function keysInUse(draft: ShardDraft, keys: readonly Key[]): Promise<ReadonlySet<Key>> {
   const { schema, loaded } = draft.collection
-  const expression = `${primaryKeyOf(schema).name} in {keys}`
+  const { id, name, isRowId } = idFieldOf(schema)
+  // A lookup in the stored records can name only the primary key.
+  if (isRowId) requireLoaded(draft.collection)
+  const expression = `${name} in {keys}`
   const used = new Set<Key>()
   for (let from = 0; from < keys.length; from += LISTED_KEYS_MAX) {
     const values = new Map([['keys', keys.slice(from, from + LISTED_KEYS_MAX)]])
     const rows = await draft.read({
       kind: 'query',
       choice: { expression, values, partitions: null },
-      fields: [],
+      fields: isRowId ? [id] : [],
       limit: LISTED_KEYS_MAX,
       ...(loaded === null && { isStored: true }),
     })
-    for (const key of keysOf(schema, rows)) used.add(key)
+    for (const key of keysOf(declaredSchema(schema), rows)) used.add(key)
   }
   return used
 }

@@ -80,6 +80,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
+    /** Restricts the reads of a scan to one bucket. */
+    readonly shards?: readonly number[]
     /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */
     detectsNewFields?: boolean
     /**

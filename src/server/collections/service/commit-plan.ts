@@ -5,24 +5,18 @@ import type { ByteString } from '../../../base/bytes.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
+import type { ShardValues } from '../../../collections/sharding.ts'
 import { sleep } from '../../../env/clock.ts'
 import { SCHEMA_CHANGED } from '../view-messages.ts'
 import { authorized } from './authorize.ts'
 import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
 import { type Fenced, fenceFormerTargets } from './former-targets.ts'
-import {
-  asRejection,
-  type Changed,
-  type Effect,
-  type Mutation,
-  type Planner,
-  Rejection,
-  shardNumbers,
-} from './mutation.ts'
+import { asRejection, type Changed, type Effect, type Mutation, type Planner, Rejection } from './mutation.ts'
 import { planMutation } from './plan-mutation.ts'
 import { holdsInDraft, holdsInStore, isGuard, type ReadGuard } from './read-guards.ts'
 import { refusalError } from './read-rows.ts'
 import { isReadableByKey, type KeyRead, ShardDraft } from './shard-draft.ts'
+import { type Route, routeValues } from './shard-routing.ts'
 import type { Key } from './staged-rows.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
@@ -43,12 +37,14 @@ export type RowRequest = OfCollection & {
   readonly isExpected?: (collection: Collection, outcome: unknown) => boolean
   /** The `ReadGuard` of a read, as the client has sent it. */
   readonly guard?: unknown
+  /** The values that a read of a sharded table can reach. */
+  readonly shardValues?: (collection: Collection) => ShardValues
   /** What a read will look up by key. */
   readonly keyRead?: ((collection: Collection) => KeyRead | null) | undefined
   readonly member?: Member | undefined
 }
 
-export type Statement = {
+export type Statement = Route & {
   readonly request: RowRequest
   readonly call: Call
   readonly collection: Collection
@@ -69,6 +65,7 @@ export type Verdict = {
 /** Stages the changes of a statement that has done its reads, and returns its result. */
 type Finish = () => unknown
 
+const NO_ROUTE: Route = { shards: [], shardValues: [] }
 /** The statements that run in one turn of the event loop. */
 const TURN_STATEMENTS = 256
 /** Later statements are not prefetched, which bounds the time until the first one runs. */
@@ -126,12 +123,10 @@ export async function resolveStatements(
 }
 
 export function statementOf(call: Call, collection: Collection, request: RowRequest): Statement {
-  return {
-    request,
-    call,
-    collection,
-    mutation: request.planner && planMutation(call, collection, request.planner),
-  }
+  const mutation = request.planner && planMutation(call, collection, request.planner)
+  const { shards, shardValues } =
+    mutation ?? (request.read ? routeValues(collection, request.shardValues?.(collection) ?? null) : NO_ROUTE)
+  return { request, call, collection, mutation, shards, shardValues }
 }
 
 /** Whether two names refer to one collection. */
@@ -160,9 +155,7 @@ export class CommitPlan {
 
   /** Creates the drafts of all statements. */
   open(statements: readonly Statement[]): readonly ShardDraft[] {
-    for (const one of statements)
-      for (const number of one.request.read ? shardNumbers(one.collection) : (one.mutation?.shards ?? []))
-        this.#draftOf(one, number)
+    for (const one of statements) for (const number of one.shards) this.#draftOf(one, number)
     return this.drafts
   }
 
@@ -221,7 +214,7 @@ export class CommitPlan {
   #skips(statement: Statement): boolean {
     const guard = this.#guards.get(statement)
     if (guard === undefined) return false
-    const [draft, [, , watches]] = [this.#draftOf(statement, 0), guard]
+    const [draft, [, , watches]] = [this.#draftOf(statement), guard]
     if (!holdsInDraft(guard, draft)) return false
     draft.inherit(watches)
     return true
@@ -259,11 +252,11 @@ export class CommitPlan {
    */
   async #prefetch(statements: readonly Statement[]): Promise<void> {
     const reading = statements.filter(
-      ({ request, mutation, collection }) =>
-        (request.read ?? mutation?.keyRead) && isReadableByKey(collection),
+      ({ request, mutation, collection, shards }) =>
+        (request.read ?? mutation?.keyRead) && shards.length === 1 && isReadableByKey(collection),
     )
     if (reading.length === 0) return
-    const byDraft = Map.groupBy(reading, (statement) => this.#draftOf(statement, 0))
+    const byDraft = Map.groupBy(reading, (statement) => this.#draftOf(statement))
     await Promise.all([...byDraft.keys()].map((draft) => draft.begin()))
     const lookups = [...byDraft].flatMap(([draft, own]) => this.#lookUp(draft, own) ?? [])
     const written = new Set<number>()
@@ -293,6 +286,8 @@ export class CommitPlan {
 
   /** Serves queries and counts from the drafts. */
   #readerOf(statement: Statement): Call['reader'] {
+    // A read that can match no row must not add a shard to the commit.
+    if (statement.shards.length === 0) return statement.call.reader
     const unused = (): never => assert.fail('a statement reads only through its drafts')
     const ask: Call['reader']['ask'] = async (shard, request) => {
       const draft = this.#draftOf(statement, parseShardId(shard).number)
@@ -305,7 +300,7 @@ export class CommitPlan {
     return { ask, askAt: unused, nextSequence: unused, countDeleted: unused }
   }
 
-  #draftOf({ call, collection }: Statement, number: number): ShardDraft {
+  #draftOf({ call, collection, shards }: Statement, number = shards[0] as number): ShardDraft {
     const shard = shardId({ collection: collection.id, number })
     const draft = this.#drafts.get(shard) ?? new ShardDraft(call, collection, number, this.#isSerializable)
     this.#drafts.set(shard, draft)

@@ -1,5 +1,6 @@
 /** Creates and lists collections, and adds fields to them. */
 
+import { BUCKET_COUNT, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Creation } from '../../../collections/catalog/change.ts'
 import { PARTITIONS_MAX } from '../../../collections/catalog/change-partitions.ts'
@@ -24,6 +25,7 @@ import {
   isVector,
   type Schema,
 } from '../../../collections/schema.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import { isValidAnalyzer } from '../../../collections/text/analyzer.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
@@ -75,7 +77,9 @@ export async function creationOf(call: Call, target: OfCollection, wanted: NewCo
       'a collection without a vector or full-text field',
     )
   checkName('collection', target.collection_name, 'parameterInvalid')
-  const shardCount = countOf('shards', wanted.shardCount ?? 0, 1, SHARDS_MAX)
+  const isSharded = shardKeyOf(schema) !== null
+  if (isSharded) requireVersion(call, FEATURE_VERSIONS.buckets, 'shardBy')
+  const shardCount = isSharded ? BUCKET_COUNT : countOf('shards', wanted.shardCount ?? 0, 1, SHARDS_MAX)
   checkHashTag(properties, shardCount)
   return {
     kind: 'createCollection',
@@ -83,7 +87,7 @@ export async function creationOf(call: Call, target: OfCollection, wanted: NewCo
     description: wanted.description ?? '',
     fields: schema.fields.map((field) => storableField(call, field)),
     shardCount,
-    ...placementOf(properties, shardCount),
+    ...(isSharded ? { slot: FIRST_BUCKET_SLOT } : placementOf(properties, shardCount)),
     consistencyLevel: wanted.consistencyLevel ?? ConsistencyLevel.strong,
     properties,
     partitionCount: countOf('partitions', wanted.partitionCount ?? 0, PARTITIONS_BY_KEY, PARTITIONS_MAX),

@@ -15,13 +15,14 @@ import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraint
 import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
 import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
+import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf } from '../../../collections/shard/watches.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import { sleep } from '../../../env/clock.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
-import { asRejection, shardNumbers } from './mutation.ts'
+import { asRejection, type Rejection, shardNumbers } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
 import { ShardDraft } from './shard-draft.ts'
 import { type Key, keysOf } from './staged-rows.ts'
@@ -50,6 +51,17 @@ export function requireUniqueSupport(call: Call, name: string, shardCount: numbe
     )
 }
 
+/** Rows that are equal in such a constraint are in one shard, which can therefore enforce it. */
+export function requireShardKeyIn(schema: Schema, fields: readonly number[]): void {
+  const shardKey = shardKeyOf(schema)
+  if (shardKey === null || fields.includes(shardKey.id)) return
+  const names = fields.map((id) => schema.fields.find((field) => field.id === id)?.name)
+  throw new RequestError(
+    'parameterInvalid',
+    `a unique constraint of a sharded table must include the shard key '${shardKey.name}', but (${names.join(', ')}) does not`,
+  )
+}
+
 /** Needs no loaded collection. Returns false if the collection has been written to, because its rows would need validation. */
 export async function addUniqueIfEmpty(
   call: Call,
@@ -57,6 +69,7 @@ export async function addUniqueIfEmpty(
   fields: readonly number[],
 ): Promise<boolean> {
   if (uniqueOn(found, fields)?.isValid === true) return true
+  if (found.shardCount > 1) return false
   const isWritten = async (): Promise<boolean> =>
     (await call.reader.nextSequence(shardId({ collection: found.id, number: 0 }))) > 1
   if (await isWritten()) return false
@@ -69,12 +82,15 @@ export async function addUniqueIfEmpty(
 
 export async function addUnique(call: Call, found: Collection, fields: readonly number[]): Promise<void> {
   if (uniqueOn(found, fields)?.isValid === true) return
-  requireUniqueSupport(call, found.name, found.shardCount)
+  if (shardKeyOf(found.schema) === null) requireUniqueSupport(call, found.name, found.shardCount)
+  requireShardKeyIn(found.schema, fields)
   requireLoaded(found)
   const collection = await constrain(call, found, { kind: 'add', fields })
   const id = uniqueOn(collection, fields)?.id ?? 0
   await fenceWriters(call, collection)
-  const duplicate = await validate(call, collection, fields).catch(asRejection)
+  let duplicate: Rejection | null = null
+  for (const number of shardNumbers(collection))
+    duplicate ??= await validate(call, collection, number, fields).catch(asRejection)
   const changed = await constrain(call, collection, { kind: duplicate ? 'abandon' : 'validate', id })
   if (uniqueOn(changed, fields)?.isValid !== true)
     throw (
@@ -99,12 +115,17 @@ function possibleDuplicates(page: Rows, fields: readonly number[], seen: Uint8Ar
 }
 
 /** Looks the possible duplicates of each page up in the index, so the memory does not grow with the collection. */
-async function validate(call: Call, collection: Collection, fields: readonly number[]): Promise<null> {
+async function validate(
+  call: Call,
+  collection: Collection,
+  number: number,
+  fields: readonly number[],
+): Promise<null> {
   const { schema, name } = collection
   let choice = everyRow(collection, '', new Map())
   let seen: Uint8Array | undefined
   for (let rows = PAGE_ROWS; ; rows += PAGE_ROWS) {
-    const draft = new ShardDraft(call, collection, 0, false)
+    const draft = new ShardDraft(call, collection, number, false)
     const page = await draft.readStored({ kind: 'query', choice, fields, limit: PAGE_ROWS })
     if (page.count === 0) return null
     seen ??= new Uint8Array(SEEN_BITS / 8)

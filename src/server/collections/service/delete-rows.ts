@@ -13,13 +13,13 @@ import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { SEQUENCE_RESULT_BASE } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { spreadRows } from '../../../collections/spread.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import { mergeRows } from '../merge-replies.ts'
 import { type Call, partitionOf } from './call.ts'
-import { type Mutation, type Planner, shardNumbers } from './mutation.ts'
+import { type Mutation, type Planner } from './mutation.ts'
 import { choiceOf, requireLoaded } from './read-rows.ts'
-import { parsed } from './shard-draft.ts'
-import { keyColumnOf, rowsOfKeys, withFields } from './staged-rows.ts'
+import { parsed, routeRows, routeValues, valuesOfFilter } from './shard-routing.ts'
+import { rowsOfKeys, withFields } from './staged-rows.ts'
 import { footprintOf } from './write-rows.ts'
 
 export type DeleteOptions = {
@@ -83,9 +83,9 @@ function deleteKeys(
   keys: Rows,
   countsRows: boolean,
 ): Omit<Mutation, 'content'> {
-  const { id, schema, shardCount, loaded } = collection
-  const byShard = spreadRows(keyColumnOf(schema, keys), shardCount).map((own) => gatherRows(keys, own))
-  const shards = byShard.flatMap(({ count }, number) => (count === 0 ? [] : [number]))
+  const { id, loaded } = collection
+  const { byShard: positions, shards, shardValues } = routeRows(collection, keys)
+  const byShard = positions.map((own) => (own.length === 0 ? null : gatherRows(keys, own)))
   const returnsSequence =
     countsRows && loaded !== null && call.clusterVersion() >= FEATURE_VERSIONS.sequenceResult
   const countIn = async (number: number, first: number): Promise<number | null> =>
@@ -98,6 +98,7 @@ function deleteKeys(
         )
   return {
     shards,
+    shardValues,
     returnsSequence,
     footprint: null,
     async plan({ number }) {
@@ -129,19 +130,20 @@ export function selectRows(
 ): {
   readonly filter: Filter
   readonly named: Rows | null
-  readonly common: Pick<Mutation, 'shards' | 'footprint' | 'summarize'>
+  readonly common: Pick<Mutation, 'shards' | 'shardValues' | 'footprint' | 'summarize'>
 } {
   const { id, schema, properties } = collection
   if (given.expression === '')
     throw new RequestError('parameterMissing', `${write} requires a filter expression`)
-  if (limit !== undefined && collection.shardCount > 1)
-    throw new RequestError(
-      'parameterInvalid',
-      `${write} with a limit requires one shard, but collection '${collection.name}' has ${collection.shardCount}`,
-    )
   const filter = withTimeZone(given, timeZoneOf(properties))
   const keys = parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))
   const named = keys && rowsOfKeys(schema, keys)
+  const { shards, shardValues } =
+    named !== null && collection.shardCount > 1
+      ? routeRows(collection, named)
+      : routeValues(collection, valuesOfFilter(schema, filter))
+  if (limit !== undefined && (shardValues?.length ?? collection.shardCount) > 1)
+    refuseLimit(write, collection)
   const footprint =
     named === null
       ? { collection: id, rows: [toWideJson([filter.expression, ...filter.values])], bytes: 0 }
@@ -150,8 +152,18 @@ export function selectRows(
     const parts = effects.flatMap(({ rows }) => rows ?? [])
     return {
       count: effects.reduce((sum, { result }) => sum + result, 0),
-      rows: parts.length < effects.length ? null : mergeRows(schema, parts, Number.MAX_SAFE_INTEGER),
+      rows:
+        parts.length < Math.max(1, effects.length) ? null : mergeRows(schema, parts, Number.MAX_SAFE_INTEGER),
     }
   }
-  return { filter, named, common: { shards: shardNumbers(collection), footprint, summarize } }
+  return { filter, named, common: { shards, shardValues, footprint, summarize } }
+}
+
+function refuseLimit(write: string, { name, schema, shardCount }: Collection): never {
+  const shardKey = shardKeyOf(schema)
+  const requirement =
+    shardKey === null
+      ? `one shard, but collection '${name}' has ${shardCount}`
+      : `one value of '${shardKey.name}', by which '${name}' is sharded`
+  throw new RequestError('parameterInvalid', `${write} with a limit requires ${requirement}`)
 }

@@ -13,12 +13,12 @@ export class EarlySequences {
   #collection = 0
   #sequences: readonly Promise<number>[] = []
 
-  request(reader: Pick<ShardReader, 'nextSequence'>, { id, shardCount }: Collection): void {
+  request(reader: Pick<ShardReader, 'nextSequence'>, { id }: Collection, shards: readonly number[]): void {
     const sequences: Promise<number>[] = []
-    for (let number = 0; number < shardCount; number++) {
+    for (const number of shards) {
       const sequence = reader.nextSequence(shardId({ collection: id, number }))
       sequence.catch(reportedOnUse)
-      sequences.push(sequence)
+      sequences[number] = sequence
     }
     this.#collection = id
     this.#sequences = sequences

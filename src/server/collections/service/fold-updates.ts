@@ -26,11 +26,10 @@ const waiting = new WeakMap<Call['writer'], Map<string, Queued[]>>()
 export function queueWrite(write: Write, apply: Apply): Promise<readonly Applied[]> {
   const {
     call,
-    collection,
     mutation: { footprint, updatesOneRow },
   } = write
   if (footprint === null) return apply(write)
-  if (updatesOneRow && collection.shardCount === 1 && call.clusterVersion() >= FEATURE_VERSIONS.transactions)
+  if (updatesOneRow && call.clusterVersion() >= FEATURE_VERSIONS.transactions)
     return joinGroup(write, footprint, apply)
   return call.writer.conflicts.admit([footprint], () => apply(write))
 }
@@ -77,7 +76,7 @@ async function plan(
   group: readonly Write[],
 ): Promise<{ readonly write: ShardWrite; readonly effects: readonly Effect[] } | null> {
   const [first] = group as [Write]
-  const draft = new ShardDraft(first.call, first.collection, 0, true)
+  const draft = new ShardDraft(first.call, first.collection, first.mutation.shards[0] as number, true)
   const effects: Effect[] = []
   for (const { call, mutation } of group) {
     call.signal?.throwIfAborted()

@@ -12,6 +12,7 @@ import {
   namesOf,
   type Schema,
 } from '../../../collections/schema.ts'
+import { isKeyField } from '../../../collections/sharding.ts'
 import { joinBytes, splitBytes } from '../../../collections/values/joined-bytes.ts'
 import { parseStoredJson } from '../../../collections/values/stored-values.ts'
 import { Rejection } from './mutation.ts'
@@ -39,7 +40,7 @@ export function resolveIncrement(schema: Schema, name: string, by: Amount): Fiel
   }
   const field =
     fieldNamed(schema, name) ?? dynamicFieldOf(schema) ?? refuse('the collection has no such field')
-  if (field.isPrimaryKey) refuse('it is the primary key')
+  if (isKeyField(field)) refuse(`it is the ${field.isShardKey ? 'shard' : 'primary'} key`)
   if (typeof by !== 'bigint' && !Number.isFinite(by)) refuse('the amount must be a finite number')
   if (INTEGER_BITS.has(field.type)) {
     if (!isInteger(by)) refuse('the amount must be a safe integer or a bigint')

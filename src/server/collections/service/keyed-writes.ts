@@ -5,10 +5,12 @@ import { gatherRows } from '../../../collections/gather-rows.ts'
 import { timeZoneOf } from '../../../collections/request/property-values.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
+import { isKeyField, shardKeyOf, valuesOfKeys } from '../../../collections/sharding.ts'
 import { storedFields } from './complete-rows.ts'
 import { type Amount, type FieldIncrement, resolveIncrement } from './increments.ts'
 import type { Mutation, Planner } from './mutation.ts'
 import { isReadableByKey, type KeyRead, type ShardDraft } from './shard-draft.ts'
+import { routeValues } from './shard-routing.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys } from './staged-rows.ts'
 import { changeRows } from './update-rows.ts'
 import type { RowSource } from './write-rows.ts'
@@ -22,7 +24,7 @@ export function updateByKey(
   return (_call, collection) => {
     const { schema, properties } = collection
     const changes = source(
-      { ...schema, fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
+      { ...schema, fields: schema.fields.filter((field) => !isKeyField(field)) },
       { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
     )
     const increments = amounts.map(([name, all]) => ({
@@ -59,9 +61,15 @@ export function deleteByKey(keys: readonly Key[]): Planner {
 }
 
 function byKey(collection: Collection, keyRead: KeyRead, plan: Mutation['plan']): Mutation {
+  const { schema } = collection
+  const { shards, shardValues } = routeValues(
+    collection,
+    shardKeyOf(schema) && [...new Set(valuesOfKeys(schema, keyRead.keys))],
+  )
   return {
     content: { parameters: [], rows: null },
-    shards: [0],
+    shards,
+    shardValues,
     footprint: { collection: collection.id, rows: keyRead.keys.map(String), bytes: 0 },
     keyRead: () => keyRead,
     plan,

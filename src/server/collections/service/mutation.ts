@@ -8,6 +8,7 @@ import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
+import type { ShardValues } from '../../../collections/sharding.ts'
 import type { RowChange } from '../collection-writer.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from './call.ts'
@@ -48,6 +49,7 @@ export type Mutation = {
   readonly infersTag?: boolean
   /** The same in every attempt. */
   readonly shards: readonly number[]
+  readonly shardValues: ShardValues
   /** Null if the plan reads no rows. */
   readonly footprint: Footprint | null
   /** The keys that the caller has chosen, and that could also be generated. */

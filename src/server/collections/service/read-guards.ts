@@ -8,6 +8,7 @@ import { expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-l
 import type { Rows } from '../../../collections/column.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { matchesAny, type Watch } from '../../../collections/shard/watches.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import type { ShardDraft } from './shard-draft.ts'
 
 /** The read saw this version of the catalog, and every record batch below `sequence`. The client returns it unchanged. */
@@ -29,7 +30,8 @@ export function guardOfDraft([draft]: readonly ShardDraft[], catalogVersion: num
 export function guardOf(collection: Collection, candidate: unknown): ReadGuard | undefined {
   // Rows expire without a write.
   const mayExpire = lifeSecondsOf(collection.properties) !== null || expiryFieldOf(collection) !== null
-  return mayExpire || collection.shardCount > 1 || !isGuard(candidate, collection) ? undefined : candidate
+  const spansShards = collection.shardCount > 1 && shardKeyOf(collection.schema) === null
+  return mayExpire || spansShards || !isGuard(candidate, collection) ? undefined : candidate
 }
 
 /** The watches come from a client and reach the state machine, which can hash only some types of columns. */

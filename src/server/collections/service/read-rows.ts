@@ -1,4 +1,4 @@
-/** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
+/** Resolves the collection for a read, sends the read to the shards that can have matches, and merges their replies. */
 
 import assert from 'node:assert/strict'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
@@ -8,8 +8,9 @@ import type { Column, Rows } from '../../../collections/column.ts'
 import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
 import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
 import { mergeHits, mergeRows } from '../merge-replies.ts'
 import { withStatistics } from '../search/sparse-search.ts'
@@ -30,25 +31,31 @@ import {
   requireVersion,
   requireVersion3,
 } from './call.ts'
+import { routeValues, shardsToRead } from './shard-routing.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 
 /**
  * Resolves the collection for a read. A stale read uses this node's copy of the catalog. A strong read reads the catalog
- * linearizably, and concurrently requests the shards' sequence numbers.
+ * linearizably, and concurrently requests the shards' sequence numbers. Of a sharded table, it requests only those of the
+ * values that `expected` returns.
  */
 export async function collectionToRead(
   call: Call,
   request: OfCollection,
   consistency: ConsistencyLevel | null = ConsistencyLevel.strong,
+  expected: (shardKey: Field) => readonly string[] = () => [],
 ): Promise<Collection> {
   const { catalog, reader, earlySequences } = call
   const copy = catalog.known
   const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
   earlySequences.discard()
   if (known !== null && !isStrongRead(known, consistency)) return known
-  if (known !== null && known.loaded !== null) earlySequences.request(reader, known)
+  if (known !== null && known.loaded !== null) {
+    const shardKey = shardKeyOf(known.schema)
+    earlySequences.request(reader, known, routeValues(known, shardKey && expected(shardKey)).shards)
+  }
   const current = await catalog.read()
   // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
   if (current.version !== copy.version) earlySequences.discard()
@@ -114,8 +121,9 @@ export function askForHits(
   search: SearchRequest,
   isStrong: boolean,
 ): Promise<Hits> {
-  if (collection.shardCount > 1) return hitsOfShards(call, collection, search, isStrong)
-  return askAll(call, collection, search, isStrong).then(([reply]) => reply as ViewReply & Hits)
+  const shards = shardsToRead(collection, search)
+  if (shards.length > 1) return hitsOfShards(call, collection, search, isStrong, shards)
+  return askAll(call, collection, search, isStrong, shards).then(([reply]) => reply as ViewReply & Hits)
 }
 
 async function hitsOfShards(
@@ -123,11 +131,12 @@ async function hitsOfShards(
   collection: Collection,
   search: SearchRequest,
   isStrong: boolean,
+  shards: readonly number[],
 ): Promise<Hits> {
   const { schema } = collection
-  const request = await withStatistics(search, (one) => askAll(call, collection, one, isStrong))
+  const request = await withStatistics(search, (one) => askAll(call, collection, one, isStrong, shards))
   const ask = async (asked: SearchRequest): Promise<Hits> => {
-    const replies = await askAll(call, collection, asked, isStrong)
+    const replies = await askAll(call, collection, asked, isStrong, shards)
     return mergeHits(schema, replies as readonly (ViewReply & Hits)[], request)
   }
   const hits = await ask(request)
@@ -138,20 +147,20 @@ async function hitsOfShards(
 }
 
 export async function askAll(
-  { reader, signal, earlySequences, detectsNewFields, clusterVersion }: Call,
-  { id, shardCount, nextFieldId, schema }: Collection,
+  call: Call,
+  collection: Collection,
   request: ViewRequest,
   isStrong: boolean,
+  shards: readonly number[] = call.shards ?? shardsToRead(collection, request),
 ): Promise<readonly ViewReply[]> {
+  const { reader, signal, earlySequences, detectsNewFields, clusterVersion } = call
+  const { id, nextFieldId, schema } = collection
   // Each request is built for one read, so it needs no copy.
   if (detectsNewFields === true) (request as { nextFieldId?: number }).nextFieldId = nextFieldId
   setSchemaRevision(request, schema, clusterVersion())
   const ask = (number: number): Promise<ViewReply> =>
     reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
-  const replies =
-    shardCount === 1
-      ? [await ask(0)]
-      : await Promise.all(Array.from({ length: shardCount }, (_, number) => ask(number)))
+  const replies = shards.length === 1 ? [await ask(shards[0] as number)] : await Promise.all(shards.map(ask))
   // Discard the prefetched sequence numbers: a later read in this call may go to another replica, and must not see an older state
   // than this read.
   earlySequences.discard()

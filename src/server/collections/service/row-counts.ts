@@ -6,6 +6,7 @@ import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-sh
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import type { Call } from './call.ts'
+import { shardsToRead } from './shard-routing.ts'
 
 type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
   Partial<Pick<Call, 'earlySequences'>>
@@ -18,16 +19,17 @@ const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: nul
  */
 export async function countRows(
   { reader, router, signal, clusterVersion, earlySequences }: Sources,
-  { id, shardCount, loaded, partitions, hasDroppedPartitions }: Collection,
-  choice: RowChoice = hasDroppedPartitions
-    ? { ...ALL_ROWS, partitions: partitions.map((one) => one.id) }
+  collection: Collection,
+  choice: RowChoice = collection.hasDroppedPartitions
+    ? { ...ALL_ROWS, partitions: collection.partitions.map((one) => one.id) }
     : ALL_ROWS,
   isStrong = true,
 ): Promise<number> {
+  const { id, loaded } = collection
   const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
   const isEstimate = loaded === null && (!isStrong || clusterVersion() < FEATURE_VERSIONS.storedCounts)
   const counts = await Promise.all(
-    Array.from({ length: shardCount }, async (_, number) => {
+    shardsToRead(collection, request).map(async (number) => {
       const shard = shardId({ collection: id, number })
       if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
       const reply = await reader.ask(shard, request, isStrong, signal, earlySequences?.of(id, number))

@@ -11,18 +11,17 @@ import { type Collection, collectionWithId } from '../../../collections/catalog/
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
-import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
 import { compileFilter } from '../../../collections/filter/parse-filter.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf, type Watch, type Watches } from '../../../collections/shard/watches.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import { NO_ROW } from '../../../collections/view/key-index.ts'
 import { batchesOfChange, type RowChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
@@ -32,6 +31,7 @@ import type { Call } from './call.ts'
 import { holdWrite } from './leased-writes.ts'
 import { refusalError, setSchemaRevision } from './read-rows.ts'
 import { ReadSet, requiredValues } from './read-set.ts'
+import { parsed } from './shard-routing.ts'
 import { type Key, keyColumnOf, keysOf, rowsOfKeys, StagedRows, scalarsOf } from './staged-rows.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
@@ -306,24 +306,20 @@ export class ShardDraft {
 
 /** Whether a lookup in one view finds exactly the visible rows with given keys, and no row has a partition to keep. */
 export function isReadableByKey({
+  schema,
   shardCount,
   partitions,
   loaded,
   hasDroppedPartitions,
 }: Collection): boolean {
-  return shardCount === 1 && partitions.length === 1 && loaded?.length === 1 && hasDroppedPartitions !== true
+  return (
+    (shardCount === 1 || shardKeyOf(schema) !== null) &&
+    partitions.length === 1 &&
+    loaded?.length === 1 &&
+    hasDroppedPartitions !== true
+  )
 }
 
 export function newestVersion({ catalog }: Call, collection: Collection): Collection {
   return collectionWithId(catalog.known, collection.id) ?? collection
-}
-
-/** Reports an invalid filter as a view does. */
-export function parsed<Result>(parse: () => Result): Result {
-  try {
-    return parse()
-  } catch (error) {
-    if (!(error instanceof FilterError)) throw error
-    throw new RequestError('parameterInvalid', `cannot parse expression: ${error.message}`)
-  }
 }

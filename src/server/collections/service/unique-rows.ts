@@ -6,6 +6,7 @@ import type { Column, Rows } from '../../../collections/column.ts'
 import { gatherColumn } from '../../../collections/gather-rows.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf, type ScalarValue } from '../../../collections/schema.ts'
+import { hasCompositeKey, idFieldOf, isKeyField, shardKeyOf } from '../../../collections/sharding.ts'
 import { showValue } from '../../../collections/values/bad-value.ts'
 import { storedValues } from '../../../collections/values/stored-values.ts'
 import type { RowChoice } from '../view-messages.ts'
@@ -75,7 +76,7 @@ export async function conflictingRows(
   const lists = [key, ...constraintsOf(collection).unique.map(({ fields }) => fields)]
   const rows = withFields(
     given,
-    schema.fields.filter(({ id }) => lists.flat().includes(id)),
+    schema.fields.filter((field) => isKeyField(field) || lists.flat().includes(field.id)),
   )
   const checks = await Promise.all(
     lists.map(async (fields) => {
@@ -163,9 +164,12 @@ function tuplesOf(rows: Rows, fields: readonly number[]): (string | null)[] {
 function violation(
   collection: Collection,
   { columns }: Rows,
-  fields: readonly number[],
+  checked: readonly number[],
   row: number,
 ): Rejection {
+  const { schema } = collection
+  const isComposite = hasCompositeKey(schema) && checked.join() === String(primaryKeyOf(schema).id)
+  const fields = isComposite ? [(shardKeyOf(schema) as Field).id, idFieldOf(schema).id] : checked
   const pairs = fields.map((id) => {
     const field = fieldWithId(collection, id) as Field
     const [value] = storedValues(field, gatherColumn(columns.get(id) as Column, Uint32Array.of(row)))

@@ -13,6 +13,7 @@ import type { Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import type { Field } from '../../../collections/schema.ts'
+import { isKeyField } from '../../../collections/sharding.ts'
 import { DECODED_BYTES_MAX } from '../../../collections/values/assemble-rows.ts'
 import type { RowChange } from '../collection-writer.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
@@ -43,7 +44,7 @@ export function updateRows(
   return (_call, collection) => {
     const { schema, properties } = collection
     const changes = source(
-      { ...schema, fields: schema.fields.filter(({ isPrimaryKey }) => !isPrimaryKey) },
+      { ...schema, fields: schema.fields.filter((field) => !isKeyField(field)) },
       { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) },
     )
     const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))

@@ -7,9 +7,10 @@ import type { Rows } from '../../../collections/column.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
 import { type Field, fieldNamed, storedSchema } from '../../../collections/schema.ts'
-import { spreadRows } from '../../../collections/spread.ts'
+import { declaredSchema, isKeyField } from '../../../collections/sharding.ts'
 import type { Mutation, Planner } from './mutation.ts'
-import { keyColumnOf, withFields } from './staged-rows.ts'
+import { routeRows, withCompositeKeys } from './shard-routing.ts'
+import { withFields } from './staged-rows.ts'
 import { footprintOf, type RowSource, upsertRows } from './write-rows.ts'
 
 /** With `returnsKept`, the rows of the result also have the kept fields. */
@@ -27,15 +28,20 @@ export function upsertDeclared(source: RowSource, names: readonly string[], retu
     }
     const summarize: Mutation['summarize'] = (effects) =>
       (effects.every(({ rows }) => rows !== undefined) ? latest : first).summarize(effects)
-    return { ...first, plan, summarize, footprint: footprintOf(collection, first.content.rows as Rows) }
+    return {
+      ...first,
+      plan,
+      summarize,
+      footprint: footprintOf(collection, withCompositeKeys(collection.schema, first.content.rows as Rows)),
+    }
   }
 }
 
 function forKnownFields(source: RowSource, names: readonly string[], returnsKept: boolean): Planner {
   return (call, collection) => {
-    const { schema } = collection
+    const schema = declaredSchema(collection.schema)
     const declared = new Set(names.map((name) => fieldNamed(schema, name)?.id))
-    const isReplaced = ({ id, isPrimaryKey }: Field): boolean => isPrimaryKey || declared.has(id)
+    const isReplaced = (field: Field): boolean => isKeyField(field) || declared.has(field.id)
     const stored = storedSchema(schema).fields
     const fields = stored.filter((field) => isReplaced(field) || field.isDynamic)
     // A declared field that the rows omit is cleared, so it needs a column.
@@ -56,9 +62,7 @@ function forKnownFields(source: RowSource, names: readonly string[], returnsKept
     }
     const summarize: Mutation['summarize'] = (effects) => {
       // Each shard has its rows in the order of the request.
-      const positions = spreadRows(keyColumnOf(schema, given), collection.shardCount).flatMap((own) => [
-        ...own,
-      ])
+      const positions = routeRows(collection, given).byShard.flatMap((own) => [...own])
       const places = new Uint32Array(given.count)
       for (const [place, position] of positions.entries()) places[position] = place
       const whole = joinRows(effects.flatMap(({ rows }) => rows ?? []))

@@ -8,7 +8,7 @@ import { isEnabled, timeZoneOf } from '../../../collections/request/property-val
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { rowsBytes } from '../../../collections/rows-codec.ts'
 import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { spreadRows } from '../../../collections/spread.ts'
+import { declaredSchema, hasCompositeKey, shardKeyOf } from '../../../collections/sharding.ts'
 import type { WriteRules } from '../../../collections/values/assemble-rows.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { ArrayOperations } from './array-operations.ts'
@@ -33,7 +33,8 @@ import {
 } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
 import type { ShardDraft } from './shard-draft.ts'
-import { keyColumnOf, keysOf } from './staged-rows.ts'
+import { routeRows, withCompositeKeys } from './shard-routing.ts'
+import { keysOf, rowsOfKeys } from './staged-rows.ts'
 import { conflictingRows } from './unique-rows.ts'
 
 /** Converts the caller's rows to columns, and validates them against the schema and the rules. */
@@ -69,7 +70,7 @@ export function insertRows(source: RowSource, options: InsertOptions = {}): Plan
     const { schema, properties } = collection
     const { partitionName = '', onConflict = 'replace' } = options
     const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
-    const rows = source(schema, { autoId, isPartial: false, timeZone: timeZoneOf(properties) })
+    const rows = encode(source, schema, { autoId, isPartial: false, timeZone: timeZoneOf(properties) })
     const partition = writtenPartition(collection, partitionName)
     const content = {
       parameters: ['Insert', partition, ...(onConflict === 'replace' ? [] : [onConflict])],
@@ -90,20 +91,21 @@ export function upsertRows(
 ): Planner {
   return (call, collection) => {
     const { schema, properties, partitions, hasPartitionKey, shardCount } = collection
-    const rows = source(schema, { autoId: 'required', isPartial, timeZone: timeZoneOf(properties) })
+    const rows = encode(source, schema, { autoId: 'required', isPartial, timeZone: timeZoneOf(properties) })
     const operations = operationsOn?.(schema, rows) ?? NO_OPERATIONS
     if (operations.size > 0) requireVersion3(call, 'an upsert with field_ops')
     const partition = writtenPartition(collection, partitionName)
     const content = { parameters: ['Upsert', partition, isPartial, ...operations], rows }
-    const isReserved = call.metadata(RESERVED_KEYS_HEADER) !== undefined
+    const isReserved = call.metadata(RESERVED_KEYS_HEADER) !== undefined && !hasCompositeKey(schema)
     const whole = { content, ...withGivenKeys(collection, { rows, partition, isReserved }) }
     const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
     if (!isPartial) return whole
     // Even an upsert of all known fields reads if it can, so that it keeps a field that is added meanwhile.
     const isComplete =
       !keepsPartitions && operations.size === 0 && storedFields(collection, rows).length === 0
-    if (isComplete && (collection.loaded === null || shardCount > 1)) return whole
-    const byShard = spreadRows(keyColumnOf(schema, rows), shardCount)
+    if (isComplete && (collection.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null)))
+      return whole
+    const { byShard } = routeRows(collection, rows)
     const plan: Mutation['plan'] = async (draft) => {
       requireLoaded(draft.collection)
       guardGiven(draft, whole.givenKeys ?? [])
@@ -115,13 +117,18 @@ export function upsertRows(
   }
 }
 
+function encode(source: RowSource, schema: Schema, rules: WriteRules): Rows {
+  return withCompositeKeys(schema, source(declaredSchema(schema), rules))
+}
+
 function withGivenKeys(collection: Collection, insertion: Insertion): Omit<Mutation, 'content'> {
   const { rows, isReserved } = insertion
   const givenKeys = isReserved ? [] : generableKeys(collection.schema, rows)
-  const byShard = spreadRows(keyColumnOf(collection.schema, rows), collection.shardCount)
+  const { byShard, shards, shardValues } = routeRows(collection, rows)
   return {
     givenKeys,
-    shards: shardNumbers(collection).filter((number) => byShard[number]?.length !== 0),
+    shards,
+    shardValues,
     footprint: checksRows(collection, insertion) ? footprintOf(collection, rows) : null,
     plan(draft) {
       guardGiven(draft, givenKeys)
@@ -137,6 +144,7 @@ function withGeneratedKeys(
   insertion: Insertion,
 ): Omit<Mutation, 'content'> {
   const { schema, shardCount } = collection
+  if (hasCompositeKey(schema)) return withIdsByShard(collection, insertion)
   const { rows } = insertion
   const { count } = rows
   const shards = shardNumbers(collection)
@@ -149,7 +157,7 @@ function withGeneratedKeys(
   const firstKey = (): Promise<number> => (shared ??= reserveIds(call, collection, count, insertion.firstKey))
   const planFrom = (first: number): Mutation['plan'] => {
     const keyed = { isReserved: shardCount > 1, ...insertion, rows: withKeys(first) }
-    const byShard = spreadRows(keyColumnOf(schema, keyed.rows), shardCount)
+    const { byShard } = routeRows(collection, keyed.rows)
     return async (draft) => {
       const { change, effect } = await planInsertion(draft, keyed, byShard[draft.number] as Uint32Array)
       return { change, effect: { ...effect, result: first } }
@@ -157,10 +165,9 @@ function withGeneratedKeys(
   }
   return {
     shards,
+    shardValues: null,
     infersTag: true,
-    footprint: checksRows(collection, insertion)
-      ? { collection: collection.id, rows: [], bytes: rowsBytes(rows) }
-      : null,
+    footprint: keylessFootprint(collection, insertion),
     ...(shardCount > 1 && { generated: { firstKey, planFrom } }),
     async plan(draft) {
       const first = await (shardCount > 1 ? firstKey() : allocateRowIds([draft], count, insertion.firstKey))
@@ -170,11 +177,58 @@ function withGeneratedKeys(
   }
 }
 
+/** The shard of a row does not depend on its ID, so each shard generates its own IDs and records them in its receipt. */
+function withIdsByShard(collection: Collection, insertion: Insertion): Omit<Mutation, 'content'> {
+  const { schema } = collection
+  const { rows } = insertion
+  const { byShard, shards, shardValues } = routeRows(collection, rows)
+  const withIds = ({ count, columns }: Rows, ids: Rows): Rows => ({
+    count,
+    columns: new Map([...columns, ...ids.columns]),
+  })
+  return {
+    shards,
+    shardValues,
+    infersTag: true,
+    footprint: keylessFootprint(collection, insertion),
+    async plan(draft) {
+      const positions = byShard[draft.number] as Uint32Array
+      const first = await allocateRowIds([draft], positions.length, insertion.firstKey)
+      const own = withIds(
+        shards.length === 1 ? rows : gatherRows(rows, positions),
+        generatedKeys(schema, first, positions.length),
+      )
+      const { change, effect } = await planInsertion(
+        draft,
+        { ...insertion, rows: withCompositeKeys(schema, own) },
+        positions,
+      )
+      return { change, effect: { ...effect, result: first } }
+    },
+    summarize(effects) {
+      const ids = new Array<number>(rows.count)
+      for (const [at, { result }] of effects.entries())
+        for (const [offset, row] of (byShard[shards[at] as number] as Uint32Array).entries())
+          ids[row] = result + offset
+      return inserted(
+        withCompositeKeys(schema, withIds(rows, rowsOfKeys(declaredSchema(schema), ids))),
+        effects,
+      )
+    },
+  }
+}
+
+function keylessFootprint(collection: Collection, insertion: Insertion): Footprint | null {
+  return checksRows(collection, insertion)
+    ? { collection: collection.id, rows: [], bytes: rowsBytes(insertion.rows) }
+    : null
+}
+
 function checksRows(collection: Collection, { onConflict = 'replace' }: Insertion): boolean {
   return onConflict !== 'replace' || constraintsOf(collection).unique.length > 0
 }
 
-/** `positions` are those of the draft's rows in the request. */
+/** `positions` are those of the draft's rows in the request. `rows` has either all rows of the request, or only these. */
 async function planInsertion(
   draft: ShardDraft,
   { rows: all, partition, onConflict = 'replace', isReserved }: Insertion,
