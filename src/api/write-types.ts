@@ -19,7 +19,7 @@ export type Changes<R> =
   | { [Name in keyof R]?: R[Name] | (NonNullable<R[Name]> extends number | bigint ? Increment : never) }
 
 export type LimitOptions = {
-  /** Changes at most this many of the selected rows, those with the lowest keys. Requires a collection with one shard. */
+  /** Changes at most this many of the selected rows, those with the lowest keys. Requires one shard, or one value of `shardBy`. */
   readonly limit?: number | undefined
 }
 

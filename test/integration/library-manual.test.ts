@@ -22,6 +22,7 @@ for (const page of [
   'atomic.md',
   'transactions.md',
   'reports.md',
+  'sharded-tables.md',
   'queues.md',
   'schema-changes.md',
 ])
