@@ -5,7 +5,7 @@
  * `':memory:'` database of the same user removes them.
  */
 import { mkdtempSync } from 'node:fs'
-import { lstat, open, readdir, rm } from 'node:fs/promises'
+import { lstat, open as openFile, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isAlive, LOCK_FILE } from '../env-node/directory-lock.ts'
@@ -40,7 +40,7 @@ async function removeIfUnused(directory: string): Promise<void> {
   if (!stats.isDirectory() || stats.uid !== (process.geteuid?.() ?? 0)) return
   const names = await readdir(directory)
   if (names.includes('log') && names.includes(LOCK_FILE)) {
-    const lock = await open(join(directory, LOCK_FILE), 'r+')
+    const lock = await openFile(join(directory, LOCK_FILE), 'r+')
     try {
       if (tryLockFile(lock.fd, 'exclusive') !== 'locked') return
     } finally {
