@@ -149,11 +149,12 @@ export class DistanceBounds {
   /** Ascending bounds that admit geometrically more rows. The last one admits all. */
   cutoffs(): number[] {
     const sample: number[] = []
-    let groups = 0
     for (const { minima } of this.#runs)
-      for (let group = 0; group < minima.length; group++)
-        if ((minima[group] as number) <= FLOAT_MAX && groups++ % SAMPLE_GROUPS === 0)
-          sample.push(minima[group] as number)
+      for (let group = 0; group < minima.length; ) {
+        const isAllowed = (minima[group] as number) <= FLOAT_MAX
+        if (isAllowed) sample.push(minima[group] as number)
+        group += isAllowed ? SAMPLE_GROUPS : 1
+      }
     const sorted = new Float32Array(sample).sort()
     const cutoffs: number[] = []
     for (let rank = FIRST_RANK; rank <= sorted.length; rank *= RANK_GROWTH)

@@ -34,6 +34,11 @@ const GAP_COST = 300
 const ASSUMED_RESCORED = 100
 /** Real queries lie further from their neighbours than stored vectors do, and so rescore more rows. */
 const PROBE_FACTOR = 1.5
+/** A graph that is calibrated to this many candidates has the weight 1. */
+const NEUTRAL_CANDIDATES = 80
+const GRAPH_WEIGHT_MAX = 2.5
+/** AUTOINDEX gives shorter vectors half as many links. */
+const DENSE_GRAPH_DIMENSION_MIN = 256
 
 export type ScanRequest = {
   readonly field: Field
@@ -42,6 +47,8 @@ export type ScanRequest = {
   readonly limit: number
   /** The number of candidates that an index examines. More candidates improve recall. */
   readonly expansion: number
+  /** The candidates that the field's graphs need for ten hits. Absent or 0 without a graph. */
+  readonly calibratedCandidates?: number
   /** Present if scans may use one-bit codes. */
   readonly codeBuilder?: CodeBuilder | undefined
 }
@@ -103,13 +110,22 @@ export function planCodeScan(
   return calibration !== null && cost < costMax ? { covered, cost, skippedCost, rescored } : null
 }
 
-/** The cost of the cheaper kind of scan, if that is below `otherCost`. Otherwise the result is at least `otherCost`. */
-export function cheapestScanCost(
+/**
+ * Corrects `Proposer.costOf` for a comparison with a one-bit scan. In data that needs many candidates, neighbours share few links, so
+ * each candidate also costs more comparisons. The weight errs in favour of the graph, whose lookups gain more from threads.
+ */
+export function graphWeight({ field, calibratedCandidates = 0 }: ScanRequest): number {
+  const weight = Math.min(GRAPH_WEIGHT_MAX, (calibratedCandidates || NEUTRAL_CANDIDATES) / NEUTRAL_CANDIDATES)
+  return field.dimension < DENSE_GRAPH_DIMENSION_MIN ? weight / 2 : weight
+}
+
+/** Whether either kind of scan costs less than index lookups of `indexCost`. */
+export function isScanCheaper(
   segment: Segment,
   rows: number,
   request: ScanRequest,
-  otherCost: number,
-): number {
-  const exactCost = scanCost(segment, rows, request.field)
-  return Math.min(exactCost, planCodeScan(segment, rows, request, otherCost)?.cost ?? exactCost)
+  indexCost: number,
+): boolean {
+  if (scanCost(segment, rows, request.field) < indexCost) return true
+  return planCodeScan(segment, rows, request, indexCost * graphWeight(request)) !== null
 }

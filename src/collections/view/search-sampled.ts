@@ -13,7 +13,7 @@ import type { VectorTable } from '../distance/vector-table.ts'
 import { consecutiveRows, sampleRows } from '../gather-rows.ts'
 import { DataType } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { planCodeScan, scanCost } from './scan-costs.ts'
+import { graphWeight, planCodeScan, scanCost } from './scan-costs.ts'
 import {
   mergeTwo,
   type Proposal,
@@ -87,22 +87,23 @@ export function planSampledSearch(
   const sampled = { table, count, request, compareRows, allowedOf }
   const size = Math.ceil(proposalSize(request, share))
   const indexCost = proposer?.costOf(size, field.dimension) ?? Number.POSITIVE_INFINITY
+  const weightedCost = indexCost * graphWeight(request)
   const rowCost = filterCostPerRow(read)
   // Testing more candidates than this costs more than evaluating the filter on all rows.
   const testedMax = (count * rowCost) / (rowCost + CANDIDATE_COST)
   // Candidates are tested without a yield, which reading their long values would need.
   const isInMemory = filter?.fields.every((id) => segment.longBytesOf(id) === 0) ?? true
   return function* (vector) {
-    const plan = planCodeScan(segment, share * count, request, indexCost)
+    const plan = planCodeScan(segment, share * count, request, weightedCost)
     const fullCost = (plan?.cost ?? scanCost(segment, share * count, field)) + rowCost * count
     if (plan !== null && isInMemory && plan.covered >= count * (1 - UNINDEXED_SHARE_MAX)) {
       const tested = plan.rescored / share + Math.max(0, count - plan.covered)
       const cost = plan.cost + plan.skippedCost + tested * (rowCost + CANDIDATE_COST)
-      if (cost < Math.min(indexCost, fullCost))
+      if (cost < Math.min(weightedCost, fullCost))
         return yield* filterCodeScan(sampled, vector, Math.min(count, plan.covered), testedMax)
     }
-    const proposal =
-      indexCost > fullCost ? null : proposer?.propose(number, field, request.metric, vector, size)
+    if (plan === null ? indexCost > fullCost : weightedCost > fullCost) return null
+    const proposal = proposer?.propose(number, field, request.metric, vector, size)
     return proposal ? filterProposal(sampled, vector, proposal) : null
   }
 }

@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createSimRandom } from '../../../sim/world/random.ts'
 import { makeColumn, makeField } from '../../../test/support/collections/arbitrary-rows.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Filter } from '../filter/plan.ts'
 import { DataType } from '../schema.ts'
 import { finish } from '../task.ts'
+import { ReadTrace } from './read-plan.ts'
 import type { Proposer } from './search-segment.ts'
 import { ShardView } from './shard-view.ts'
 
@@ -203,4 +205,58 @@ test('a repeated filter sees later inserts and deletions', () => {
   const rows = { count: 3, columns: new Map([[KEY.id, makeColumn(KEY, [0n, 1n, 7_000n])]]) }
   view.apply({ sequence: 2 * ROWS, time: 1n, batch: { kind: 'deletion', rows } })
   assert.equal(finish(view.count(choice)), ROWS / 2 + 999)
+})
+
+test('a one-bit scan replaces a costly graph, and covers the rows that a cheap one lacks', () => {
+  const [count, dimension] = [5_000, 256]
+  const field = makeField(101, 'vector', DataType.floatVector, { dimension })
+  const view = new ShardView({ fields: [KEY, field] }, new VectorArena())
+  const random = createSimRandom(1)
+  const noise = new Float32Array(count).map(() => random.next())
+  // Every 20 consecutive rows are equal.
+  const numbers = new Float32Array(count * dimension).map(
+    (_, at) => noise[Math.floor(at / dimension / 20) + (at % dimension)] as number,
+  )
+  const [values, width] = [new Uint8Array(numbers.buffer), 4 * dimension]
+  const columns = new Map([
+    [
+      KEY.id,
+      makeColumn(
+        KEY,
+        Array.from({ length: count }, (_, row) => BigInt(row)),
+      ),
+    ],
+    [field.id, { kind: 'vectors', length: count, width, validity: null, values } as const],
+  ])
+  view.apply({ sequence: 1, time: 1n, batch: { kind: 'rows', partition: 1, rows: { count, columns } } })
+  const pathsOf = (calibratedCandidates: number, covered: number): string[] => {
+    const paths: string[] = []
+    const propose: Proposer['propose'] = () => {
+      paths.push('graph')
+      return { rows: Uint32Array.from({ length: Math.min(covered, 20) }, (_, row) => row), covered }
+    }
+    const trace = new ReadTrace()
+    const query = {
+      field,
+      metric: 'L2',
+      queries: values.subarray(0, width),
+      queryCount: 1,
+      limit: 10,
+    } as const
+    const rest = { filter: null, partitions: null, expansion: 16, bounds: null, fields: [], trace }
+    const request = { ...query, ...rest, calibratedCandidates, codeBuilder: view.codeBuilder }
+    const { rows } = finish(view.search(request, { costOf: () => 250_000, propose }))
+    assert.deepEqual(
+      rows.columns.get(KEY.id),
+      makeColumn(
+        KEY,
+        Array.from({ length: 10 }, (_, row) => BigInt(row)),
+      ),
+    )
+    return trace.rowsRescored > 0 ? [...paths, 'codes'] : paths
+  }
+  assert.deepEqual(pathsOf(56, count), ['graph'])
+  assert.equal(view.segments[0]?.tables[0]?.codes, null)
+  assert.deepEqual([pathsOf(320, count), pathsOf(320, count)], [['graph'], ['codes']])
+  assert.deepEqual(pathsOf(56, 5), ['graph', 'codes'])
 })

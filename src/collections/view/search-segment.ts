@@ -17,7 +17,7 @@ import type { Task } from '../task.ts'
 import type { Bm25Parameters, TermStatistics } from '../text/bm25.ts'
 import type { Choice } from './choice.ts'
 import { bitsOfRows } from './index-lookup.ts'
-import { cheapestScanCost, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
+import { isScanCheaper, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
 import type { Segment } from './segment.ts'
 
 export type SearchRequest = Choice &
@@ -263,13 +263,13 @@ function firstSize({ count, allowedCount }: SearchedSegment, request: SearchRequ
   return proposalSize(request, allowedCount / count)
 }
 
-/** Whether index lookups of this total cost are cheaper than a scan. A search therefore costs at most two scans. */
+/** Whether index lookups of this total cost are cheaper than a scan. A search therefore costs at most about two scans. */
 function isWithinBudget(
   { segment, allowedCount }: SearchedSegment,
   request: SearchRequest,
   cost: number,
 ): boolean {
-  return allowedCount > 0 && cost <= cheapestScanCost(segment, allowedCount, request, cost)
+  return allowedCount > 0 && !isScanCheaper(segment, allowedCount, request, cost)
 }
 
 /** The `expansion` of a search that sets none, given the candidates that the index needs for ten hits. */

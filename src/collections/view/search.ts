@@ -16,7 +16,7 @@ import { bitsOfRows, type IndexLookup, lookUpTerms, lookupIn } from './index-loo
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { bytesPerRow, checkResultSize, gatherResult, NeedsMemory, VALUE_BYTES } from './result-size.ts'
 import { placeOf } from './row-places.ts'
-import { cheapestScanCost } from './scan-costs.ts'
+import { isScanCheaper } from './scan-costs.ts'
 import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
 import { type Proposer, proposalSize, type SearchedSegment, searchSegment } from './search-segment.ts'
@@ -179,7 +179,7 @@ export class ShardSearch {
     if (rows === 0 || this.#proposer === null || request.bounds !== null) return true
     const size = Math.ceil(proposalSize(request, rows / count))
     const indexCost = this.#proposer.costOf(size, request.field.dimension)
-    return cheapestScanCost(segment, rows, request, indexCost) < indexCost
+    return isScanCheaper(segment, rows, request, indexCost)
   }
 
   #planSampled(number: number, request: SearchRequest): SampledSearch | null {

@@ -511,6 +511,7 @@ function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest
   const { metric, queries, queryCount, limit, expansion, bounds } = request
   const [field] = fieldsOf(hosted, [request.field], false)
   assert(field !== undefined)
+  const calibratedCandidates = hosted.indexes?.candidatesOf(hosted.shard, field) ?? 0
   const graph = hosted.definition.graphs.find((one) => one.field.id === field.id && one.metric === metric)
   return {
     allowed,
@@ -521,7 +522,8 @@ function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest
     queryCount,
     sparse: request.sparse,
     limit,
-    expansion: expansion ?? defaultExpansion(hosted.indexes?.candidatesOf(hosted.shard, field) ?? 0, limit),
+    expansion: expansion ?? defaultExpansion(calibratedCandidates, limit),
+    calibratedCandidates,
     bounds,
     fields: fieldsOf(hosted, request.fields),
     // Keep the spread last: properties that follow a leading spread take V8's slow path.
