@@ -13,9 +13,8 @@ const STEP_BLOCKS = 32
 const MASK_BYTES = GROUP_ROWS / 8
 const SCRATCH_BYTES = (GROUP_ROWS + 1) * Float32Array.BYTES_PER_ELEMENT + MASK_BYTES
 const FLOAT_MAX = 3.402_823_466_385_288_6e38
-/** The first cutoff admits about `SAMPLE_GROUPS` × `FIRST_RANK` rows, and each later one `RANK_GROWTH` times as many. */
+/** The first cutoff admits rows of about `SAMPLE_GROUPS` groups, and each later one `RANK_GROWTH` times as many. */
 const SAMPLE_GROUPS = 16
-const FIRST_RANK = 3
 const RANK_GROWTH = 3
 
 /** The bounds of consecutive groups. Excluded rows have the bound infinity. */
@@ -157,8 +156,7 @@ export class DistanceBounds {
       }
     const sorted = new Float32Array(sample).sort()
     const cutoffs: number[] = []
-    for (let rank = FIRST_RANK; rank <= sorted.length; rank *= RANK_GROWTH)
-      cutoffs.push(sorted[rank - 1] as number)
+    for (let rank = 1; rank <= sorted.length; rank *= RANK_GROWTH) cutoffs.push(sorted[rank - 1] as number)
     return [...cutoffs, Number.POSITIVE_INFINITY]
   }
 
