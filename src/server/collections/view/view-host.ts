@@ -10,47 +10,31 @@ import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors/errors.ts'
-import { unreachable } from '../../../base/unreachable.ts'
-import type { Column, Rows } from '../../../collections/column.ts'
 import type { ScanPool } from '../../../collections/distance/parallel-scan.ts'
 import { VectorArena } from '../../../collections/distance/vector-arena.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { decodeStoredBatch } from '../../../collections/record-batch.ts'
 import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
-import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { cancellable, finish, finishWithin, runWhile, type Task } from '../../../collections/task.ts'
 import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
-import { searchGroups } from '../../../collections/view/group-hits.ts'
 import { LiveRows } from '../../../collections/view/live-rows.ts'
 import { ReadTrace } from '../../../collections/view/read-plan.ts'
 import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
-import { type SearchResult, ShardSearch } from '../../../collections/view/search.ts'
 import { isSampled } from '../../../collections/view/search-sampled.ts'
-import {
-  defaultExpansion,
-  firstLookups,
-  type Proposer,
-  type SearchedSegment,
-  type SearchRequest,
-} from '../../../collections/view/search-segment.ts'
-import { shardStatistics } from '../../../collections/view/search-sparse.ts'
-import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
+import { firstLookups, type Proposer } from '../../../collections/view/search-segment.ts'
+import type { PinnedChoice } from '../../../collections/view/shard-read.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
+import { SCHEMA_CHANGED, type ShardDefinition, type ViewReply, type ViewRequest } from '../view-messages.ts'
 import {
-  type Expiry,
-  PARTITION_FIELD,
-  type RowChoice,
-  SCHEMA_CHANGED,
-  type ShardDefinition,
-  UNKNOWN_FIELD,
-  type ViewReply,
-  type ViewRequest,
-} from '../view-messages.ts'
-import { aggregateRows } from './aggregate-rows.ts'
-import { countGroups } from './count-groups.ts'
+  type Asked,
+  answer,
+  type Hosted,
+  type Prepared,
+  searchedSegments,
+  searchRequestOf,
+} from './answer-request.ts'
 import { DeletionCounts } from './deletion-counts.ts'
-import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import { KnownFilters } from './known-filters.ts'
 import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
 import type { PostingsFiles } from './postings-files.ts'
@@ -67,15 +51,6 @@ const PREPARE_STEPS_MAX = 16
 /** The share of the memory limit that read-only transactions may pin. */
 const PINNED_SHARE = 1 / 4
 
-type Search = Extract<ViewRequest, { readonly kind: 'search' }>
-type Hosted = {
-  readonly shard: ByteString
-  readonly view: ShardView
-  schema: Schema
-  definition: ShardDefinition
-  readonly filters: KnownFilters
-}
-
 type Loaded = Hosted & {
   /** Null unless the load omits dead rows. */
   liveRows: LiveRows | null
@@ -89,7 +64,6 @@ export type Read = {
   readonly sinceSeconds: number
   readonly checkCancelled: () => void
 }
-export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }
 
 export class ViewHost {
   readonly #arena: VectorArena
@@ -424,142 +398,4 @@ export class ViewHost {
   #hosted(shard: ByteString): Loaded {
     return this.#shards.get(shard) ?? assert.fail('the shard is not loaded on this node')
   }
-}
-
-type Asked = Hosted & {
-  readonly indexes: SegmentIndexes | null
-  readonly sinceSeconds: number
-  readonly expiry: Expiry | undefined
-  readonly resultBytesMax: number | undefined
-  readonly pinned: PinnedChoice['pinned']
-  readonly trace: ReadTrace
-  readonly checkCancelled: () => void
-}
-
-function* searchedSegments(
-  read: ShardRead,
-  request: SearchRequest,
-  proposer: Proposer,
-): Task<SearchedSegment[]> {
-  const shardSearch = new ShardSearch(read, request, proposer)
-  const searched: SearchedSegment[] = []
-  for (const number of read.segments.keys()) searched.push(yield* shardSearch.segment(number))
-  return searched
-}
-
-function* answer(
-  hosted: Asked,
-  request: Exclude<ViewRequest, { readonly kind: 'deleted' }>,
-  prepared: Prepared | undefined,
-): Task<ViewReply> {
-  const { view, indexes } = hosted
-  const { nextFieldId, schemaRevision = 0 } = request
-  if (nextFieldId !== undefined && (view.lastFieldId >= nextFieldId || view.lastRevision > schemaRevision))
-    return { kind: 'refused', message: UNKNOWN_FIELD }
-  switch (request.kind) {
-    case 'count':
-      return { kind: 'count', count: yield* view.count(choiceOf(hosted, request.choice)) }
-    case 'aggregate':
-      return yield* view.read(choiceOf(hosted, request.choice), (read) => aggregateRows(read, request))
-    case 'groups': {
-      const [field] = fieldsOf(hosted, [request.field], false)
-      if (field === undefined)
-        return { kind: 'refused', message: 'the replica does not have the new field yet; retry' }
-      return yield* view.read(choiceOf(hosted, request.choice), (read) =>
-        countGroups(read, field, request.path),
-      )
-    }
-    case 'query': {
-      const { choice, fields, limit, orderBy, after } = request
-      const query = { fields: fieldsOf(hosted, fields), limit, orderBy, after, ...choiceOf(hosted, choice) }
-      return { kind: 'rows', rows: yield* view.query(query) }
-    }
-    case 'keys':
-      return { kind: 'rows', rows: rowsWithKeys(hosted, request.keys, request.fields) }
-    case 'living':
-      return { kind: 'living', bits: view.livingRows(request.keys, request.last) }
-    case 'termStatistics': {
-      const all = { filter: null, partitions: null }
-      const statistics = yield* view.read(all, (read) => shardStatistics(read, request))
-      return { kind: 'termStatistics', statistics }
-    }
-    case 'search': {
-      const proposer = prepared?.proposer ?? indexes?.proposerOf(hosted.shard) ?? null
-      const { counts, scores, rows } = yield* search(hosted, request, proposer, prepared?.allowed)
-      return { kind: 'hits', counts: [...counts], scores, rows }
-    }
-    default:
-      return unreachable(request)
-  }
-}
-
-function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows {
-  const { view, expiry, sinceSeconds } = hosted
-  const fields = fieldsOf(hosted, expiry === undefined ? ids : [...ids, expiry.field])
-  const found = view.rowsWithKeys(keys, fields, sinceSeconds, hosted.resultBytesMax)
-  hosted.trace.indexes.push(view.keyField.name)
-  hosted.trace.rowsExamined += found.count
-  if (expiry === undefined && !ids.includes(PARTITION_FIELD)) return found
-  const live = expiry === undefined ? found : unexpiredRows(found, expiry)
-  const columns = new Map([...live.columns].filter(([id]) => id === view.keyField.id || ids.includes(id)))
-  if (ids.includes(PARTITION_FIELD))
-    columns.set(PARTITION_FIELD, view.partitionsOf(columns.get(view.keyField.id) as Column))
-  return { count: live.count, columns }
-}
-
-function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest['allowed']): SearchRequest {
-  const { metric, queries, queryCount, limit, expansion, bounds } = request
-  const [field] = fieldsOf(hosted, [request.field], false)
-  assert(field !== undefined)
-  const calibratedCandidates = hosted.indexes?.candidatesOf(hosted.shard, field) ?? 0
-  const graph = hosted.definition.graphs.find((one) => one.field.id === field.id && one.metric === metric)
-  return {
-    allowed,
-    codeBuilder: graph?.isAutomatic ? hosted.view.codeBuilder : undefined,
-    field,
-    metric,
-    queries,
-    queryCount,
-    sparse: request.sparse,
-    limit,
-    expansion: expansion ?? defaultExpansion(calibratedCandidates, limit),
-    calibratedCandidates,
-    bounds,
-    fields: fieldsOf(hosted, request.fields),
-    // Keep the spread last: properties that follow a leading spread take V8's slow path.
-    ...choiceOf(hosted, request.choice),
-  }
-}
-
-function search(
-  hosted: Asked,
-  request: Search,
-  proposer: Proposer | null,
-  allowed: SearchRequest['allowed'],
-): Task<SearchResult> {
-  const { groupBy } = request
-  const wanted = searchRequestOf(hosted, request, allowed)
-  if (groupBy === null) return hosted.view.search(wanted, proposer)
-  const [group] = fieldsOf(hosted, [groupBy.field], false)
-  assert(group !== undefined)
-  return searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer)
-}
-
-function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): PinnedChoice {
-  const filter = expression === '' ? null : hosted.filters.compile(expression, hosted.schema, values)
-  return {
-    filter: hosted.expiry === undefined ? filter : withoutExpired(filter, hosted.expiry),
-    partitions: partitions === null ? null : new Set(partitions),
-    sinceSeconds: hosted.sinceSeconds,
-    resultBytesMax: hosted.resultBytesMax,
-    checkCancelled: hosted.checkCancelled,
-    trace: hosted.trace,
-    pinned: hosted.pinned,
-  }
-}
-
-/** Skips fields that were dropped after the request was made. */
-function fieldsOf({ schema }: Hosted, ids: readonly number[], withKey = true): readonly Field[] {
-  const key = primaryKeyOf(schema)
-  return schema.fields.filter((field) => ids.includes(field.id) || (withKey && field === key))
 }
