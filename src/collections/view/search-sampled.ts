@@ -43,6 +43,8 @@ const FIELD_COSTS: ReadonlyMap<DataType, number> = new Map([
 ])
 /** The additional cost of selecting one candidate of a one-bit scan and gathering its values for the filter. */
 const CANDIDATE_COST = 300
+/** Queries differ in their number of candidates, and one that exceeds the limit repeats its first pass. */
+const TESTED_MARGIN = 4
 
 /** Returns null if the search must evaluate the filter on all rows. */
 export type SampledSearch = (vector: Uint8Array) => Task<Hits | null>
@@ -99,7 +101,7 @@ export function planSampledSearch(
     if (plan !== null && isInMemory && plan.covered >= count * (1 - UNINDEXED_SHARE_MAX)) {
       const tested = plan.rescored / share + Math.max(0, count - plan.covered)
       const cost = plan.cost + plan.skippedCost + tested * (rowCost + CANDIDATE_COST)
-      if (cost < Math.min(weightedCost, fullCost))
+      if (TESTED_MARGIN * tested < testedMax && cost < Math.min(weightedCost, fullCost))
         return yield* filterCodeScan(sampled, vector, Math.min(count, plan.covered), testedMax)
     }
     if (plan === null ? indexCost > fullCost : weightedCost > fullCost) return null
