@@ -4,6 +4,7 @@ import { aliasesOf, type Collection, fieldWithId } from '../../collections/catal
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import { maxLengthLimit } from '../../collections/request/schema-rules.ts'
 import { DataType, type Field, isComparable, isVector } from '../../collections/schema.ts'
+import { declaredSchema } from '../../collections/sharding.ts'
 import { typeName } from '../../collections/type-names.ts'
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { callerRights, findCollection } from '../../server/collections/service/call.ts'
@@ -46,7 +47,7 @@ export function describeCollection(caller: ServiceClient, name: string): Promise
     const catalog = await call.catalog.read()
     const collection = findCollection(catalog, call, target)
     const showsIndexes = callerRights(call).allows('IndexDetail', collection.database, collection.name)
-    const fields = collection.schema.fields.toSorted(
+    const fields = declaredSchema(collection.schema).fields.toSorted(
       (left, right) => Number(left.isDynamic) - Number(right.isDynamic),
     )
     const unique = constraintsOf(collection)
@@ -74,6 +75,7 @@ function describeField(collection: Collection, field: Field, showsIndex: boolean
   const params = index === undefined ? undefined : effectiveParameters(collection, index)
   const attributes = [
     field.isPrimaryKey && 'primary key',
+    field.isShardKey === true && 'shard key',
     field.isAutoId && 'auto ID',
     field.isPartitionKey && 'partition key',
     field.isNullable && 'nullable',

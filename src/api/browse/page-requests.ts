@@ -6,7 +6,6 @@ import { parseShown, showBytes, showLines, showText } from '../../base/show-byte
 import type { DataReplies, KeySummary, RowsView } from '../../dashboard/data-types.ts'
 import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
 import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
-import type { Id } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
 import { readFittingPage } from '../fitting-page.ts'
 import type { CallOperation } from '../operations/table.ts'
@@ -14,6 +13,7 @@ import { shorten, showCell, showEntry, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
 import type { RowTable } from './read-rows.ts'
 import { VALUE_COLUMNS } from './read-value.ts'
+import { referenceOf } from './row-references.ts'
 import type { SearchResult } from './search-rows.ts'
 
 type PageRequest = {
@@ -100,7 +100,7 @@ function summarizeRows(table: RowTable & Partial<SearchResult>): Omit<RowsView, 
   const { scores = [], highlights } = table
   const columns = table.columns.slice(0, COLUMNS_MAX)
   const rows = table.rows.map((row, at) => ({
-    id: String(row[table.primaryKey] as Id),
+    id: referenceOf(table, row),
     ...(at < scores.length && { score: String(scores[at]) }),
     ...(highlights !== undefined && {
       excerpt: { column: highlights.column, parts: (highlights.excerpts[at] ?? []).map(showText) },

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { DataType, fieldNamed, isVector, primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { declaredSchema, hasCompositeKey, idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { byIds, outputOf } from '../operations/read-options.ts'
@@ -12,6 +13,7 @@ import { unpackRows } from '../packed-rows.ts'
 import type { OrderBy } from '../schema-types.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
+import { type KeyNames, parseReference, referenceOf } from './row-references.ts'
 
 const CURSOR_CHARS_MAX = 2_048
 
@@ -22,7 +24,7 @@ export type RowSelection = {
   readonly limit: number
 }
 
-/** Primary keys are given as text. `id` selects one row, and ignores the filter. */
+/** Rows are named as in row-references.ts. `id` selects one row, and ignores the filter. */
 export type RowsQuery = RowSelection & {
   readonly after?: string | undefined
   readonly id?: string | undefined
@@ -30,8 +32,7 @@ export type RowsQuery = RowSelection & {
   readonly orderBy?: OrderBy | undefined
 }
 
-export type RowTable = {
-  readonly primaryKey: string
+export type RowTable = KeyNames & {
   /** The primary key, the declared fields, and then the dynamic fields of these rows. */
   readonly columns: readonly string[]
   readonly rows: readonly Row[]
@@ -64,7 +65,7 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
       limit: limit + 1,
     }),
   )
-  const next = rows.length > limit ? String(rows[limit - 1]?.[key] as Id) : null
+  const next = rows.length > limit ? referenceOf(keyNamesOf(schema), rows[limit - 1] as Row) : null
   return { ...toTable(schema, rows.slice(0, limit)), next }
 }
 
@@ -90,7 +91,7 @@ async function readSortedPage(
   if (next === null || next.length <= CURSOR_CHARS_MAX) return { ...toTable(schema, rows), next }
   return {
     ...toTable(schema, rows),
-    next: `${hashOf(next)}.${rows.at(-1)?.[primaryKeyOf(schema).name] as Id}`,
+    next: `${hashOf(next)}.${referenceOf(keyNamesOf(schema), rows.at(-1) as Row)}`,
   }
 }
 
@@ -98,8 +99,20 @@ function hashOf(cursor: string): string {
   return createHash('sha256').update(cursor).digest('base64url')
 }
 
+export function keyNamesOf(schema: Schema): KeyNames {
+  return {
+    primaryKey: idFieldOf(schema).name,
+    ...(hasCompositeKey(schema) && { shardKey: shardKeyOf(schema)?.name }),
+  }
+}
+
+/** The stored primary key of the row that `text` names. */
 export function parseId(schema: Schema, text: string): Id {
-  const { name, type } = primaryKeyOf(schema)
+  return parseReference(keyNamesOf(schema).shardKey, text, (id) => parseIdField(schema, id))
+}
+
+function parseIdField(schema: Schema, text: string): Id {
+  const { name, type } = idFieldOf(schema)
   if (type !== DataType.int64) return text
   if (/^-?\d{1,19}$/.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text)) return BigInt(text)
   throw invalidArgument(`the primary key '${name}' is a 64-bit integer, and ${JSON.stringify(text)} is not`)
@@ -107,14 +120,16 @@ export function parseId(schema: Schema, text: string): Id {
 
 export function selectFields(schema: Schema, { fields }: RowSelection): readonly string[] {
   if (fields !== undefined) return outputOf({ fields })
-  return schema.fields.filter(({ type }) => !isVector(type)).map(({ name }) => name)
+  return declaredSchema(schema)
+    .fields.filter(({ type }) => !isVector(type))
+    .map(({ name }) => name)
 }
 
 export function toTable(schema: Schema, rows: readonly Row[]): RowTable {
-  const primaryKey = primaryKeyOf(schema).name
+  const keys = keyNamesOf(schema)
   const present = new Set(rows.flatMap((row) => Object.keys(row)))
   const declared = schema.fields.map(({ name }) => name).filter((name) => present.has(name))
-  const columns = [...new Set([primaryKey, ...declared, ...present])]
+  const columns = [...new Set([keys.primaryKey, keys.shardKey ?? keys.primaryKey, ...declared, ...present])]
   const readable = (row: Row): Row =>
     Object.fromEntries(
       Object.entries(row).map(([name, value]) => {
@@ -125,5 +140,5 @@ export function toTable(schema: Schema, rows: readonly Row[]): RowTable {
   const searchFields = schema.fields
     .filter(({ type }) => isVector(type))
     .map(({ name, bm25 }) => ({ name, isText: bm25 !== undefined }))
-  return { primaryKey, columns, rows: rows.map(readable), searchFields }
+  return { ...keys, columns, rows: rows.map(readable), searchFields }
 }

@@ -12,8 +12,9 @@ import type { ServiceClient } from '../operations/service-client.ts'
 import { unpackRows } from '../packed-rows.ts'
 import { type Excerpt, findExcerpts } from './excerpts.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
-import { parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
+import { keyNamesOf, parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
 import { shortestFloat } from './readable-values.ts'
+import { referenceOf } from './row-references.ts'
 
 /** Has exactly one of `text`, `vector` and `like`, which is a primary key as text. */
 export type SearchQuery = RowSelection & {
@@ -66,7 +67,7 @@ export async function searchRows(
   const field = chooseField(schema, query)
   const input =
     like === undefined ? (text ?? toVector(field, vector)) : await readInput(call, name, schema, field, like)
-  const own = like === undefined ? null : String(parseId(schema, like))
+  const own = like === undefined ? null : parseId(schema, like)
   const found = await searchOperations(call).search(name, input, {
     filter,
     fields: selectFields(schema, query),
@@ -74,7 +75,7 @@ export async function searchRows(
     limit: own === null ? limit : limit + 1,
   })
   const hits = toHits(found)
-    .filter(({ id }) => String(id) !== own)
+    .filter(({ row }) => parseId(schema, referenceOf(keyNamesOf(schema), row)) !== own)
     .slice(0, limit)
   const rows = hits.map(({ row }) => row)
   const result = {

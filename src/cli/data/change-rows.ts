@@ -3,11 +3,14 @@
  *
  * Failure model: the change is one call, which is not retried. It is not sent if the number of matching rows changed during the prompt.
  */
+
 import { Buffer } from 'node:buffer'
-import type { Filter, Row } from '../../api/api.ts'
+import type { Filter, Id, Row } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import type { FieldDescription } from '../../api/browse/describe-collection.ts'
+import { parseReference } from '../../api/browse/row-references.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
+import { COMPOSITE_KEY_NAME } from '../../collections/sharding.ts'
 import { parseExactJson } from '../../collections/values/exact-json.ts'
 import { INTEGER_TEXT } from '../../collections/values/scalar-values.ts'
 import type { CommandContext } from '../command-context.ts'
@@ -53,10 +56,16 @@ function selectionOf(fields: readonly FieldDescription[], { ids, filter }: Chang
     throw invalidArgument('pass either IDs or a --filter that is not empty')
   if (filter !== undefined) return { filter }
   const key = fields.find(({ attributes }) => attributes.includes('primary key')) as FieldDescription
-  const wrong = ids.find((id) => key.type === 'Int64' && !INTEGER_TEXT.test(id))
-  if (wrong !== undefined)
-    throw invalidArgument(`the primary key '${key.name}' is an integer, and ${JSON.stringify(wrong)} is not`)
-  return { filter: `${key.name} in {ids}`, values: { ids: key.type === 'Int64' ? ids.map(BigInt) : ids } }
+  const shardKey = fields.find((field) => field !== key && field.attributes.includes('shard key'))?.name
+  const parseId = (id: string): Id => {
+    if (key.type !== 'Int64') return id
+    if (INTEGER_TEXT.test(id)) return BigInt(id)
+    throw invalidArgument(`the primary key '${key.name}' is an integer, and ${JSON.stringify(id)} is not`)
+  }
+  return {
+    filter: `${shardKey === undefined ? key.name : COMPOSITE_KEY_NAME} in {ids}`,
+    values: { ids: ids.map((id) => parseReference(shardKey, id, parseId)) },
+  }
 }
 
 function changesOf(fields: readonly FieldDescription[], { set = [], null: cleared = [] }: ChangeFlags): Row {

@@ -4,6 +4,7 @@
  * Failure model: the manifest is written last, so a directory without one is incomplete. A single file gets its name only
  * when it is complete.
  */
+
 import { createHash } from 'node:crypto'
 import { existsSync, statSync } from 'node:fs'
 import { open, readdir, rm, writeFile } from 'node:fs/promises'
@@ -15,6 +16,7 @@ import { typeName } from '../../collections/type-names.ts'
 import { rename } from '../../env-node/busy-files.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
+import { shardByOf } from '../../milvus/sharded-tables.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -63,7 +65,10 @@ export async function exportCollection(
     const { id: _id, partitions: _partitions, ...definition } = await readDefinition(connection, collection)
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
-    const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(schema)
+    const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(
+      schema,
+      shardByOf(definition),
+    )
     const total = context.isTerminal === true ? await countRows(connection, collection) : 0
     const counted = withProgress(pages, (rows) =>
       reporter.progress(`${rows} rows`, rows / Math.max(rows, total)),
@@ -153,7 +158,10 @@ export async function writeExport(
     files.push(await writeRows(path.join(to, name), await encoder(), first, pages, FILE_BYTES))
   }
   const manifest: ExportManifest = {
-    format: schema.fields.some(({ backfill }) => backfill) ? FORMAT_VERSIONS.export : 1,
+    format:
+      shardByOf(definition) !== undefined || schema.fields.some(({ backfill }) => backfill)
+        ? FORMAT_VERSIONS.export
+        : 1,
     database,
     collection,
     rowCount: files.reduce((sum, file) => sum + file.rowCount, 0),

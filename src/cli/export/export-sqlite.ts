@@ -3,6 +3,7 @@
  *
  * Failure model: the file gets its name only when it is complete and synced.
  */
+
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
@@ -19,6 +20,7 @@ import { rename } from '../../env-node/busy-files.ts'
 import { loadSqlite } from '../../env-node/sqlite-lock-file.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
+import { shardByOf } from '../../milvus/sharded-tables.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -142,7 +144,13 @@ async function writeDatabase(
   try {
     const tables = new SqliteTables(file)
     await fill(
-      async (source, pages = new RemoteCollection(connection, source.collection, '').pages(source)) => {
+      async (
+        source,
+        pages = new RemoteCollection(connection, source.collection, '').pages(
+          source,
+          shardByOf(source.definition),
+        ),
+      ) => {
         const { collection } = source
         const [{ table, insert }, total] = [tables.add(source), await countRows(connection, collection)]
         let count = 0
@@ -173,9 +181,12 @@ async function copyGroups(
   copy: Copy,
   { warn }: Reporter,
 ): Promise<void> {
-  const remaining = new Set(sources)
+  const { local = [], sharded = [] } = Object.groupBy(sources, ({ definition }) =>
+    shardByOf(definition) === undefined ? 'local' : 'sharded',
+  )
+  const remaining = new Set(local)
   for (const first of remaining) {
-    if (first !== sources[0]) warn('the following tables are read at a later moment')
+    if (first !== local[0]) warn('the following tables are read at a later moment')
     const opened = await orNoSnapshot(call('openRead', first.collection))
     const token = opened && ({ ...opened, expectsGroups: true } as const)
     for (const source of remaining) {
@@ -198,6 +209,10 @@ async function copyGroups(
       `${first.collection}: concurrent writes may be included, because it spans groups or the cluster is not upgraded`,
     )
     await copy(first)
+  }
+  for (const source of sharded) {
+    warn(`${source.collection}: concurrent writes may be included, because it is sharded`)
+    await copy(source)
   }
 }
 

@@ -4,16 +4,20 @@
  *
  * Failure model: an error from the node is thrown with the node's message.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { readFittingPage } from '../../api/fitting-page.ts'
+import { BUCKET_COUNT } from '../../base/buckets.ts'
 import type { Rows } from '../../collections/column.ts'
 import { RESULTS_MAX } from '../../collections/request/read-plans.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
 import { primaryKeyOf, type Schema } from '../../collections/schema.ts'
+import { shardedSchema } from '../../collections/sharding.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../milvus/messages.ts'
 import { unpackLongs } from '../../milvus/packed.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
+import { SHARD_HEADER } from '../../milvus/sharded-tables.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
 const FIRST_PAGE_ROWS = 4
@@ -35,25 +39,45 @@ export class RemoteCollection {
     this.#filter = filter.trim()
   }
 
-  pages(schema: Schema): AsyncGenerator<Page> {
-    return readPages(schema, (after, limit) => this.#page(schema, after, limit))
+  /** A sharded table is read bucket by bucket, because a page of all buckets would read a full page from each. */
+  async *pages(schema: Schema, shardBy?: string): AsyncGenerator<Page> {
+    if (shardBy === undefined)
+      return yield* readPages(schema, (after, limit) => this.#page(schema, after, limit))
+    const stored = shardedSchema(schema, shardBy)
+    for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) {
+      const headers = { [SHARD_HEADER]: String(bucket) }
+      for await (const { rows } of readPages(stored, (after, limit) =>
+        this.#page(stored, after, limit, headers),
+      ))
+        yield pageOf(schema, rows)
+    }
   }
 
   /** Null after the last page. */
-  async #page(schema: Schema, after: Key | null, limit: number): Promise<Rows | null> {
+  async #page(
+    schema: Schema,
+    after: Key | null,
+    limit: number,
+    headers: Readonly<Record<string, string>> = {},
+  ): Promise<Rows | null> {
     const { name } = primaryKeyOf(schema)
     const value: TemplateValueMessage =
       typeof after === 'string' ? { string_val: after } : { int64_val: String(after) }
     const { fields_data } = await this.#connection.retry<{
       readonly fields_data: readonly FieldDataMessage[]
-    }>('Query', {
-      collection_name: this.#name,
-      // The first page sends the user's filter unchanged, so that the position in a syntax error matches the user's text.
-      expr: after === null ? this.#filter : `${name} > {after}${this.#filter && ` and (${this.#filter})`}`,
-      expr_template_values: after === null ? {} : { after: value },
-      output_fields: schema.fields.map((field) => field.name),
-      query_params: [{ key: 'limit', value: String(limit) }],
-    })
+    }>(
+      'Query',
+      {
+        collection_name: this.#name,
+        // The first page sends the user's filter unchanged, so that the position in a syntax error matches the user's text.
+        expr: after === null ? this.#filter : `${name} > {after}${this.#filter && ` and (${this.#filter})`}`,
+        expr_template_values: after === null ? {} : { after: value },
+        output_fields: schema.fields.map((field) => field.name),
+        query_params: [{ key: 'limit', value: String(limit) }],
+      },
+      'milvus',
+      headers,
+    )
     const count = rowCountOf(fields_data, name)
     const rules = { autoId: 'required', isPartial: false, allowsHiddenValues: true } as const
     return count === 0 ? null : decodeRows(schema, { fields_data, num_rows: count }, rules)
@@ -73,11 +97,7 @@ export async function* readPages(
       return read(after, limit)
     })
     if (rows === null) return
-    const page: Page = {
-      rows,
-      firstKey: keyAt(schema, rows, 0),
-      lastKey: keyAt(schema, rows, rows.count - 1),
-    }
+    const page = pageOf(schema, rows)
     yield page
     if (rows.count < limit) return
     after = page.lastKey
@@ -87,6 +107,10 @@ export async function* readPages(
       Math.ceil(PAGE_BYTES / (rowsBytes(rows) / rows.count)),
     )
   }
+}
+
+function pageOf(schema: Schema, rows: Rows): Page {
+  return { rows, firstKey: keyAt(schema, rows, 0), lastKey: keyAt(schema, rows, rows.count - 1) }
 }
 
 function rowCountOf(messages: readonly FieldDataMessage[], key: string): number {

@@ -1,4 +1,5 @@
 /** Writes collections as the tables of a SQLite database: docs/internals/formats/collections.md, "Export". */
+
 import type { DatabaseSync, SQLInputValue } from 'node:sqlite'
 import { compoundIndexesOf } from '../../collections/catalog/compound-indexes.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
@@ -6,6 +7,7 @@ import type { Column, Rows } from '../../collections/column.ts'
 import { DataType, type Field, isComparable, isVector } from '../../collections/schema.ts'
 import { storedValues } from '../../collections/values/stored-values.ts'
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
+import { shardByOf } from '../../milvus/sharded-tables.ts'
 import type { Definition } from '../import/source.ts'
 import { claimName, EXPORT_TABLE, type ExportedTable, quoteName } from '../import/sql/sql-database.ts'
 import { columnValues, doubleText, floatText, type Value } from './column-values.ts'
@@ -45,9 +47,13 @@ export class SqliteTables {
     const table = claimName(this.#names, collection.replace(/^(?=sqlite_)/i, '_'), foldCase)
     const taken = new Set<string>()
     const columns = fields.map(({ name }) => claimName(taken, name, foldCase))
+    const shardKey =
+      columns[fields.findIndex(({ name, isPrimaryKey }) => !isPrimaryKey && name === shardByOf(definition))]
     const declared = fields.map(
-      (field, at) => `  ${quoteName(columns[at] as string)} ${declarationOf(field)}`,
+      (field, at) => `  ${quoteName(columns[at] as string)} ${declarationOf(field, shardKey === undefined)}`,
     )
+    const id = columns[fields.findIndex(({ isPrimaryKey }) => isPrimaryKey)] as string
+    if (shardKey !== undefined) declared.push(`  PRIMARY KEY (${quoteName(shardKey)}, ${quoteName(id)})`)
     this.#file.exec(`CREATE TABLE ${quoteName(table)} (\n${declared.join(',\n')}\n)`)
     const exported: ExportedTable = { collection, columns, definition }
     this.#file.prepare(`INSERT INTO ${EXPORT_TABLE} VALUES (?, ?)`).run(table, JSON.stringify(exported))
@@ -98,7 +104,7 @@ function isJson({ type }: Field): boolean {
   return type === DataType.json || type === DataType.array || isVector(type)
 }
 
-function declarationOf(field: Field): string {
+function declarationOf(field: Field, hasUniqueIds: boolean): string {
   const { isNullable, isPrimaryKey, defaultValue } = field
   const value =
     defaultValue === null
@@ -111,7 +117,7 @@ function declarationOf(field: Field): string {
   return [
     typeOf(field),
     !isNullable && 'NOT NULL',
-    isPrimaryKey && 'PRIMARY KEY',
+    isPrimaryKey && hasUniqueIds && 'PRIMARY KEY',
     literal !== null && `DEFAULT (${literal})`,
   ]
     .filter(Boolean)

@@ -2,6 +2,7 @@
  * `holdfast import milvus`: copies a collection of a running Milvus or Holdfast, partition by partition in primary key order. The
  * columns of each page are forwarded as they arrive, in several batches if the page is large.
  */
+
 import { Buffer } from 'node:buffer'
 import { readFittingPage } from '../../api/fitting-page.ts'
 import { storageError } from '../../base/errors/errors.ts'
@@ -15,6 +16,7 @@ import { unpackLongs } from '../../milvus/packed.ts'
 import { checkProperties } from '../../milvus/properties.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import { encodeColumn } from '../../milvus/rows-encoder.ts'
+import { shardByOf } from '../../milvus/sharded-tables.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { Reporter } from '../progress-bar.ts'
 import { type ConnectionOptions, MilvusConnection } from './milvus-connection.ts'
@@ -104,6 +106,12 @@ async function openCollection(
       cause,
     })
   })
+  // The pages follow the IDs, which repeat in such a table.
+  if ((shardByOf(definition) ?? 'id') !== 'id')
+    throw invalidInput(
+      `${collection_name} is a sharded table`,
+      'Export it with holdfast export collection, and import the files.',
+    )
   const partitions = definition.partitions ?? ['']
   const scan = { connection, collection_name, partitions, fields: writableFields(definition.schema) }
   return {

@@ -1,5 +1,7 @@
 /** Reads everything that defines a collection from a Milvus API, to create its copy. */
+
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
+import { DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
@@ -12,9 +14,9 @@ export async function readDefinition(
 ): Promise<Definition & { readonly id: string }> {
   const described = await connection.call<Required<Definition> & { collectionID: string }>(
     'DescribeCollection',
-    {
-      collection_name,
-    },
+    { collection_name },
+    'milvus',
+    { [DECLARED_HEADER]: 'true' },
   )
   const { schema, shards_num, consistency_level, num_partitions, properties, collectionID } = described
   const fields = schema.fields.filter(({ is_dynamic }) => !is_dynamic)

@@ -4,6 +4,7 @@
  * Failure model: an interrupted import continues when the same command runs again. Invalid input drops a staging collection; in an
  * existing collection, rows before the invalid one may remain.
  */
+
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
@@ -12,6 +13,7 @@ import { checkName } from '../../collections/request/schema-rules.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
+import { DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
@@ -286,7 +288,12 @@ export async function open(
   { connection, source, flags, context, reporter }: Run,
   collection: string,
 ): Promise<Opened> {
-  const described = await connection.retry<Description>('DescribeCollection', { collection_name: collection })
+  const described = await connection.retry<Description>(
+    'DescribeCollection',
+    { collection_name: collection },
+    'milvus',
+    { [DECLARED_HEADER]: 'true' },
+  )
   const { schema, collectionID, created_timestamp, properties } = described
   const path = checkpointPath(context, [source.identity, collectionID, created_timestamp])
   const checkpoint = await readCheckpoint(path)

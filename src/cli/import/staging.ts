@@ -1,14 +1,16 @@
 /** A new collection is filled under a staging name and renamed at the end, so it appears atomically. */
+
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
+import { shardByOf } from '../../milvus/sharded-tables.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../server/collections/service/auto-ids.ts'
 import type { Reporter } from '../progress-bar.ts'
 import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
-import type { Definition, IndexDefinition } from './source.ts'
+import { type Definition, type IndexDefinition, invalidInput } from './source.ts'
 
 const NAME_CHARS_MAX = 200
 const LOAD_POLL_MS = 100
@@ -56,6 +58,7 @@ export async function createStaging(
     )
     warn(`strings are limited to ${SHORT_STRING_BYTES_MAX} bytes, because the cluster is not upgraded`)
   })
+  if (shardByOf({ properties }) !== undefined) await requireSharded(connection, collection_name)
   try {
     for (const partition_name of partitions)
       await connection.retry('CreatePartition', { collection_name, partition_name })
@@ -64,6 +67,14 @@ export async function createStaging(
     throw error
   }
   return collection_name
+}
+
+/** A node before release 0.7 only stores the property, so rows of different tenants would replace each other. */
+async function requireSharded(connection: MilvusConnection, collection_name: string): Promise<void> {
+  if (shardByOf(await connection.retry<Definition>('DescribeCollection', { collection_name })) === undefined)
+    return
+  await connection.retry('DropCollection', { collection_name })
+  throw invalidInput('the node does not support sharded tables', 'Upgrade the cluster.')
 }
 
 function withShortStrings({ key, value }: KeyValue): KeyValue {

@@ -21,6 +21,12 @@ import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milv
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
 import {
+  asDeclared,
+  DECLARED_HEADER,
+  SHARD_BY_PROPERTY,
+  withShardKey,
+} from '../../../milvus/sharded-tables.ts'
+import {
   type Call,
   callerRights,
   databaseOf,
@@ -58,14 +64,21 @@ export const createCollection: Method<
 > = async (call, request) => {
   const { schema: message } = request
   if (message === null) throw new RequestError('parameterMissing', 'a collection needs a schema')
+  const { [SHARD_BY_PROPERTY]: shardBy, ...stored } = decodeProperties(call, [
+    ...message.properties,
+    ...request.properties,
+  ])
   await defineWithUnique(call, request, {
-    properties: decodeProperties(call, [...message.properties, ...request.properties]),
+    properties: stored,
     schema: (properties) =>
-      decodeSchema({
-        ...message,
-        fields: message.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
-        enable_dynamic_field: message.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
-      }).schema,
+      withShardKey(
+        decodeSchema({
+          ...message,
+          fields: message.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
+          enable_dynamic_field: message.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
+        }).schema,
+        shardBy,
+      ),
     description: message.description,
     shardCount: request.shards_num,
     partitionCount: Number(request.num_partitions),
@@ -95,7 +108,7 @@ export const describeCollection: Method<OfCollection & { readonly collectionID: 
   const byId = collectionWithId(collections, Number(request.collectionID)) ?? undefined
   const found =
     request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
-  return describe(collections, found)
+  return describe(collections, call.metadata(DECLARED_HEADER) === 'true' ? asDeclared(found) : found)
 }
 
 export const batchDescribeCollection: Method<

@@ -18,6 +18,7 @@ import {
   type SearchRequestMessage,
 } from '../../../milvus/search-request.ts'
 import { encodeSearchResults, type ResultOptions } from '../../../milvus/search-results.ts'
+import { parseShard, SHARD_HEADER } from '../../../milvus/sharded-tables.ts'
 import { searchCollection } from '../search/prepared-searches.ts'
 import { runHybridSearch } from '../search/run-search.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
@@ -34,7 +35,9 @@ export const query: Method<OfCollection & QueryRequestMessage> = async (call, re
   const plan = decodeQuery(schema, request, timeZoneOf(properties))
   const { output } = plan
   const session_ts = now(call)
-  const rows = await queryRows(call, collection, plan)
+  const shard = call.metadata(SHARD_HEADER)
+  const scoped = shard ? { ...call, shards: [parseShard(collection, shard)] } : call
+  const rows = await queryRows(scoped, collection, plan)
   return {
     status: OK,
     collection_name: name,

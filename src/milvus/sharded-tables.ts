@@ -1,0 +1,58 @@
+/**
+ * Carries sharded tables over the Milvus protocol, for export and import (docs/internals/formats/collections.md, "Export"). Other
+ * clients see the stored schema, because their iterators need a unique primary key.
+ */
+import type { Collection } from '../collections/catalog/collections.ts'
+import { RequestError } from '../collections/request/request-error.ts'
+import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
+import { COMPOSITE_KEY_NAME, declaredSchema, shardedSchema, shardKeyOf } from '../collections/sharding.ts'
+import type { KeyValue } from './messages.ts'
+
+/** Names the shard key in CreateCollection and in a declared description. It is not stored. */
+export const SHARD_BY_PROPERTY = 'holdfast.shard_by'
+/** Makes DescribeCollection return a sharded table as it was declared. */
+export const DECLARED_HEADER = 'holdfast-declared'
+/** Restricts a Query to the shard with this number. */
+export const SHARD_HEADER = 'holdfast-shard'
+
+export function shardByOf({
+  properties = [],
+}: {
+  readonly properties?: readonly KeyValue[]
+}): string | undefined {
+  return properties.find(({ key }) => key === SHARD_BY_PROPERTY)?.value
+}
+
+export function asDeclared(collection: Collection): Collection {
+  const { schema, properties } = collection
+  const name = shardKeyOf(schema)?.name
+  if (name === undefined) return collection
+  return {
+    ...collection,
+    schema: declaredSchema(schema),
+    properties: { ...properties, [SHARD_BY_PROPERTY]: name },
+  }
+}
+
+/** The inverse of `asDeclared`, with the library's rules for a shard key. */
+export function withShardKey(schema: Schema, name: string | undefined): Schema {
+  if (name === undefined) return schema
+  const field = fieldNamed(schema, name)
+  const fits =
+    (field?.type === DataType.int64 || field?.type === DataType.varChar) &&
+    !field.isNullable &&
+    field.defaultValue === null &&
+    primaryKeyOf(schema).name === 'id' &&
+    !schema.fields.some((one) => one.isPartitionKey || one.name === COMPOSITE_KEY_NAME)
+  if (fits) return shardedSchema(schema, name)
+  throw new RequestError(
+    'parameterInvalid',
+    `${SHARD_BY_PROPERTY} must name a required Int64 or VarChar field without a default, in a collection with the primary key 'id' ` +
+      `and neither a partition key nor a field '${COMPOSITE_KEY_NAME}'`,
+  )
+}
+
+export function parseShard({ shardCount }: Collection, header: string): number {
+  if (/^\d+$/.test(header) && Number(header) < shardCount) return Number(header)
+  throw new RequestError('parameterInvalid', `${SHARD_HEADER} must be from 0 to ${shardCount - 1}`)
+}
