@@ -10,6 +10,7 @@ export type DirectedTest = { readonly file: string; readonly title: string }
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
 const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
 const READ_ONLY = 'sim/regressions/library/read-only.test.ts'
+const PINNED = 'sim/regressions/library/pinned-slots.test.ts'
 const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
 
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
@@ -81,6 +82,8 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/redis/redis-connection.test.ts',
     title: 'is not quiescent while a reply awaits its flush',
   },
+  'library-redirected-write-overtaken': { file: PINNED, title: 'no pipelined write fails' },
+  'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
   'library-overtaken-write-applied': {
     file: 'sim/regressions/cluster/call-order.test.ts',
     title: 'that timed out is not applied after a later write',

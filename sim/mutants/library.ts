@@ -11,6 +11,22 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
     'a resent write is refused once a later write of its handle has been applied',
     edit('src/kv/session.ts', 'if (isOvertaken) return', 'if (false) return'),
   ),
+  {
+    ...bug(
+      'redirected-write-overtaken',
+      'a write that follows its slot back to the first group is not refused',
+      edit('src/kv/session.ts', 'const next = isSettling ?', 'const next = false ?'),
+    ),
+    isDirectedOnly: true,
+  },
+  {
+    ...bug(
+      'pinned-slots-move',
+      'a command moves pinned key slots only if it is forced',
+      edit('src/cluster/key-slots.ts', 'isForced ? null : pinReason(before)', 'null'),
+    ),
+    isDirectedOnly: true,
+  },
   bug(
     'recorded-pop-abandoned',
     'a pop with an unknown outcome is resent even if a later write has succeeded',

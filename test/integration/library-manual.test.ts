@@ -14,6 +14,7 @@ for (const page of [
   'errors.md',
   'testing.md',
   'deploying.md',
+  'growing.md',
   'library.md',
   'queries.md',
   'user-input.md',

@@ -139,7 +139,7 @@ test('no pipelined write fails while a slot leaves and returns', () =>
       for (const group of [2, 1, 2, 1]) await place(`MOVE ${SLOT} ${SLOT} ${group}`)
       isMoving = false
     }
-    await Promise.all([write(), move()])
+    await assert.doesNotReject(Promise.all([write(), move()]))
     assert.deepEqual(await db.keys.command('MGET', 'a', 'b'), [String(rounds), String(rounds)])
   }))
 
