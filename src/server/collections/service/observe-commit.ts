@@ -1,4 +1,5 @@
 /** Reports the slots of a commit to `CrossSlotCalls`. The members of a group count separately, because a handle can send them so. */
+import { isBucketed } from '../../../base/buckets.ts'
 import { MIGRATION_JOURNAL } from '../../../base/ids.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { commandKeys } from '../../../kv/command-keys.ts'
@@ -42,6 +43,7 @@ function keysOf(commands: Commit['commands']): readonly SlotUse[] {
 }
 
 function shardsOf({ request, collection, mutation }: Statement): readonly SlotUse[] {
+  if (isBucketed(collection.id)) return []
   // A migration moves its journal to the group of the table when it has to.
   if (collection.name.startsWith(MIGRATION_JOURNAL)) return []
   return (request.read ? shardNumbers(collection) : (mutation?.shards ?? [])).map((number) => ({
