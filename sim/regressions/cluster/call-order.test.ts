@@ -1,5 +1,4 @@
 /** The call order of a connection and of a `connect()` handle, through outages and beside other writers. */
-
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
@@ -9,7 +8,6 @@ import { type Scenario, startScenario } from '../../cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../cluster/scenario-client.ts'
 import { createSimClock } from '../../world/clock.ts'
 import { attachApplication } from '../library/connect-scenario.ts'
-import { sendPlacement } from './operator.ts'
 
 /** Connects to the leader only. */
 async function connect(scenario: Scenario, losesData = (): boolean => false): Promise<Database> {
@@ -40,22 +38,11 @@ function repeat({ cluster }: Scenario, everyMs: number, step: () => unknown): ()
   return () => clock.kill()
 }
 
-for (const [firstKey, hasMoved] of [
-  ['k', false],
-  ['other', false],
-  ['other', true],
-] as const)
-  test(`a write to ${firstKey} that timed out is not applied after a later write to k whose reply was lost${hasMoved ? ', after a bucket has moved' : ''}`, async () => {
+for (const firstKey of ['k', 'other'])
+  test(`a write to ${firstKey} that timed out is not applied after a later write to k whose reply was lost`, async () => {
     const scenario = await startScenario({ seed: 1, nodes: 3 })
     let losses = 0
-    const { keys, collections } = await connect(scenario, () => losses-- > 0)
-    if (hasMoved) {
-      await scenario.settle('the table', collections.create('sharded', { shardBy: 'id' }))
-      for (const words of [['ADDGROUP'], ['MOVEBUCKETS', '0', '0', '2']]) {
-        assert.match(await sendPlacement(scenario.cluster, words), /configuration/)
-        await scenario.cluster.run(3_000)
-      }
-    }
+    const { keys } = await connect(scenario, () => losses-- > 0)
     const restore = loseQuorum(scenario)
     await scenario.cluster.run(3_000)
     const first = orCode(keys.set(firstKey, 'first'))

@@ -1,7 +1,9 @@
 /** Scaling commands keep a working application working (docs/operations/scaling.md#pinned-key-slots). */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
+import { ORDERED_SESSION_PREFIX } from '../../../src/kv/ordered-session.ts'
 import { examine } from '../../../src/server/diagnosis/examine.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
@@ -12,7 +14,7 @@ type Placement = {
   pinReason: string | null
   moves: unknown[]
   changes: unknown[]
-  groups: { slots: unknown }[]
+  groups: { slots: unknown; buckets?: unknown[] }[]
 }
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
@@ -125,6 +127,37 @@ test('commits in different slots form a group whenever one group owns all key sl
       await together(db, commit, 'a')
       assert.equal(sent.callCount(), 1, commands.join())
     }
+  }))
+
+test('a rebalance of pinned slots moves half of the buckets, and keeps the call order and group commit', ({
+  mock,
+}) =>
+  runConnected({ seed: 'buckets', nodes: 1, node }, async (scenario) => {
+    const { db, place, client, running } = await prepare(scenario)
+    await db.collections.create('sharded', { shardBy: 'id' })
+    await commit(db, 'a', 'b')
+    await place('ADDGROUP')
+    const [, added] = (await place('REBALANCE')).groups
+    assert.deepEqual([added?.slots, added?.buckets?.length], [[], 8])
+    const sent = mock.method(running.collections, 'commit').mock
+    await together(db, commit, 'b')
+    assert.equal(sent.callCount(), 1)
+    const startedMs = String(Math.floor(createSimClock(scenario.cluster.scheduler).wallMs()))
+    const write = async (sequence: string, key: string) =>
+      JSON.stringify(
+        await client.call(
+          'HOLDFAST.ONCE',
+          ORDERED_SESSION_PREFIX.padEnd(32, '0'),
+          startedMs,
+          sequence,
+          '1',
+          'SET',
+          key,
+          'x',
+        ),
+      )
+    assert.match(await write('2', 'a'), /OK/)
+    assert.match(await write('1', 'b'), /SESSIONOVERTAKEN/)
   }))
 
 test('no pipelined write fails while a slot leaves and returns', () =>

@@ -16,6 +16,7 @@ import { connect, open } from '../../../src/index.ts'
 import { numberOption } from '../../../tools/number-option.ts'
 import {
   type HoldfastProcess,
+  readEndpointsJson,
   runHoldfast,
   startHoldfast,
   temporaryDirectory,
@@ -45,10 +46,13 @@ class Shell {
     this.#root = root
   }
 
-  async run(lines: readonly string[]): Promise<void> {
-    for (const line of lines) {
+  /** `NODE` in a line stands for the ID of `subject`. */
+  async run(lines: readonly string[], subject = 'n1'): Promise<void> {
+    for (let line of lines) {
+      if (line.includes('NODE'))
+        line = line.replace('NODE', (await readEndpointsJson(join(this.#root, subject))).nodeId)
       console.log(`${(performance.now() / 1_000).toFixed(0)} s $ ${line}`)
-      const [, node = ''] = /--node-id (\w+)/.exec(line) ?? []
+      const [, node = 'n1'] = /--node-id (\w+)/.exec(line) ?? []
       const [program, ...words] = line
         .split(' ')
         .map((word) =>
@@ -117,7 +121,7 @@ test('an application grows from open() to two groups', async (t) => {
     await stage('two groups')
     await checkShares()
     for (const [node, { line, process }] of shell.nodes) {
-      await shell.run(commandsOf('Restart without an outage').map((command) => command.replace('n2', node)))
+      await shell.run(commandsOf('Restart without an outage'), node)
       process.kill('SIGTERM')
       assert.equal((await process.exited).code, 0, process.err())
       await shell.run([line])

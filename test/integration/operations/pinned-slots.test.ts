@@ -1,0 +1,43 @@
+/** The commands of docs/operations/scaling.md#pinned-key-slots, on a directory that `open()` wrote. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { connect, type Database, open } from '../../../src/index.ts'
+import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+
+const commit = (db: Database) =>
+  db
+    .atomic()
+    .upsertRows('rows', [{ id: 1 }])
+    .set('a', 1)
+    .commit()
+
+test('a server inherits the pin, and a rollback or a rebuild repairs a forced split', async (t) => {
+  const dataDir = await temporaryDirectory(t)
+  const embedded = await open({ dataDir })
+  await embedded.collections.create('rows', {})
+  await commit(embedded)
+  await embedded.close()
+  await startNodeProcess(t, dataDir)
+  const db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(dataDir)).redis.port}`)
+  t.after(() => db.close())
+  const cluster = async (line: string, expected = 0): Promise<string> => {
+    const { code, out, err } = await runHoldfast(t, ['cluster', ...line.split(' '), '--data-dir', dataDir])
+    assert.equal(code, expected, err)
+    return out + err
+  }
+  assert.doesNotMatch(await cluster('add-group --wait'), /CROSSSLOT/)
+  assert.match(
+    await cluster('rebalance --wait'),
+    /the collection rows and the key a in one call\nnothing to move/,
+  )
+  const [, split] = /configuration (\d+)/.exec(await cluster('move 15495 2 --force --wait')) ?? []
+  await assert.rejects(commit(db), { code: 'crossGroup' })
+  await cluster('rollback 1 --wait')
+  await commit(db)
+  assert.match(await cluster(`rollback ${split}`, 1), /add --force/)
+  await cluster(`rollback ${split} --force --wait`)
+  await assert.rejects(commit(db), { code: 'crossGroup' })
+  await db.collections.rebuild('rows', { hashTag: 'a' })
+  await commit(db)
+  assert.match(await cluster('unpin'), /unpinned/)
+})
