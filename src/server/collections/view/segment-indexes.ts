@@ -298,6 +298,7 @@ export class SegmentIndexes {
     return tracked.graphs.map((graph) => {
       let rows = 0
       for (const [number, segment] of tracked.view.segments.entries()) {
+        if (tracked.source?.isDeferred(number, graph) === true) continue
         const index = indexOf(tracked, number, graph)
         if (this.#isDue(segment, index, graph, 0)) rows += unindexedCount(segment, index)
       }

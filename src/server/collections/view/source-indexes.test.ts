@@ -35,7 +35,8 @@ async function begin(isCopying: boolean) {
     onBuild: () => {},
   }
   const logger = createSimLog(createScheduler()).logger('node')
-  const indexes = new SegmentIndexes(createFolder(world), logger, { restNumbersMin: 10 })
+  const folder = createFolder(world)
+  const indexes = new SegmentIndexes(folder, logger, { restNumbersMin: 10 })
   const host = new ViewHost(indexes)
   const settle = async (): Promise<void> => {
     for (let poll = 0; poll < 100; poll++) await setImmediate(indexes.poll())
@@ -52,7 +53,7 @@ async function begin(isCopying: boolean) {
   await write(SOURCE, 0, 100)
   world.added = 0
   host.open(TARGET, { ...PLAIN, source: { shards: [SOURCE], isCopying } })
-  return { world, indexes, host, write, settle }
+  return { world, folder, indexes, host, write, settle }
 }
 
 test("a restored shard indexes only the rows that its source's file lacks, unless that is mostly other rows", async () => {
@@ -92,4 +93,28 @@ test('a rebuild indexes during the copy if the vectors change or the file is cor
     await write(TARGET, 0, 20, isCorrupt ? 0 : 0.5)
     assert.deepEqual([world.added, world.openCount], [20, 2])
   }
+})
+
+test('rows that wait for the end of a rebuild are not pending, so they keep no replica cold', async () => {
+  const { indexes, host, write, settle } = await begin(true)
+  const pending = (): number | undefined => indexes.pendingRows(TARGET)[0]?.rows
+  await write(TARGET, 0, 80)
+  await host.finishLoad(TARGET)
+  await settle()
+  assert.equal(pending(), 0)
+  host.change(TARGET, PLAIN)
+  assert.equal(pending(), 80)
+  await settle()
+  assert.equal(pending(), 0)
+})
+
+test('a restored shard builds its own index if listing the files fails', async (t) => {
+  const { world, folder, host, write, settle } = await begin(false)
+  await write(TARGET, 0, 100)
+  t.mock.method(folder, 'names').mock.mockImplementationOnce(() => {
+    throw new Error('EMFILE: too many open files')
+  })
+  await host.finishLoad(TARGET)
+  await settle()
+  assert.equal(world.added, 100)
 })

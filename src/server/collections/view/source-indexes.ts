@@ -44,10 +44,14 @@ export class SourceIndexes {
     return this.#states.get(keyOf(segment, graph)) === 'done'
   }
 
+  /** Whether the segment gets no index until the rebuild has copied all rows. */
+  isDeferred(segment: number, graph: Graph): boolean {
+    return this.isCopying && this.#states.get(keyOf(segment, graph)) === 'awaitsRows'
+  }
+
   /** Whether `link` should run now. */
   isDue(segment: number, graph: Graph): boolean {
-    const state = this.#states.get(keyOf(segment, graph))
-    return this.isLoaded && (state === undefined || (state === 'awaitsRows' && !this.isCopying))
+    return this.isLoaded && !this.isDone(segment, graph) && !this.isDeferred(segment, graph)
   }
 
   /** Returns the segment's own name for a file that fits. Null if there is none, or if the rebuild is still copying. */
@@ -56,7 +60,7 @@ export class SourceIndexes {
     const view = this.#view
     const indexed = { segment: view.segments[number] as Segment, keyField: view.keyField, field: graph.field }
     this.#states.set(keyOf(number, graph), 'done')
-    for (const name of this.#folder.names()) {
+    for (const name of this.#listFiles()) {
       const file = parseIndexFile(name)
       // Any field's file may fit, because a rebuild renumbers the fields.
       if (file?.shard !== this.#shards.source || !('start' in file) || file.metric !== graph.metric) continue
@@ -84,6 +88,15 @@ export class SourceIndexes {
       }
     }
     return null
+  }
+
+  #listFiles(): readonly string[] {
+    try {
+      return this.#folder.names()
+    } catch (error) {
+      this.#logger.warning('listing the vector index files failed; building a new index', { error })
+      return []
+    }
   }
 
   /** A file fits unless it would be rebuilt at once. During a copy, the rows so far stand for all of them. */
