@@ -181,6 +181,21 @@ export function moveOfSlot({ moves }: Catalog, slot: number): SlotMove | undefin
   return moves.find(({ first, last }) => first <= slot && slot <= last)
 }
 
+/** A move as operators see it. `bucket` is absent for key slots. */
+export type ReportedMove = SlotMove & { readonly bucket?: number }
+
+/** Reports list the two kinds of moves separately, because their readers take the first for ranges of Redis slots. */
+export function splitMoves(
+  moves: readonly SlotMove[],
+): Record<'ofKeys' | 'ofBuckets', readonly ReportedMove[]> {
+  return {
+    ofKeys: moves.filter(({ first }) => !isBucketSlot(first)),
+    ofBuckets: moves
+      .filter(({ first }) => isBucketSlot(first))
+      .map((move) => ({ ...move, bucket: move.first - FIRST_BUCKET_SLOT })),
+  }
+}
+
 /** The owner of each slot. 0 means no owner, since the control group has no slots. */
 function slotOwners(catalog: Catalog): Uint32Array {
   let table = slotTables.get(catalog)
@@ -200,7 +215,11 @@ export function allSlotsOf(record: GroupRecord | undefined): GroupRecord['slots'
 }
 
 /** Whether the buckets have owners, which they get with the cluster's first sharded table. */
-export function hasBuckets({ groups }: Catalog): boolean {
+export function hasBuckets({
+  groups,
+}: {
+  readonly groups: readonly Pick<GroupRecord, 'buckets'>[]
+}): boolean {
   return groups.some(({ buckets }) => buckets !== undefined)
 }
 

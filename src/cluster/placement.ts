@@ -39,7 +39,13 @@ export function moveBuckets(catalog: Catalog, first: number, last: number, to: G
     }
   if (!hasBuckets(catalog))
     return { refusal: 'there are no buckets to move: the cluster has no sharded table' }
-  const planned = moveRange(bucketView(catalog), 'buckets', first, last, to)
+  const view = bucketView(catalog)
+  const rival = view.moves.find((move) => move.first >= first && move.first <= last && move.to !== to)
+  if (rival !== undefined)
+    return {
+      refusal: `bucket ${rival.first} is already moving to group ${rival.to} (move ${rival.number}): wait for it, or cancel it`,
+    }
+  const planned = moveRange(view, 'buckets', first, last, to)
   return 'refusal' in planned ? planned : { catalog: adoptMoves(catalog, planned.catalog, FIRST_BUCKET_SLOT) }
 }
 
@@ -191,7 +197,10 @@ export function endMove(catalog: Catalog, number: number, isDone: boolean): Cata
   const groups = catalog.groups.map((one) => {
     if (isBucketSlot(move.first)) return afterBucketMove(one, move)
     const others = one.slots.flatMap(([first, last]) => without(first, last, move))
-    return { ...one, slots: one.group === move.to ? joined([...others, [move.first, move.last]]) : others }
+    return {
+      ...one,
+      slots: one.group === move.to ? joinRanges([...others, [move.first, move.last]]) : others,
+    }
   })
   return emptyLeavingGroups({ ...withGroups(catalog, groups), moves })
 }
@@ -211,7 +220,7 @@ function without(first: number, last: number, gone: Pick<SlotMove, 'first' | 'la
   return gone.last < last ? [...before, [gone.last + 1, last]] : before
 }
 
-function joined(ranges: readonly SlotPair[]): readonly SlotPair[] {
+export function joinRanges(ranges: readonly SlotPair[]): readonly SlotPair[] {
   const whole: SlotPair[] = []
   for (const [first, last] of ranges.toSorted(([left], [right]) => left - right)) {
     const before = whole.at(-1)

@@ -71,6 +71,15 @@ export function groupsCard(state: DashboardState): ComponentChildren {
         },
         { title: 'Replicas', cell: (group) => replicaBadges(group, state) },
         { title: 'Slots', cell: ({ slots }) => slotRanges(slots) },
+        ...(groups.some(({ buckets }) => buckets)
+          ? [
+              {
+                title: 'Buckets',
+                isNumeric: true,
+                cell: ({ buckets }: GroupView) => formatCount(buckets?.length),
+              },
+            ]
+          : []),
         { title: 'Keys', isNumeric: true, cell: ({ keys }) => formatCount(keys) },
         { title: 'Term', isNumeric: true, cell: ({ term }) => formatCount(term) },
         { title: 'Commit index', isNumeric: true, cell: ({ commit }) => formatCount(commit) },
@@ -126,7 +135,9 @@ function slotMap({ groups, moves }: DashboardState): ComponentChildren {
     groups.flatMap(({ id, slots }) =>
       slots.map(([first, last]) => segment(first, last, colourOf(id), `Group ${id}`, `Group ${id}`)),
     ),
-    moves.map(({ first, last, to }) => segment(first, last, 'moving', `Moving to group ${to}`)),
+    moves
+      .filter(({ bucket }) => bucket === undefined)
+      .map(({ first, last, to }) => segment(first, last, 'moving', `Moving to group ${to}`)),
   )
 }
 
@@ -140,7 +151,11 @@ export function movesCard({ moves }: DashboardState): ComponentChildren {
       empty: 'No slots are moving.',
       columns: [
         { title: 'Move', cell: ({ id }) => id },
-        { title: 'Slots', cell: ({ first, last }) => slotRanges([[first, last]]) },
+        {
+          title: 'Slots',
+          cell: ({ first, last, bucket }) =>
+            bucket === undefined ? slotRanges([[first, last]]) : `bucket ${bucket}`,
+        },
         { title: 'Groups', cell: ({ from, to }) => `${from} → ${to}` },
         { title: 'State', cell: moveState },
         { title: 'Copied', isNumeric: true, cell: ({ progress }) => formatBytes(progress?.copiedBytes) },

@@ -83,6 +83,7 @@ export type GroupView = {
   readonly commit: number | null
   readonly keys: number | null
   readonly slots: readonly (readonly [number, number])[]
+  readonly buckets?: readonly number[]
   readonly replicas: readonly {
     readonly node: string
     readonly isLearner: boolean
@@ -94,6 +95,8 @@ export type MoveView = {
   readonly id: number
   readonly first: number
   readonly last: number
+  /** Absent for a move of key slots. */
+  readonly bucket?: number
   readonly from: number
   readonly to: number
   readonly isCancelled: boolean

@@ -121,6 +121,7 @@ export type PlacementChange =
   | { readonly kind: 'rebalance'; readonly isForced?: boolean }
   | { readonly kind: 'unpin' }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
+  | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: number }
   | { readonly kind: 'cancel'; readonly move: number }
   | { readonly kind: 'addGroup' }
   | { readonly kind: 'removeGroup'; readonly group: number; readonly isForced?: boolean }

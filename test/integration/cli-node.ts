@@ -22,21 +22,27 @@ export async function startCliNode(t: TestContext, flags: readonly string[] = []
   await startNodeProcess(t, dataDir, flags)
   const db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(dataDir)).redis.port}`)
   t.after(() => db.close())
-  const run: CliNode['run'] = async (words, context) => {
-    const result = { code: 0, out: '', err: '' }
-    result.code = await runProgram([...words, '--data-dir', dataDir], {
-      environment: { XDG_STATE_HOME: directory },
-      processId: process.pid,
-      write: (text) => {
-        result.out += text
-      },
-      writeError: (text) => {
-        result.err += text
-      },
-      exit: (code) => assert.fail(`the command exited with ${code}`),
-      ...context,
-    })
-    return result
-  }
+  const run: CliNode['run'] = (words, context) =>
+    runCli([...words, '--data-dir', dataDir], { environment: { XDG_STATE_HOME: directory }, ...context })
   return { db, directory, dataDir, run }
+}
+
+export async function runCli(
+  words: readonly string[],
+  context?: Partial<CommandContext>,
+): Promise<CliResult> {
+  const result = { code: 0, out: '', err: '' }
+  result.code = await runProgram(words, {
+    environment: {},
+    processId: process.pid,
+    write: (text) => {
+      result.out += text
+    },
+    writeError: (text) => {
+      result.err += text
+    },
+    exit: (code) => assert.fail(`the command exited with ${code}`),
+    ...context,
+  })
+  return result
 }

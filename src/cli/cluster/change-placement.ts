@@ -1,6 +1,7 @@
 /** Shows or changes the placement of groups and slots, and prints the result. */
 import { setTimeout } from 'node:timers/promises'
-import type { GroupRecord, NodeRecord, SlotMove } from '../../cluster/catalog.ts'
+import { type GroupRecord, hasBuckets, type NodeRecord, type ReportedMove } from '../../cluster/catalog.ts'
+import { joinRanges } from '../../cluster/placement.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { describeWarmth, type Warmth } from '../../server/collections/warmth/warmth.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
@@ -15,21 +16,23 @@ export type PlacementFlags = NodeFlags & {
   readonly json?: true
   readonly wait?: true
   readonly force?: true
+  readonly buckets?: true
 }
 
 /** The reply of HOLDFAST.PLACEMENT. A past configuration has only groups and their slots. */
 type Placement = {
   readonly configuration: number
   readonly nodes?: readonly Pick<NodeRecord, 'nodeId' | 'replicaId' | 'redis'>[]
-  readonly groups: readonly (Pick<GroupRecord, 'group' | 'slots'> & {
+  readonly groups: readonly (Pick<GroupRecord, 'group' | 'slots' | 'buckets'> & {
     readonly replicas?: GroupRecord['replicas']
     readonly leader?: string | null
   })[]
   readonly pinReason?: string | null
   readonly changes?: readonly string[]
   readonly moves?: readonly Move[]
+  readonly bucketMoves?: readonly Move[]
 }
-type Move = SlotMove & { readonly sentBytes: number | null; readonly views?: Warmth }
+type Move = ReportedMove & { readonly sentBytes: number | null; readonly views?: Warmth }
 
 const POLL_MS = 200
 const LINE_MS = 2_000
@@ -55,9 +58,9 @@ export async function changePlacement(
     const placement = await withProgress(target, last ?? answer)
     context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
     if (last === null) return silence(context)
-    if (flags.wait !== true || isChangeApplied(words, placement)) {
-      if (flags.json !== true)
-        context.write(describeOutcome(words, JSON.parse(answer) as Placement, placement))
+    const accepted = JSON.parse(answer) as Placement
+    if (flags.wait !== true || isChangeApplied(words, accepted, placement)) {
+      if (flags.json !== true) context.write(describeOutcome(words, accepted, placement))
       return EXIT_OK
     }
     context.writeError(
@@ -87,12 +90,15 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   if (kind === 'ADDGROUP') return 'group added; assign slots to it with holdfast cluster rebalance\n'
   if (movesOf(accepted).length > 0) return 'slot migration finished\n'
   if (kind === 'MOVE') return `nothing to move: group ${words.at(-1)} already owns these slots\n`
+  if (kind === 'MOVEBUCKETS') return `nothing to move: group ${words.at(-1)} already owns these buckets\n`
+  if (kind === 'REBALANCE' && latest.pinReason && hasBuckets(latest))
+    return 'nothing to move: the buckets are already balanced\n'
   if (kind === 'REBALANCE' && latest.pinReason)
     return 'nothing to move: while the key slots are pinned, only tables with shardBy spread over the groups\n'
   return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''
 }
 
-/** A rollback creates a new configuration. Slots whose former group no longer exists are not moved. */
+/** A rollback creates a new configuration. Slots and buckets whose former group no longer exists are not moved. */
 export async function rollBack(
   configuration: string,
   flags: PlacementFlags,
@@ -104,7 +110,7 @@ export async function rollBack(
       JSON.parse(await askNode(target, ['HOLDFAST.PLACEMENT', ...withForce(words, flags)])) as Placement
     const before = await ask('SHOW', configuration)
     // Cancel the running moves first, because a slot that is already moving cannot be moved.
-    for (const { number } of (await ask('SHOW')).moves ?? [])
+    for (const { number } of allMoves(await ask('SHOW')))
       await ask('CANCEL', String(number)).catch(() => null)
     if ((await untilSettled(target, JSON.stringify(await ask('SHOW')), movesOf, context)) === null)
       return silence(context)
@@ -112,10 +118,17 @@ export async function rollBack(
     const present = before.groups.filter(({ group }) => groups.some((one) => one.group === group))
     for (const { group, slots } of present)
       for (const [first, last] of slots) await ask('MOVE', String(first), String(last), String(group))
+    for (const { group, buckets } of present)
+      for (const range of bucketRanges(buckets)) await ask('MOVEBUCKETS', ...range.map(String), String(group))
     const code = await changePlacement(['SHOW'], flags, context)
-    const gone = before.groups.filter((one) => !present.includes(one) && one.slots.length > 0)
-    for (const { group, slots } of gone)
-      context.writeError(`group ${group} no longer exists: slots ${showSlots(slots)} were not moved back\n`)
+    const gone = before.groups
+      .filter((one) => !present.includes(one))
+      .flatMap(({ group, slots, buckets }) =>
+        Object.entries({ slots, buckets: bucketRanges(buckets) })
+          .filter(([, ranges]) => ranges.length > 0)
+          .map(([unit, ranges]) => `group ${group} no longer exists: ${unit} ${showSlots(ranges)}`),
+      )
+    for (const what of gone) context.writeError(`${what} were not moved back\n`)
     if (gone.length > 0) return EXIT_FAILED
     const after = await ask('SHOW')
     if (code !== EXIT_OK || flags.wait !== true || hasAll(after, present)) return code
@@ -128,9 +141,23 @@ export async function rollBack(
 }
 
 function hasAll(present: Placement, wanted: Placement['groups']): boolean {
-  return wanted.every(({ group, slots }) =>
-    slots.every(([first, last]) => hasSlots(present, group, first, last)),
+  return wanted.every(
+    ({ group, slots, buckets = [] }) =>
+      slots.every(([first, last]) => hasSlots(present, group, first, last)) &&
+      buckets.every((bucket) => ownerOfBucket(present, bucket) === group),
   )
+}
+
+function ownerOfBucket({ groups }: Placement, bucket: number): number | undefined {
+  return groups.find(({ buckets }) => buckets?.includes(bucket))?.group
+}
+
+function bucketRanges(buckets: readonly number[] = []): GroupRecord['slots'] {
+  return joinRanges(buckets.map((bucket) => [bucket, bucket]))
+}
+
+function allMoves({ moves = [], bucketMoves = [] }: Placement): readonly Move[] {
+  return [...moves, ...bucketMoves]
 }
 
 function silence(context: CommandContext): number {
@@ -213,19 +240,21 @@ async function withLeaders(target: NodeTarget, answer: string): Promise<Placemen
 /** As `withLeaders`, and fills in the progress of each move, which only the leader of its source group knows. */
 async function withProgress(target: NodeTarget, answer: string): Promise<Placement> {
   const placement = await withLeaders(target, answer)
-  const { nodes = [], groups, moves } = placement
+  const { nodes = [], groups, moves, bucketMoves } = placement
   if (moves === undefined) return placement
-  const sources = groups.filter(({ group }) => moves.some(({ from }) => from === group))
+  const sources = groups.filter(({ group }) => allMoves(placement).some(({ from }) => from === group))
   const drivers = nodes.filter(({ nodeId }) => sources.some(({ leader }) => leader === nodeId))
   const replies = await Promise.all(
     drivers.map(({ redis }) => askAny([{ ...target, address: redis }], REPLICA_TIMEOUT_MS)),
   )
   const running = replies
-    .flatMap((reply) => (reply === null ? [] : ((JSON.parse(reply) as Placement).moves ?? [])))
+    .flatMap((reply) => (reply === null ? [] : allMoves(JSON.parse(reply) as Placement)))
     .filter(({ sentBytes }) => sentBytes !== null)
+  const update = (move: Move): Move => running.find(({ number }) => number === move.number) ?? move
   return {
     ...placement,
-    moves: moves.map((move) => running.find(({ number }) => number === move.number) ?? move),
+    moves: moves.map(update),
+    ...(bucketMoves && { bucketMoves: bucketMoves.map(update) }),
   }
 }
 
@@ -242,8 +271,10 @@ function describeMove({
 /** Describes the work that is still pending. */
 type Pending = (placement: Placement) => readonly string[]
 
-const movesOf: Pending = ({ moves = [] }) =>
-  moves.length === 0 ? [] : [`${counted(moves.length, 'slot range')} left to migrate`]
+const movesOf: Pending = ({ moves = [], bucketMoves = [] }) =>
+  Object.entries({ 'slot range': moves, bucket: bucketMoves }).flatMap(([unit, { length }]) =>
+    length === 0 ? [] : [`${counted(length, unit)} left to migrate`],
+  )
 
 /** Considers only the requested change, because a node that never returns can block other changes indefinitely. */
 function pendingOf([kind, name]: readonly string[]): Pending {
@@ -271,7 +302,7 @@ async function untilSettled(
     if (left.length === 0) return answer
     if (performance.now() - reportedMs >= LINE_MS) {
       reportedMs = performance.now()
-      const { moves = [] } = await withProgress(target, answer)
+      const moves = allMoves(await withProgress(target, answer))
       const running = moves
         .filter((move) => move.sentBytes)
         .map((move) => `move ${move.number}: ${describeMove(move)}`)
@@ -301,8 +332,16 @@ async function askAny(targets: readonly NodeTarget[], timeoutMs?: number): Promi
   return null
 }
 
-/** Checks the result of `MOVE first last group`. Other changes have nothing to check. */
-function isChangeApplied([kind, ...numbers]: readonly string[], placement: Placement): boolean {
+/** Checks the result of `MOVE first last group`, and of bucket moves. Other changes have nothing to check. */
+function isChangeApplied(
+  [kind, ...numbers]: readonly string[],
+  { bucketMoves = [] }: Placement,
+  placement: Placement,
+): boolean {
+  if (kind === 'MOVEBUCKETS' || kind === 'REBALANCE')
+    return bucketMoves.every(
+      ({ bucket, to, isCancelled }) => isCancelled || ownerOfBucket(placement, bucket as number) === to,
+    )
   if (kind !== 'MOVE') return true
   const [first, last, to] = numbers.map(Number) as [number, number, number]
   return hasSlots(placement, to, first, last)
@@ -313,17 +352,23 @@ function hasSlots({ groups }: Placement, wanted: number, first: number, last: nu
   return slots.some((range) => range[0] <= first && range[1] >= last)
 }
 
-function render({ configuration, groups, changes = [], moves = [], pinReason }: Placement): string {
-  const rows = groups.map(({ group, slots, leader = null }) => {
+function render(placement: Placement): string {
+  const { configuration, groups, changes = [], pinReason } = placement
+  const moves = allMoves(placement)
+  const titles = ['GROUP', 'LEADER', 'COUNT', 'SLOTS', ...(hasBuckets(placement) ? ['BUCKETS'] : [])]
+  const rows = groups.map(({ group, slots, buckets, leader = null }) => {
     const count = slots.reduce((sum, [first, last]) => sum + last - first + 1, 0)
-    return [group, leader ?? '-', count, showSlots(slots)]
+    return [group, leader ?? '-', count, showSlots(slots), showSlots(bucketRanges(buckets))].slice(
+      0,
+      titles.length,
+    )
   })
   const lines = [...(pinReason ? [pinReason] : []), ...changes].map((change) => `${change}\n`).join('')
-  const table = `configuration ${configuration}\n${renderColumns(['GROUP', 'LEADER', 'COUNT', 'SLOTS'], rows)}${lines}`
+  const table = `configuration ${configuration}\n${renderColumns(titles, rows)}${lines}`
   if (moves.length === 0) return table
-  const moving = moves.map(({ number, first, last, from, to, ...state }) => [
+  const moving = moves.map(({ number, first, last, bucket, from, to, ...state }) => [
     number,
-    showSlots([[first, last]]),
+    bucket === undefined ? showSlots([[first, last]]) : `bucket ${bucket}`,
     from,
     to,
     describeMove(state),

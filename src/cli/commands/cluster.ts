@@ -80,18 +80,19 @@ type Add = (name: string, description: string) => Command
 type Run = (words: readonly string[], flags: PlacementFlags) => Promise<void>
 
 function addSlotCommands(add: Add, run: Run): void {
-  add('move', 'Migrate slots to another group.')
+  add('move', 'Migrate key slots or buckets to another group.')
     .argument('<slots>', 'a slot or a range, such as 100-199', parseSlots)
     .argument('<group>', 'group number')
+    .option('--buckets', 'the range names buckets of sharded tables, from 0 to 15')
     .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
     .action((slots: readonly string[], group: string, flags: PlacementFlags) =>
-      run(['MOVE', ...slots, group], flags),
+      run([flags.buckets === true ? 'MOVEBUCKETS' : 'MOVE', ...slots, group], flags),
     )
   add('cancel', 'Cancel a slot migration that has not completed.')
     .argument('<move>', 'move number, from cluster show')
     .action((move: string, flags: PlacementFlags) => run(['CANCEL', move], flags))
-  add('rebalance', 'Distribute slots evenly among the groups, migrating as few as possible.')
+  add('rebalance', 'Distribute slots and buckets evenly among the groups, migrating as few as possible.')
     .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
     .action((flags: PlacementFlags) => run(['REBALANCE'], flags))
@@ -109,7 +110,7 @@ function addMemberCommands(add: Add, run: Run): void {
     .alias('join')
     .option('--wait', 'wait until the group is ready')
     .action((flags: PlacementFlags) => run(['ADDGROUP'], flags))
-  add('remove-group', 'Migrate all slots off a group, then remove it.')
+  add('remove-group', 'Migrate all slots and buckets off a group, then remove it.')
     .alias('leave')
     .option('--force', FORCE_HELP)
     .argument('<group>', 'group number')

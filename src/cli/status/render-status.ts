@@ -117,7 +117,17 @@ function nodeRow({
   ]
 }
 
-function groupRow({ gid, leader, term, commit, keys, slots, replicas, local }: GroupStatus): readonly Cell[] {
+function groupRow({
+  gid,
+  leader,
+  term,
+  commit,
+  keys,
+  slots,
+  buckets = [],
+  replicas,
+  local,
+}: GroupStatus): readonly Cell[] {
   const here =
     local === null
       ? '-'
@@ -128,7 +138,7 @@ function groupRow({ gid, leader, term, commit, keys, slots, replicas, local }: G
     term,
     commit,
     keys ?? '-',
-    showSlots(slots),
+    showSlots(slots) + (buckets.length === 0 ? '' : ` (${counted(buckets.length, 'bucket')})`),
     replicas.map(showReplica).join(', '),
     here,
   ]

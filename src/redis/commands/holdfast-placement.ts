@@ -91,6 +91,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
           'MOVE <first> <last> <group> [FORCE]',
           'Move slots to another group; FORCE also moves pinned slots.',
         ],
+        ['MOVEBUCKETS <first> <last> <group>', 'Move buckets of sharded tables to another group.'],
         ['REBALANCE [FORCE]', 'Balance slots across groups with the fewest moves.'],
         ['REMOVEGROUP <group> [FORCE]', 'Move the slots of a group away and remove it.'],
         ['REMOVENODE <node> [FORCE]', 'Remove a node; FORCE allows fewer nodes than replicas.'],
@@ -109,6 +110,12 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
           ...force,
         }),
       ),
+    ),
+    subcommand('movebuckets', 5, '0.7.0', 'Moves buckets to another group.', (_session, args, server) =>
+      withNumbers(args.slice(2), (numbers) => {
+        const [first, last, to] = numbers as [number, number, number]
+        return server.placement.change({ kind: 'moveBuckets', first, last, to })
+      }),
     ),
     subcommand('rebalance', -2, '0.1.0', 'Balances slots across groups.', (_session, args, server) =>
       withForce(args, 0, (_numbers, force) => server.placement.change({ kind: 'rebalance', ...force })),

@@ -4,7 +4,7 @@ import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, GROUP_ID_MAX, type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
+import { type Catalog, type SlotMove, splitMoves } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import { pinReason } from '../../cluster/key-slots.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
@@ -48,7 +48,7 @@ export function placementControl(sources: PlacementSources): PlacementControl {
   }
   return {
     change: async (change) => {
-      const group = change.kind === 'move' ? change.to : 'group' in change ? change.group : 0
+      const group = 'to' in change ? change.to : 'group' in change ? change.group : 0
       if (!isGroupNumber(group)) return error(`ERR there is no group ${group}`)
       if (change.kind === 'transferLeader') {
         const known = await askCluster(router(), { kind: 'read' }, false)
@@ -102,6 +102,8 @@ function commandOf(change: Ordered): ClusterCommand {
   switch (change.kind) {
     case 'move':
       return { ...change, kind: 'moveSlots', to: makeGroupId(change.to) }
+    case 'moveBuckets':
+      return { ...change, to: makeGroupId(change.to) }
     case 'cancel':
       return { kind: 'cancelMove', move: change.move }
     case 'removeGroup':
@@ -146,6 +148,11 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
   const { configuration, nodes, groups, moves } = catalog
   const nameOf = (replica: ReplicaId | null): string | null =>
     nodes.find(({ replicaId }) => replicaId === replica)?.nodeId ?? null
+  const { ofKeys, ofBuckets } = splitMoves(moves)
+  const withProgress = (move: SlotMove): object => {
+    const progress = sources.moves()?.progressOf(move.number)
+    return { ...move, sentBytes: progress?.copiedBytes ?? null, views: progress?.views }
+  }
   return {
     configuration,
     nodes: nodes.map(({ nodeId, replicaId, redis, leaving }) => ({ nodeId, replicaId, redis, leaving })),
@@ -153,9 +160,7 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
     changes: pendingChanges(catalog),
     pinReason: pinReason(catalog),
     isBalancingPaused: catalog.isBalancingPaused === true,
-    moves: moves.map((move) => {
-      const progress = sources.moves()?.progressOf(move.number)
-      return { ...move, sentBytes: progress?.copiedBytes ?? null, views: progress?.views }
-    }),
+    moves: ofKeys.map(withProgress),
+    ...(ofBuckets.length > 0 && { bucketMoves: ofBuckets.map(withProgress) }),
   }
 }

@@ -9,6 +9,7 @@ import { type Examined, examine } from '../diagnosis/examine.ts'
 import { newestOfGroups } from '../diagnosis/newest-of-groups.ts'
 import type { Labels } from '../monitoring/metrics-text.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { allMigrations } from '../monitoring/node-status.ts'
 import type { ReportOutcome } from './node-reports.ts'
 
 export type ClusterViews = Pick<
@@ -35,7 +36,7 @@ export function clusterViews(own: NodeStatus, catalog: Catalog | null, reports: 
       since,
     })),
   )
-  const migrations = statuses.flatMap((status) => status.migrations ?? [])
+  const migrations = statuses.flatMap(allMigrations)
   const isServing = groups.every(({ leader }) => leader !== null)
   return {
     health: !isServing ? 'unavailable' : problems.length + alerts.length > 0 ? 'degraded' : 'healthy',
@@ -45,7 +46,7 @@ export function clusterViews(own: NodeStatus, catalog: Catalog | null, reports: 
       .toSorted((left, right) => left.id.localeCompare(right.id, 'en', { numeric: true }))
       .map((node) => nodeView(node, reports.get(node.id) ?? 'disconnected')),
     groups,
-    moves: (own.migrations ?? []).map(({ number, progress: _, ...move }) => ({
+    moves: allMigrations(own).map(({ number, progress: _, ...move }) => ({
       ...move,
       id: number,
       progress: migrations.find((one) => one.number === number && one.progress !== null)?.progress ?? null,
@@ -115,9 +116,11 @@ function groupViews(statuses: readonly NodeStatus[], catalog: Catalog | null): r
   const founded = (catalog?.groups ?? []).filter(({ founding }) => founding === null)
   return [{ group: CONTROL_GROUP, slots: [], replicas: [] }, ...founded].map(({ group, slots, replicas }) => {
     const status = reported.find(({ gid }) => gid === group)
+    const buckets = founded.find((one) => one.group === group)?.buckets
     return {
       id: group,
       slots,
+      ...(buckets && { buckets }),
       leader: status?.leader ?? null,
       term: status?.term ?? null,
       commit: status?.commit ?? null,

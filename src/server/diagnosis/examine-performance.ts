@@ -4,6 +4,7 @@
  */
 import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
+import { allMigrations } from '../monitoring/node-status.ts'
 import type { Finding } from './finding.ts'
 
 export type PerformanceLimits = { readonly diskLatencyMs: number; readonly roundTripMs: number }
@@ -106,14 +107,14 @@ function stalledCommits(statuses: readonly NodeStatus[]): readonly Finding[] {
   })
 }
 
-function stuckMoves({ migrations = [] }: NodeStatus): readonly Finding[] {
-  return migrations.flatMap(({ number, first, last, from, to, progress }) =>
+function stuckMoves(status: NodeStatus): readonly Finding[] {
+  return allMigrations(status).flatMap(({ number, bucket, first, last, from, to, progress }) =>
     progress === null || progress.stalledMs < MOVE_STALL_MS
       ? []
       : {
           severity: 'warning',
           about: `move ${number}`,
-          what: `slots ${first}-${last} have made no progress from group ${from} to group ${to} for ${Math.floor(progress.stalledMs / 1_000)} s`,
+          what: `${bucket === undefined ? `slots ${first}-${last} have` : `bucket ${bucket} has`} made no progress from group ${from} to group ${to} for ${Math.floor(progress.stalledMs / 1_000)} s`,
           action: `Check that group ${to} has a leader and free disk space. The move resumes by itself; holdfast cluster cancel ${number} abandons it.`,
         },
   )

@@ -4,6 +4,8 @@
  * The nodes' own alerts are passed on unchanged. The checks here find what no node knows alone, such as partitions and
  * unserved slots.
  */
+
+import { BUCKET_COUNT } from '../../base/buckets.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import { showSize } from '../../base/show-quantity.ts'
@@ -171,12 +173,22 @@ function unservedSlots(nodes: readonly Examined[]): readonly Finding[] {
   const isServed = new Uint8Array(SLOT_COUNT)
   for (const { slots } of groups) for (const [first, last] of slots) isServed.fill(1, first, last + 1)
   const missing = isServed.reduce((sum, served) => sum + 1 - served, 0)
-  if (missing === 0 || nodes.every(({ answer }) => answer === null)) return []
+  const buckets = new Set(groups.flatMap((group) => group.buckets ?? []))
+  // The nodes answer at different times, so a moving bucket can be in no report although all groups are reachable.
+  const lacksGroup = nodes.some(({ answer }) =>
+    answer?.status.groupsElsewhere.some((id) => groups.every(({ gid }) => gid !== id)),
+  )
+  const missingBuckets = lacksGroup && groups.some((group) => group.buckets) ? BUCKET_COUNT - buckets.size : 0
+  const unserved = [
+    ...(missing > 0 ? [`${missing} of ${SLOT_COUNT} slots`] : []),
+    ...(missingBuckets > 0 ? [`${missingBuckets} of ${BUCKET_COUNT} buckets`] : []),
+  ]
+  if (unserved.length === 0 || nodes.every(({ answer }) => answer === null)) return []
   return [
     {
       severity: 'critical',
       about: 'cluster',
-      what: `${missing} of ${SLOT_COUNT} slots have no reachable group`,
+      what: `${unserved.join(' and ')} have no reachable group`,
       action: 'Start the nodes that host the missing groups.',
     },
   ]

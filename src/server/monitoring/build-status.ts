@@ -1,6 +1,7 @@
 /** Builds a node's status report on itself and its cluster (node-status.ts). */
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
+import { type SlotMove, splitMoves } from '../../cluster/catalog.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 import type { Address } from '../../env/network.ts'
@@ -77,10 +78,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     groupsElsewhere: (catalog?.groups ?? []).map(({ group }) => group).filter((id) => !groups.has(id)),
     unreadyReplicas: sources.unreadyReplicas,
     moves: catalog?.moves.length ?? 0,
-    migrations: (catalog?.moves ?? []).map((move) => ({
-      ...move,
-      progress: sources.progressOf(move.number),
-    })),
+    ...migrationsOf(catalog?.moves ?? [], sources),
     replicaMoves: catalog === null ? [] : sources.replicaMoves.sample(groups.values(), catalog),
     changes: catalog === null ? [] : pendingChanges(catalog),
     crossGroupCalls: sources.crossGroupCalls,
@@ -122,6 +120,18 @@ function summary(node: NodeRecord, sources: StatusSources): NodeSummary {
   }
 }
 
+function migrationsOf(
+  moves: readonly SlotMove[],
+  { progressOf }: StatusSources,
+): Pick<NodeStatus, 'migrations' | 'bucketMigrations'> {
+  const { ofKeys, ofBuckets } = splitMoves(moves)
+  const describe = (move: SlotMove) => ({ ...move, progress: progressOf(move.number) })
+  return {
+    migrations: ofKeys.map(describe),
+    ...(ofBuckets.length > 0 && { bucketMigrations: ofBuckets.map(describe) }),
+  }
+}
+
 function groupStatus(group: AnyGroup, sources: StatusSources): GroupStatus {
   const { catalog } = sources
   const status = group.raft.status()
@@ -137,7 +147,7 @@ function groupStatus(group: AnyGroup, sources: StatusSources): GroupStatus {
     }
   }
   const { voters, votersOutgoing, learners } = status.membership
-  const slots = catalog?.groups.find((record) => record.group === group.id)?.slots ?? []
+  const { slots = [], buckets } = catalog?.groups.find((record) => record.group === group.id) ?? {}
   return {
     gid: group.id,
     term: status.term,
@@ -147,6 +157,7 @@ function groupStatus(group: AnyGroup, sources: StatusSources): GroupStatus {
     commit: status.commit,
     keys: group.id === CONTROL_GROUP ? null : countKeys([group]),
     slots: group.id === CONTROL_GROUP ? [] : slots,
+    ...(buckets && { buckets }),
     local: localStatus(group, sources),
   }
 }

@@ -4,6 +4,7 @@ import { STALE_CAUSES } from '../../replica/recovery/log-conflicts.ts'
 import type { Measurements } from './measurements.ts'
 import type { Metric, Sample } from './metrics-text.ts'
 import type { GroupStatus, LocalReplicaStatus, NodeStatus, StorageState } from './node-status.ts'
+import { allMigrations } from './node-status.ts'
 import { WATCHED_OPERATIONS } from './open-calls.ts'
 
 const MS_PER_SECOND = 1_000
@@ -239,12 +240,9 @@ function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] 
   ]
 }
 
-function progressMetrics({
-  groups,
-  nodes,
-  migrations = [],
-  replicaMoves = [],
-}: NodeStatus): readonly Metric[] {
+function progressMetrics(status: NodeStatus): readonly Metric[] {
+  const { groups, nodes, replicaMoves = [] } = status
+  const migrations = allMigrations(status)
   return [
     gauge(
       'holdfast_group_commit_stalled_seconds',

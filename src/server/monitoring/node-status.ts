@@ -7,7 +7,7 @@ import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
-import type { SlotMove } from '../../cluster/catalog.ts'
+import type { ReportedMove } from '../../cluster/catalog.ts'
 import type { Address } from '../../env/network.ts'
 import type { StaleCause } from '../../replica/recovery/log-conflicts.ts'
 import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
@@ -65,10 +65,12 @@ export type NodeStatus = {
   readonly groupsElsewhere: readonly GroupId[]
   /** Replicas assigned to this node that are not caught-up voters. Absent in the status of an older release. */
   readonly unreadyReplicas?: readonly UnreadyReplica[]
-  /** The number of slot ranges that are migrating between groups. */
+  /** The number of slot ranges and buckets that are migrating between groups. */
   readonly moves: number
-  /** The same moves in detail. Absent before release 0.3.0. */
+  /** The moves of key slots in detail. Absent before release 0.3.0. */
   readonly migrations?: readonly MigrationStatus[]
+  /** The moves of buckets. Absent if there are none. */
+  readonly bucketMigrations?: readonly MigrationStatus[]
   /** Incoming replicas of the groups that this node leads. Absent before release 0.3.0. */
   readonly replicaMoves?: readonly ReplicaMoveStatus[]
   /** Human-readable descriptions of the nodes and groups that are joining or leaving. */
@@ -106,7 +108,14 @@ export type UnreadyReplica = {
 }
 
 /** Only the leader of the source group reports `progress`, once it has begun the move. */
-export type MigrationStatus = SlotMove & { readonly progress: MoveProgress | null }
+export type MigrationStatus = ReportedMove & { readonly progress: MoveProgress | null }
+
+export function allMigrations({
+  migrations = [],
+  bucketMigrations = [],
+}: NodeStatus): readonly MigrationStatus[] {
+  return [...migrations, ...bucketMigrations]
+}
 
 export type NodeSummary = {
   readonly id: NodeId
@@ -145,6 +154,8 @@ export type GroupStatus = {
   readonly keys?: number | null
   /** Ranges with both ends included, ascending: `[0, 16383]` is every slot. */
   readonly slots: readonly (readonly [number, number])[]
+  /** Bucket numbers, ascending. Absent if the group has never owned a bucket. */
+  readonly buckets?: readonly number[]
   /** null: the report comes from another node. */
   readonly local: LocalReplicaStatus | null
 }
