@@ -26,6 +26,7 @@ export const SIMULATION_NAMES = [
   'interference',
   'ingestion',
   'migrations',
+  'buckets',
   'rows',
   'fields',
   'transactions',
@@ -80,6 +81,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return runInterference(seed)
     case 'ingestion':
     case 'migrations':
+    case 'buckets':
     case 'rows':
     case 'fields':
     case 'transactions':

@@ -2,8 +2,11 @@
  * Checks that, once the cluster has converged, exactly one group serves each slot, and no other group keeps records of that
  * slot. It uses the slot ranges that each group stores itself (its scope), not the catalog.
  */
+
+import { isBucketSlot } from '../../src/base/buckets.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
 import { shareSlots } from '../../src/cluster/catalog.ts'
+import { slotOfMovingRecord } from '../../src/kv/record-keys.ts'
 import { bootstrapScope, scopeOf } from '../../src/kv/slots/scope.ts'
 import type { Held } from './engine-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
@@ -22,6 +25,7 @@ export function checkServedSlots(
     [],
   )
   const owners = new Map<number, number>()
+  const bucketOwners = new Map<number, number>()
   for (const group of groups) {
     if (group === CONTROL_GROUP) continue
     const slots = shares.find((share) => share.group === group)?.slots ?? []
@@ -34,6 +38,14 @@ export function checkServedSlots(
     for (const range of ranges) {
       if (range.state !== 'serving' && range.state !== 'leaving')
         throw new Error(`group ${group} still has slots ${range.first}-${range.last} ${range.state}`)
+    }
+    // A scope need not list its buckets, so their records show the owner.
+    for (const key of held.records.keys()) {
+      const slot = slotOfMovingRecord(key)
+      if (slot === null || !isBucketSlot(slot) || serves[slot] !== 1) continue
+      const other = bucketOwners.get(slot) ?? group
+      if (other !== group) throw new Error(`groups ${other} and ${group} both serve records of slot ${slot}`)
+      bucketOwners.set(slot, group)
     }
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       if (serves[slot] !== 1) continue

@@ -34,7 +34,10 @@ export function checkNoStrayRecords(
   const found: ByteString[] = []
   for (const [key, value] of records) {
     const slot = slotOfRecord(key)
-    const state = slot === null || slot === SLOT_COUNT ? 'serving' : rangeOfSlot(scope, slot)?.state
+    const state =
+      slot === null || slot === SLOT_COUNT || scope.serves[slot] === 1
+        ? 'serving'
+        : rangeOfSlot(scope, slot)?.state
     if (state === undefined) report(`keeps a record of slot ${slot}, which it does not own`, key)
     // Skip a slot that is moving, because its records are copied and deleted incrementally.
     if (state === 'leaving' || state === 'receiving') continue

@@ -13,6 +13,7 @@ import { NameChanges } from './name-changes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
 import { RowCallers } from './row-callers.ts'
+import { ShardedTables } from './sharded-tables.ts'
 import { SignUps } from './sign-ups.ts'
 import { Transactions } from './transactions.ts'
 
@@ -27,6 +28,7 @@ const SHARED_PACE = 8
 
 /** The workloads that also run alone, where a seed costs less. */
 const FOCUSED = {
+  buckets: (world: LibraryWorld) => ({ buckets: new ShardedTables(world) }),
   ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
   fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
   migrations: (world: LibraryWorld) => ({ migrations: new Migrations(world) }),
@@ -57,6 +59,7 @@ export class LibraryClients {
             jobs: new JobWorkers(world),
             ingestion: new IngestionWorkers(world),
             ...(world.hasLanguages === true && { languages: new Languages(world) }),
+            ...(world.hasShardedTables === true && FOCUSED.buckets(world)),
             ...(world.changesNames && { names: new NameChanges(world) }),
             ...(world.hasOrderedSessions &&
               FOCUSED.transactions({ ...world, pace: world.pace + SHARED_PACE })),

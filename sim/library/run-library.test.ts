@@ -11,3 +11,7 @@ test('every connect() workload makes progress under faults, and the seed determi
 test('fields change under faults, beside writers with earlier schemas', async () => {
   for (const seed of [4, 11, 22]) assert(((await runLibrary(seed, 'fields')).counts['fields'] ?? 0) > 0)
 })
+
+test("buckets move under faults without a lost, duplicate or other tenant's row", async () => {
+  for (const seed of [1, 2]) assert(((await runLibrary(seed, 'buckets')).counts['buckets'] ?? 0) > 3)
+})

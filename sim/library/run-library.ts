@@ -6,15 +6,19 @@ import assert from 'node:assert/strict'
 import { slotOf } from '../../src/kv/slot.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
-import type { SimNode } from '../cluster/sim-node.ts'
+import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
+import { SlotOperator } from '../workloads/slot-operator.ts'
+import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { type Focus, LIBRARY_VERIFY_MS, LibraryClients, type LibraryCounts } from './library-clients.ts'
+import { TENANT_BUCKETS } from './sharded-tables.ts'
 
 const QUIET_MS_MAX = 700
 const SHORT_FAULT_MS_MAX = 1_500
 const RESET_PAUSE_MS_MAX = 100
+const MOVE_PAUSE_MS_MAX = 200
 const OUTAGES_MS = [10_500, 12_000, 17_000]
 const RESTART_MS = 30_000
 /** The time from a node's stop to the exit of its process, in which its last packets arrive. */
@@ -58,16 +62,37 @@ export async function runLibrary(
       focus,
     )
     const run = { ...scenario, random, clients, keys }
+    const operator = focus === 'buckets' ? await startBucketMoves(run) : null
     const outage: Fault = () => random.pick(OUTAGES)(run, random.pick(OUTAGES_MS))
     for (const fault of [...random.shuffle([outage, ...FAULTS]), random.pick(FAULTS)]) {
       await cluster.run(random.next() * QUIET_MS_MAX)
       await fault(run, random.next() * SHORT_FAULT_MS_MAX)
     }
+    operator?.stop()
     clients.stop()
     const counts = await settle('the library calls end', clients.verify(), LIBRARY_VERIFY_MS)
     for (const { failure } of cluster.nodes) assert.ifError(failure)
     return { counts, traceHash: cluster.scheduler.traceHash() }
   })
+}
+
+/** Adds a group, and moves the tenants' buckets throughout the faults. */
+async function startBucketMoves({ cluster }: Run): Promise<SlotOperator> {
+  await sendPlacement(cluster, ['ADDGROUP'])
+  const clock = createSimClock(cluster.scheduler)
+  const world = {
+    place: (name: string) => ({ clock, network: cluster.network.attach(name, clock) }),
+    servers: cluster.nodes.map(({ host }) => ({ host, port: REDIS_PORT })),
+  }
+  const workload = {
+    pauseMsMax: MOVE_PAUSE_MS_MAX,
+    keys: [],
+    buckets: TENANT_BUCKETS,
+    removalsUntilMs: 0,
+    expectRemoval: () => {},
+    causeUnknownOutcomes: () => {},
+  }
+  return new SlotOperator(world, workload, cluster.random.fork('operator'))
 }
 
 const OUTAGES: readonly Fault[] = [

@@ -13,6 +13,7 @@
 
 import { ACCESS_MUTANTS } from './access.ts'
 import { ATOMIC_MUTANTS } from './atomic.ts'
+import { BUCKET_MUTANTS } from './buckets.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
@@ -61,6 +62,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOST_MUTANTS,
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
+  ...BUCKET_MUTANTS,
   ...REBUILD_MUTANTS,
   ...FIELD_MUTANTS,
   ...TRANSACTION_MUTANTS,

@@ -47,7 +47,7 @@ export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
   if (mutant.name.startsWith('collection-snapshot-')) simulations.push('snapshots')
   if (mutant.name.startsWith('atomic-')) simulations.push('commits')
   if (mutant.name.startsWith('library-queue-')) simulations.push('ingestion')
-  for (const name of ['interference', 'rows', 'fields', 'migrations', 'transactions'] as const)
+  for (const name of ['interference', 'rows', 'fields', 'migrations', 'buckets', 'transactions'] as const)
     if (mutant.name.startsWith(`${name}-`)) simulations.push(name)
   if (mutant.extra === 'library') simulations.push('library')
   return [...simulations, 'cluster']

@@ -25,7 +25,7 @@ import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
 import { LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
-import { startSeedClients } from '../library/seed-clients.ts'
+import { movedBuckets, startSeedClients } from '../library/seed-clients.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
 import { ArchiveWorkload } from '../workloads/archive-workload.ts'
@@ -452,8 +452,7 @@ class SeedRun {
     }
     if (this.#plan.hasDocuments)
       this.#verifiedClients.push(new DocumentClients(this.#cluster, (key) => this.#movedKeys.push(key)))
-    if (this.#plan.hasLibrary)
-      this.#library = startSeedClients(this.#nemesis, this.#plan, (key) => this.#movedKeys.push(key))
+    this.#library = startSeedClients(this.#nemesis, this.#plan, (key) => this.#movedKeys.push(key))
     this.#operator = this.#makeOperator(world)
     this.#collections = this.#makeCollectionUsers()
     for (let number = 1; number <= this.#plan.serialClients; number++) {
@@ -474,6 +473,7 @@ class SeedRun {
       keys,
       causeUnknownOutcomes,
       removalsUntilMs: durationMs - REMOVAL_MS,
+      buckets: movedBuckets(this.#plan),
       expectRemoval: (host: string) => this.#nemesis.expectRemoval(this.#nodeAt(host)),
     }
     return new SlotOperator(world, placement, this.#cluster.random.fork('operator'))

@@ -41,6 +41,8 @@ export type SeedPlan = {
   readonly hasDocuments: boolean
   /** The `connect()` client and queue workers: library/library-clients.ts. */
   readonly hasLibrary: boolean
+  /** The tenants of library/sharded-tables.ts, whose buckets the operator moves. */
+  readonly hasShardedTables: boolean
   /** Clients of collections: workloads/collection-users.ts; null: there are none. */
   readonly collections: CollectionUsersWorkload | null
   readonly faults: FaultPlan
@@ -101,6 +103,7 @@ const USERS_SHARE = 0.3
 const TENANTS_SHARE = 0.2
 const DOCUMENTS_SHARE = 0.3
 const LIBRARY_SHARE = 0.3
+const SHARDED_SHARE = 0.5
 const RARE_FAULT_SHARE = 0.1
 /** The longest run, including healing, which bounds how far clocks can drift apart. */
 const RUN_SECONDS_MAX = 150
@@ -127,15 +130,16 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   const workload = drawWorkload(random.fork('workload'), faults, clock)
   const timeouts = drawTimeouts(random.fork('timeouts'))
   const dataGroups = random.fork('groups').pick([1, 1, 2, 3])
+  const placementPauseMs = random
+    .fork('placement')
+    .pick(dataGroups === 1 ? [null, null, null, 1_000] : [null, 300, 300, 3_000, 10_000])
   const plan = {
     nodes,
     lateNodes: nodes > 1 && random.chance(0.3) ? random.between(1, nodes - 1) : 0,
     balancing: drawBalancing(random.fork('balancing'), nodes, limits.balancing),
     lateByMs: random.between(100, 20_000),
     dataGroups,
-    placementPauseMs: random
-      .fork('placement')
-      .pick(dataGroups === 1 ? [null, null, null, 1_000] : [null, 300, 300, 3_000, 10_000]),
+    placementPauseMs,
     durationMs: random.between(60_000, 90_000),
     ...timeouts,
     clock,
@@ -147,6 +151,11 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     ...drawUsers(random, limits),
     hasDocuments: limits.documents ?? random.fork('documents').chance(DOCUMENTS_SHARE),
     hasLibrary: limits.library ?? random.fork('library').chance(LIBRARY_SHARE),
+    hasShardedTables:
+      placementPauseMs !== null &&
+      limits.library !== false &&
+      !faults.weights.has('rollingUpgrade') &&
+      random.fork('buckets').chance(SHARDED_SHARE),
     collections: drawCollections(random.fork('collections'), limits.collections),
     faults,
     groupOptions: isSmall || mustCompact ? smallGroupOptions(random.fork('limits'), mustCompact) : {},

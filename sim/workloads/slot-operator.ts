@@ -17,12 +17,15 @@ export type PlacementWorkload = {
   readonly expectRemoval: (host: string) => void
   /** The clients' keys, whose slots are moved most often. */
   readonly keys: readonly string[]
+  /** The buckets that hold the clients' rows. Without `keys`, only a rebalance or a removal moves key slots. */
+  readonly buckets?: readonly number[]
   /** Makes replies get lost, so that writes that may have been applied are retried after their slots have moved. */
   readonly causeUnknownOutcomes: () => void
 }
 
 const REBALANCE_SHARE = 0.1
 const CANCEL_SHARE = 0.15
+const BUCKET_SHARE = 0.5
 const LARGE_SHARE = 0.15
 const UNKNOWN_OUTCOME_SHARE = 0.3
 const ADD_GROUP_SHARE = 0.03
@@ -34,6 +37,7 @@ const REQUEST_TIMEOUT_MS = 2_000
 type Placement = {
   readonly groups: readonly { readonly group: number }[]
   readonly moves: readonly { readonly number: number }[]
+  readonly bucketMoves?: Placement['moves']
 }
 
 export class SlotOperator {
@@ -96,16 +100,21 @@ export class SlotOperator {
     if (this.#lastMove > 0 && this.#random.chance(CANCEL_SHARE)) return ['CANCEL', String(this.#lastMove)]
     if (this.#random.chance(UNKNOWN_OUTCOME_SHARE)) this.#workload.causeUnknownOutcomes()
     const to = String(this.#random.pick(this.#groups))
-    const slot = slotOf(this.#random.pick(this.#workload.keys))
+    const { keys, buckets = [] } = this.#workload
+    if (buckets.length > 0 && (keys.length === 0 || this.#random.chance(BUCKET_SHARE))) {
+      const bucket = String(this.#random.pick(buckets))
+      return ['MOVEBUCKETS', bucket, bucket, to]
+    }
+    const slot = slotOf(this.#random.pick(keys))
     const length = this.#random.chance(LARGE_SHARE) ? this.#random.below(4_000) : this.#random.below(3)
     return ['MOVE', String(slot), String(Math.min(slot + length, SLOT_COUNT - 1)), to, 'FORCE']
   }
 
   #learn(reply: ClientReply): void {
     if (reply.kind !== 'bulk') return
-    const { groups, moves } = JSON.parse(reply.text) as Placement
+    const { groups, moves, bucketMoves = [] } = JSON.parse(reply.text) as Placement
     this.#groups = groups.map(({ group }) => group)
-    this.#lastMove = moves.at(-1)?.number ?? 0
+    this.#lastMove = Math.max(moves.at(-1)?.number ?? 0, bucketMoves.at(-1)?.number ?? 0)
   }
 
   async #call(words: readonly string[]): Promise<ClientReply> {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { GROUP, STATUS } from '../../../test/support/node-status.ts'
-import { makeNodeId, makeReplicaId } from '../../base/ids.ts'
+import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { type Examined, examine } from './examine.ts'
 import type { Finding } from './finding.ts'
@@ -131,4 +131,12 @@ test('gateway-only nodes do not count as possible voters', () => {
   assert.deepEqual(withVoters(1), [])
   assert.equal(only(withVoters(2)), 'warning group 1: only 2 voters: cannot tolerate a node failure')
   assert.match(withVoters(2)[0]?.action ?? '', /^Add a data node/)
+})
+
+test('the buckets of an unreachable group without key slots are reported', () => {
+  const groups = WHOLE.groups.map((group) => ({ ...group, buckets: [0, 1, 2, 3] }))
+  const withOthers = (groupsElsewhere: NodeStatus['groupsElsewhere']): Examined[] =>
+    NODES.map((_, at) => cluster(at, { groups, groupsElsewhere })[at] as Examined)
+  assert.deepEqual(examine(withOthers([])), [])
+  assert.match(only(examine(withOthers([makeGroupId(2)]))), /: 12 of 16 buckets have no reachable group/)
 })
