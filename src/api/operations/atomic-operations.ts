@@ -104,9 +104,11 @@ function membersOf(
   sizes: readonly MemberSize[],
 ): readonly MemberTargets[] {
   const [commandsLeft, namesLeft] = [[...commands], changes.map(([, name]) => name)]
+  const rowsLeft = changes.map(([, , rows]) => rows as readonly unknown[])
   return sizes.map(([commandCount, changeCount]) => ({
     commands: commandsLeft.splice(0, commandCount),
     names: namesLeft.splice(0, changeCount),
+    rows: rowsLeft.splice(0, changeCount),
   }))
 }
 

@@ -36,6 +36,8 @@ export type Commit = {
   readonly kept?: Commit['commands'] | undefined
   /** It consists of several commits of one handle (docs/internals/design/atomic-commits.md#group-commit). */
   readonly isGroup?: boolean | undefined
+  /** The outcome is `split`, unless an earlier attempt was applied. */
+  readonly mustSplit?: boolean
 }
 
 export type CommitOutcome =
@@ -47,7 +49,7 @@ export type CommitOutcome =
 
 export async function sendCommit(
   router: Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>,
-  { checks, shards, commands: all, tag, position, omits, kept = all, isGroup }: Commit,
+  { checks, shards, commands: all, tag, position, omits, kept = all, isGroup, mustSplit = false }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
@@ -67,11 +69,12 @@ export async function sendCommit(
   // A session in the first member's slot would not order the other members among the writes to their own slots.
   const losesOrder =
     isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
-  const sent = losesOrder
-    ? ({ kind: 'split', command } as const)
-    : await (position === undefined
-        ? router.send([...slots.add(slot)], command, false)
-        : sendAt(position, command, commands))
+  const sent =
+    losesOrder || mustSplit
+      ? ({ kind: 'split', command } as const)
+      : await (position === undefined
+          ? router.send([...slots.add(slot)], command, false)
+          : sendAt(position, command, commands))
   if (sent.kind === 'reply') {
     const outcome = interpret(sent.reply)
     if (outcome.kind === 'committed') await router.throttle(command)

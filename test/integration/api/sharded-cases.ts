@@ -168,6 +168,46 @@ export const SHARDED_CASES: Cases = {
     )
   },
 
+  async 'a long transaction sees its own sharded rows, also through a handle with fewer fields'(db) {
+    const table = await db.collections.create('sh_long', {
+      ...SHARDED,
+      schema: { ...PLAIN.schema, note: 'string?' },
+    })
+    const narrow = db.collections.get(table.name, SHARDED)
+    const where = { tenant: 't10' }
+    await table.insert(rowsWith(1, 2))
+    await db.transaction(async (tx) => {
+      const rows = tx.collection(narrow)
+      for (let id = 2; id <= 20; id++) await rows.upsert([{ ...where, id, n: id }])
+      await rows.delete({ where: { ...where, id: { lt: 4 } } })
+      const added = await rows.insert(
+        [1, 9].map((id) => ({ ...where, id, n: 0 })),
+        { onConflict: 'ignore' },
+      )
+      assert.deepEqual([tx.attempt, added, await rows.getBy({ ...where, id: 2 })], [1, [1], null])
+      assert.equal(await rows.count({ where }), 18)
+    })
+    await db.migrate([{ name: table.name, run: (step) => step.backfill(table, () => ({ note: 'x' })) }])
+    assert.equal(await table.count({ where: { note: 'x' } }), 18 + 2 * 19)
+  },
+
+  async 'a commit of two tenants is refused also among concurrent valid ones'(db, reopen) {
+    const table = await db.collections.create('sh_commits', SHARDED)
+    // A new handle has not backed off from grouping its commits.
+    const handle = await reopen()
+    const commit = (...rows: ReturnType<typeof rowsWith>) => handle.atomic().upsertRows(table, rows).commit()
+    try {
+      await Promise.all(rowsWith(1).map((row) => commit(row)))
+      await Promise.all([
+        ...rowsWith(2).map((row) => commit(row)),
+        assert.rejects(commit(...rowsWith(3)), CROSS_SHARD),
+      ])
+    } finally {
+      await handle.close()
+    }
+    assert.deepEqual(await table.query({ limit: 99 }), rowsWith(1, 2))
+  },
+
   async 'a read-only transaction sees one moment of one tenant'(db) {
     const table = await db.collections.create('sh_report', SHARDED)
     const empty = await db.collections.create('sh_report_empty', SHARDED)

@@ -10,6 +10,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   bypassedReservation,
@@ -17,7 +18,7 @@ import {
   type Refusal,
   type WriteGuards,
 } from '../../../collections/shard/guarded-write.ts'
-import { crossShardError } from '../../../collections/shard-rule.ts'
+import { accessByRows, crossShardError } from '../../../collections/shard-rule.ts'
 import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
@@ -45,7 +46,7 @@ export type TransactionOptions = {
   readonly priority?: { readonly owner: number; readonly attemptMs: number; readonly ticket?: number }
 }
 
-export type CommitRequest = Omit<Commit, 'shards' | 'omits' | 'kept'> & {
+export type CommitRequest = Omit<Commit, 'shards' | 'omits' | 'kept' | 'mustSplit'> & {
   readonly rows: readonly RowRequest[]
   /** A change has a filter or inserts rows, so the commit may have to be planned again. */
   readonly hasFilter?: boolean
@@ -180,8 +181,7 @@ class Committer {
 
   async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
-    if (!obeysShardRule(this.#request, resolved))
-      return { result: { outcome: NOTHING, note: formatNote({ isStale: true }) } }
+    const mustSplit = !obeysShardRule(this.#request, resolved)
     const { position, transaction } = this.#request
     if (resolved.statements.some(({ mutation }) => mutation?.footprint)) await position?.earlierEnded
     if (retry.reserve !== undefined && !(await this.#reserve(retry)))
@@ -216,7 +216,7 @@ class Committer {
     await position?.reached
     // A pipelined commit cannot be planned again once it is sent.
     if (plan.drafts.some((draft) => draft.lacksConstraint)) return { refusal: 'outdated', shard: '' }
-    return this.#send(omits, note, verdict)
+    return this.#send(omits, note, verdict, mustSplit)
   }
 
   async #writeOf(
@@ -261,6 +261,7 @@ class Committer {
     omits: Commit['omits'],
     note: ByteString | undefined,
     { staleMembers }: Verdict,
+    mustSplit: boolean,
   ): Promise<Attempted<Ended>> {
     const [call, request, writes] = [this.#call, this.#request, this.#writes]
     const { checks, commands, tag, position, isGroup, members } = request
@@ -273,7 +274,17 @@ class Committer {
       return { result: { outcome: NOTHING, note } }
     requireWithinLimit(request, shards)
     call.writer.flushBefore(writes)
-    const sent = sendCommit(call.router, { checks, commands, shards, tag, position, omits, isGroup, kept })
+    const sent = sendCommit(call.router, {
+      checks,
+      commands,
+      shards,
+      tag,
+      position,
+      omits,
+      isGroup,
+      kept,
+      mustSplit,
+    })
     if (isPipelined) position?.release()
     const outcome = await sent
     if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
@@ -378,9 +389,9 @@ function validate(call: Call, request: CommitRequest): void {
   }
 }
 
-/** A single commit throws its error. A group is declined, so that only the member at fault gets it. */
+/** A single commit throws its error. A group is split, so that only the member at fault gets it. */
 function obeysShardRule(
-  { checks, commands, members, isGroup }: CommitRequest,
+  { checks, commands, members, isGroup, listMembers }: CommitRequest,
   { statements }: Resolved,
 ): boolean {
   const error = crossShardError(statements, checks.length + commands.length > 0)
@@ -389,8 +400,22 @@ function obeysShardRule(
     return [...Map.groupBy(statements, ({ request }) => request.member?.at ?? 0)].every(
       ([at, own]) => crossShardError(own, members.commands[at]?.length !== 0) === null,
     )
-  if (isGroup === true) return false
-  throw error
+  if (isGroup !== true) throw error
+  const collections = new Map(
+    statements.map(({ request, collection }) => [request.collection_name, collection]),
+  )
+  const commits = listMembers?.() ?? []
+  // The statements of a group of commits are joined, so the values come from each member's own rows.
+  return (
+    commits.length > 0 &&
+    commits.every(
+      ({ commands: own, names, rows = [] }) =>
+        crossShardError(
+          names.map((name, at) => accessByRows(collections.get(name) as Collection, rows[at] ?? [])),
+          own.length > 0,
+        ) === null,
+    )
+  )
 }
 
 function reasonToExclude(info: CommandInfo): string | null {

@@ -7,10 +7,14 @@ import type { SlotUse } from '../../control/cross-slot-calls.ts'
 import type { Commit } from '../commit-router.ts'
 import type { Call } from './call.ts'
 import type { Statement } from './commit-plan.ts'
-import { shardNumbers } from './mutation.ts'
 
 /** The commands and the collection names of one commit or transaction in a group. */
-export type MemberTargets = { readonly commands: Commit['commands']; readonly names: readonly string[] }
+export type MemberTargets = {
+  readonly commands: Commit['commands']
+  readonly names: readonly string[]
+  /** In a commit, the rows or keys of the change to each name. */
+  readonly rows?: readonly (readonly unknown[])[]
+}
 
 type Observed = Pick<Commit, 'checks' | 'commands'> & {
   readonly listMembers?: (() => readonly MemberTargets[]) | undefined
@@ -46,7 +50,7 @@ function shardsOf({ request, collection, mutation }: Statement): readonly SlotUs
   if (isBucketed(collection.id)) return []
   // A migration moves its journal to the group of the table when it has to.
   if (collection.name.startsWith(MIGRATION_JOURNAL)) return []
-  return (request.read ? shardNumbers(collection) : (mutation?.shards ?? [])).map((number) => ({
+  return shards.map((number) => ({
     collection: collection.name,
     shard: shardId({ collection: collection.id, number }),
   }))
