@@ -1,8 +1,9 @@
 /**
  * One tenant's calls on a sharded table and on an unsharded one with the same rows, through `connect()`. One node hosts one data
- * group, and then four. The two tables alternate, and ratios are taken within a round.
+ * group, and then four. The two tables alternate, and ratios are taken within a round. The calls come from `--active` of the 200 tenants.
  *
- *   node bench/sharded-tables.ts [--rows 32000] [--callers 32] [--rounds 3] [--seconds 0.5] [--groups 1,4] [--only REGEXP] [--profile DIRECTORY]
+ *   node bench/sharded-tables.ts [--rows 32000] [--callers 32] [--active 200] [--rounds 3] [--seconds 0.5] [--groups 1,4]
+ *     [--only REGEXP] [--profile DIRECTORY]
  */
 
 import assert from 'node:assert/strict'
@@ -33,6 +34,7 @@ const { values } = parseArgs({
   options: {
     rows: { type: 'string', default: '32000' },
     callers: { type: 'string', default: '32' },
+    active: { type: 'string', default: String(TENANTS) },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '0.5' },
     groups: { type: 'string', default: '1,4' },
@@ -42,6 +44,8 @@ const { values } = parseArgs({
 })
 const rowCount = numberOption('--rows', values.rows)
 const callers = numberOption('--callers', values.callers)
+const activeTenants = numberOption('--active', values.active)
+const activeIds = Array.from({ length: rowCount }, (_, id) => id).filter((id) => id % TENANTS < activeTenants)
 const rounds = numberOption('--rounds', values.rounds)
 const groupCounts = values.groups.split(',').map((text) => numberOption('--groups', text))
 const durationMs = Number(values.seconds) * 1_000
@@ -120,7 +124,8 @@ async function measureUs(call: Call, tables: Tables): Promise<number> {
   const [startUs, endMs] = [cpuMicroseconds([node.pid]), performance.now() + durationMs]
   let calls = 0
   const loop = async (): Promise<void> => {
-    for (; performance.now() < endMs; calls++) await call(tables, Math.floor(Math.random() * rowCount))
+    for (; performance.now() < endMs; calls++)
+      await call(tables, activeIds[Math.floor(Math.random() * activeIds.length)] as number)
   }
   await Promise.all(Array.from({ length: callers }, loop))
   return (cpuMicroseconds([node.pid]) - startUs) / calls

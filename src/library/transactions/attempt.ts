@@ -43,7 +43,12 @@ const PREVIEWED_CODES: readonly unknown[] = [
 ]
 
 /** The state that the transactions of one handle share. */
-type Shared = { readonly layouts: Layouts; readonly groups: TransactionGroups }
+type Shared = {
+  readonly layouts: Layouts
+  readonly groups: TransactionGroups
+  /** These often span Raft groups and are split, which must not stop the grouping of other transactions. */
+  readonly shardedGroups: TransactionGroups
+}
 const handles = new WeakMap<object, Shared>()
 
 export class Attempt {
@@ -67,6 +72,7 @@ export class Attempt {
     this.#shared = handles.get(transport) ?? {
       layouts: new Layouts(),
       groups: new TransactionGroups(transport),
+      shardedGroups: new TransactionGroups(transport),
     }
     handles.set(transport, this.#shared)
     this.#rows = new TransactionRows(
@@ -113,7 +119,8 @@ export class Attempt {
   /** False if something that the attempt has read has changed. Nothing was written then. */
   async commit(options: Parameters<Operations['transact']>[3]): Promise<boolean> {
     const { statements } = this.#rows
-    const { layouts, groups } = this.#shared
+    const { layouts } = this.#shared
+    const groups = this.#rows.isSharded ? this.#shared.shardedGroups : this.#shared.groups
     return this.#commit.transact(options.isAborted === true, async (checks, commands) => {
       const args = [checks, commands, statements, options] as const
       try {

@@ -60,6 +60,10 @@ export class TransactionRows {
     this.#mayStage = mayStage
   }
 
+  get isSharded(): boolean {
+    return this.#shardValue !== undefined
+  }
+
   /** Reads may run concurrently. A write must run alone. */
   async run(statement: Statement): Promise<unknown> {
     if (this.statements.length >= STATEMENTS_MAX)

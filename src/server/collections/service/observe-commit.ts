@@ -46,7 +46,7 @@ function keysOf(commands: Commit['commands']): readonly SlotUse[] {
   return commands.flatMap(({ info, args }) => commandKeys(info, args))
 }
 
-function shardsOf({ request, collection, mutation }: Statement): readonly SlotUse[] {
+function shardsOf({ collection, shards }: Statement): readonly SlotUse[] {
   if (isBucketed(collection.id)) return []
   // A migration moves its journal to the group of the table when it has to.
   if (collection.name.startsWith(MIGRATION_JOURNAL)) return []
