@@ -117,16 +117,6 @@ function underLoad(
   return phase(name, cluster, () => Promise.all([run().finally(finish), ...gateways.map(write)]))
 }
 
-/** Waits until the node has applied what its peer has committed now. */
-async function catchUp(at: number): Promise<void> {
-  const commits = new Map((await cluster.status(at + 1)).groups.map(({ gid, commit }) => [gid, commit]))
-  await cluster.until(`${cluster.node(at).id} has caught up`, async () =>
-    (await cluster.status(at)).groups.every(
-      ({ gid, local }) => (local?.applied ?? -1) >= (commits.get(gid) ?? 0),
-    ),
-  )
-}
-
 /** Returns the writes that the round's backup must contain. */
 async function runRound(round: number): Promise<Versions> {
   const paused = cluster.node(round + 2)
@@ -140,7 +130,7 @@ async function runRound(round: number): Promise<Versions> {
       paused.signal('SIGSTOP')
       await cluster.until('the writes are done', async () => workload.writtenBytes >= resumeBytes)
       paused.signal('SIGCONT')
-      await catchUp(round + 2)
+      await cluster.catchUp(round + 2)
     },
     missedBytes + BURST_BYTES,
   )

@@ -56,6 +56,16 @@ export class LimitedCluster {
     return (await (await fetch(`http://${host}:${port}/status`)).json()) as NodeStatus
   }
 
+  /** Waits until the node has applied what its peer has committed now. */
+  async catchUp(at: number): Promise<void> {
+    const commits = new Map((await this.status(at + 1)).groups.map(({ gid, commit }) => [gid, commit]))
+    await this.until(`${this.node(at).id} has caught up`, async () =>
+      (await this.status(at)).groups.every(
+        ({ gid, local }) => (local?.applied ?? -1) >= (commits.get(gid) ?? 0),
+      ),
+    )
+  }
+
   /** The anonymous memory of the fullest node. */
   usedBytes(): number {
     return Math.max(...this.cgroups.map((one, at) => (this.node(at).isRunning ? one.anonymousBytes() : 0)))

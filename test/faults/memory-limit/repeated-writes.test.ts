@@ -28,6 +28,28 @@ test('a node of 512 MiB survives a slow log of 4 MB SETs', { skip: !CAN_LIMIT_ME
   }
 })
 
+test('three nodes of 512 MiB survive a follower that missed 240 keys of 1 MB', {
+  skip: !CAN_LIMIT_MEMORY,
+}, async (t) => {
+  const cluster = new LimitedCluster(await temporaryDirectory(t), 3, 512)
+  const keys = Array.from({ length: 240 }, (_, at) => String(at))
+  const run = async (): Promise<void> => {
+    await using writer = await cluster.connect(0)
+    cluster.node(2).signal('SIGSTOP')
+    for (const key of keys) await writer.keys.set(key, key.padEnd(1_000_000))
+    cluster.node(2).signal('SIGCONT')
+    await cluster.catchUp(2)
+    await using reader = await cluster.connect(2)
+    for (const key of keys) assert((await reader.keys.get(key)) === key.padEnd(1_000_000), key)
+  }
+  try {
+    await cluster.start()
+    await cluster.survive(run())
+  } finally {
+    await cluster.close()
+  }
+})
+
 test('a node serves more columns of long values than it may open files', {
   skip: process.platform !== 'linux',
 }, async (t) => {
