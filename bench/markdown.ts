@@ -15,6 +15,11 @@ export function spread(summary: Summary | null, digits: number): string {
   return `${show(summary.median)} (${show(summary.min)}–${show(summary.max)})`
 }
 
+/** The median of the ratios, and their range if the rounds differ. */
+export function ratioSpread({ median, min, max }: Summary): string {
+  return `${short(median)}×${min === max ? '' : ` (${short(min)}–${short(max)})`}`
+}
+
 /** Three significant digits, and at most two decimals. */
 export function short(value: number | null): string {
   if (value === null) return DASH

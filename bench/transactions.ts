@@ -9,7 +9,9 @@ import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { connect, increment } from '../src/index.ts'
 import { numberOption } from '../tools/number-option.ts'
+import { ConnectionPool } from './application/connection-pool.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from './application/servers.ts'
+import { ratioSpread } from './markdown.ts'
 import { holdfastStore } from './request/holdfast-store.ts'
 import { loadChat } from './request/workload.ts'
 import { summarize } from './rounds.ts'
@@ -57,16 +59,17 @@ const pg = requirePeer('pg') as { readonly Client: new (url: string) => Client }
 const [holdfast, postgres] = await Promise.all([holdfastServer(values.profile), postgresServer(256)])
 const db = await connect(holdfast.url, { deadlineMs: 120_000 })
 const clients = Array.from({ length: CALLERS }, () => new pg.Client(postgres.url))
+const pool = new ConnectionPool(CALLERS)
 const accounts = await db.collections.create('accounts', { schema: { balance: 'integer' } })
 const pages = await db.collections.create('pages', { schema: { views: 'integer' } })
 const plain = await db.collections.create('plain', { schema: { email: 'string' } })
 const unique = await db.collections.create('constrained', { schema: { email: 'string' }, unique: ['email'] })
 const increments = new Map<MeasuredServer, number>()
 let serial = 0
-const chat = await holdfastStore(db, true)
+const chat = await holdfastStore(db)
 let commitsInTransaction = false
 const { turn } = await loadChat(
-  { ...chat, commit: (...args) => (commitsInTransaction ? commitTurn(...args) : chat.commit(...args)) },
+  { ...chat, commit: (...args) => (commitsInTransaction ? commitTurn(...args) : upsertTurn(...args)) },
   CALLERS,
 )
 
@@ -78,10 +81,14 @@ function commitTurn(...[{ id }, message]: Parameters<typeof chat.commit>): Promi
   })
 }
 
+async function upsertTurn(...[user, message]: Parameters<typeof chat.commit>): Promise<void> {
+  assert((await db.atomic().upsertRows('users', [user]).upsertRows('messages', [message]).commit()).ok)
+}
+
 function chatTurns(isTransaction: boolean): Load {
   return onHoldfast(async (caller) => {
     commitsInTransaction = isTransaction
-    await turn?.(caller, caller)
+    await turn?.(caller)
   })
 }
 
@@ -119,8 +126,8 @@ function onBoth(
       ? db.transaction((tx) => body(holdfastAccounts(tx.collection(accounts))))
       : body(holdfastAccounts(accounts))
   })
-  const call = async (caller: number): Promise<void> => {
-    const [client, body] = [clients[caller] as Client, draw(postgres)]
+  const call = async (connection: number): Promise<void> => {
+    const [client, body] = [clients[connection] as Client, draw(postgres)]
     for (;;) {
       try {
         if (isTransaction) await client.query('BEGIN')
@@ -133,7 +140,7 @@ function onBoth(
       }
     }
   }
-  return [ours, { server: postgres, callers: CALLERS, call }]
+  return [ours, { server: postgres, callers: CALLERS, call: () => pool.use(call) }]
 }
 
 function drawTransfer(): (rows: Accounts) => Promise<void> {
@@ -178,11 +185,11 @@ const COMPARISONS: Readonly<Record<string, readonly [Load, Load]>> = {
   'Update: 2,000 / 32 callers': [onHoldfast(updatePage, MANY_CALLERS), onHoldfast(updatePage)],
 }
 
-async function measure({ server, callers, call }: Load): Promise<Figures> {
+async function measure({ server, callers, call }: Load, ms = durationMs): Promise<Figures> {
   const [startUs, startMs] = [server.cpuUs(), performance.now()]
   let calls = 0
   const loop = async (_: unknown, caller: number): Promise<void> => {
-    for (; performance.now() < startMs + durationMs; calls++) await call(caller)
+    for (; performance.now() < startMs + ms; calls++) await call(caller)
   }
   await Promise.all(Array.from({ length: callers }, loop))
   return { rate: (1_000 * calls) / (performance.now() - startMs), cpuUs: (server.cpuUs() - startUs) / calls }
@@ -192,8 +199,8 @@ function cellsOf(pairs: readonly (readonly [Figures, Figures])[], figure: keyof 
   const sides = ([0, 1] as const).map((side) =>
     summarize(pairs.map((pair) => pair[side][figure])).median.toFixed(0),
   )
-  const { median, min, max } = summarize(pairs.map(([left, right]) => left[figure] / right[figure]))
-  return `${sides.join(' / ')} | ${median.toFixed(2)}× (${min.toFixed(2)}–${max.toFixed(2)})`
+  const ratio = summarize(pairs.map(([left, right]) => left[figure] / right[figure]))
+  return `${sides.join(' / ')} | ${ratioSpread(ratio)}`
 }
 
 try {
@@ -209,6 +216,8 @@ try {
   console.log('| Load | Calls/s | Ratio | Server CPU time per call (µs) | Ratio |\n|---|---|---|---|---|')
   for (const [name, [left, right]] of Object.entries(COMPARISONS)) {
     if (!new RegExp(values.only).test(name)) continue
+    if (right.server === postgres)
+      await pool.tune(CALLERS, async () => (await measure(right, durationMs / 4)).rate)
     const pairs: [Figures, Figures][] = []
     for (let round = 0; round <= rounds; round++) pairs.push([await measure(left), await measure(right)])
     // The first round warms up.

@@ -3,7 +3,7 @@
  * tables are smaller, the keys are single integers, and there is no think time. The stores alternate, and ratios are taken
  * within a round against the last store. Needs bench/application/setup.sh.
  *
- *   node bench/order-entry/main.ts [--stores holdfast,0.6.0,postgres] [--callers 1,8,32] [--rounds 3] [--seconds 3]
+ *   node bench/order-entry/main.ts [--stores holdfast,0.6.0,postgres] [--callers 1,8,32] [--rounds 3] [--seconds 10]
  *     [--warm-up 3000] [--warehouses 4] [--items 10000] [--customers 300] [--counts | --profile DIRECTORY]
  *
  * `--warm-up` is a number of transactions, and `--customers` is per district. `--counts` adds the node's work per transaction.
@@ -13,6 +13,7 @@ import { createSimRandom } from '../../sim/world/random.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { ratioSpread } from '../markdown.ts'
 import { summarize } from '../rounds.ts'
 import { checkConsistency } from './consistency.ts'
 import { holdfastStore, postgresStore, type Store } from './stores.ts'
@@ -22,6 +23,7 @@ import { drawTransaction, type Kind, UNKNOWN_ITEM } from './workload.ts'
 type Figures = Record<string, number>
 
 const RATE = 'Per second'
+const TRIAL_MS = 1_000
 const WARM_UP_CALLERS = 8
 
 const text = (fallback: string) => ({ type: 'string', default: fallback }) as const
@@ -30,7 +32,7 @@ const { values } = parseArgs({
     stores: text('holdfast,postgres'),
     callers: text('1,8,32'),
     rounds: text('3'),
-    seconds: text('3'),
+    seconds: text('10'),
     'warm-up': text('3000'),
     warehouses: text('4'),
     items: text('10000'),
@@ -66,7 +68,7 @@ async function measure(
     while (!isDone(performance.now() - startMs, latenciesMs.length)) {
       const [{ kind, body }, calledMs] = [drawTransaction(scale, random, caller), performance.now()]
       try {
-        await store.transaction(caller, (table) => {
+        await store.transaction((table) => {
           attempts += 1
           return body(table)
         })
@@ -92,6 +94,17 @@ async function measure(
 }
 
 async function compare(stores: readonly Store[], callers: number): Promise<void> {
+  let trials = 0
+  for (const store of stores)
+    await store.pool?.tune(callers, async () => {
+      const figures = await measure(
+        store,
+        callers,
+        `${callers} trial ${++trials}`,
+        (elapsedMs) => elapsedMs >= TRIAL_MS,
+      )
+      return figures[RATE] as number
+    })
   const results = stores.map((): Figures[] => [])
   for (let round = 0; round < rounds; round++)
     for (const [at, store] of stores.entries())
@@ -102,15 +115,13 @@ async function compare(stores: readonly Store[], callers: number): Promise<void>
   if (callers === callerCounts[0])
     console.log(`| Callers | Store | Ratio | ${names.join(' | ')} |\n|${'---|'.repeat(3 + names.length)}`)
   for (const [at, own] of results.entries()) {
-    const { median, min, max } = summarize(
+    const ratio = summarize(
       own.map((one, round) => Number(one[RATE]) / Number(results.at(-1)?.[round]?.[RATE])),
     )
     const cells = names.map(
       (name) => Number(summarize(own.map((one) => Number(one[name]))).median.toPrecision(3)) || '',
     )
-    console.log(
-      `| ${callers} | ${stores[at]?.name} | ${median.toFixed(2)}× (${min.toFixed(2)}–${max.toFixed(2)}) | ${cells.join(' | ')} |`,
-    )
+    console.log(`| ${callers} | ${stores[at]?.name} | ${ratioSpread(ratio)} | ${cells.join(' | ')} |`)
   }
 }
 

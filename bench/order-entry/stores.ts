@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { isIncrement } from '../../src/api/increment.ts'
 import type * as Library from '../../src/connect.ts'
+import { ConnectionPool } from '../application/connection-pool.ts'
 import {
   holdfastServer,
   type MeasuredServer,
@@ -20,9 +21,10 @@ type Row = Record<string, unknown>
 export type Store = {
   readonly name: string
   readonly server: MeasuredServer
+  readonly pool?: ConnectionPool
   load(table: TableName, rows: readonly Row[]): Promise<unknown>
   /** Retries until the transaction commits, or its body throws. */
-  transaction(caller: number, body: Body): Promise<unknown>
+  transaction(body: Body): Promise<unknown>
   dump(table: TableName): Promise<Row[]>
   counts?(): Promise<Counts>
   close(): Promise<unknown>
@@ -81,7 +83,7 @@ export async function holdfastStore(
       )
       await insertAll(db.collections.get(table), rows)
     },
-    transaction: (_caller, body) =>
+    transaction: (body) =>
       db.transaction((tx) => body((table) => tx.collection(handles.get(table) as never) as never)),
     async dump(table) {
       const rows: Row[] = []
@@ -104,8 +106,10 @@ export async function postgresStore(callers: number): Promise<Store> {
   await Promise.all(clients.map((client) => client.connect()))
   const first = clients[0] as Client
   const tables = clients.map((client) => new Map(TABLE_NAMES.map((name) => [name, sqlTable(client, name)])))
+  const pool = new ConnectionPool(callers)
   return {
     name: 'PostgreSQL',
+    pool,
     server,
     async load(table, rows) {
       const columns = Object.entries(SCHEMAS[table]).map(([name, type]) => `${name} ${SQL_TYPES[type]}`)
@@ -118,19 +122,20 @@ export async function postgresStore(callers: number): Promise<Store> {
       // A sequential scan of a small table takes a predicate lock on all of it, which causes needless serialization failures.
       await Promise.all(clients.map((client) => client.query('SET enable_seqscan = off; SET jit = off')))
     },
-    async transaction(caller, body) {
-      const client = clients[caller] as Client
-      for (;;) {
-        try {
-          await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
-          await body(((name) => tables[caller]?.get(name) as unknown) as Tables)
-          return await client.query('COMMIT')
-        } catch (error) {
-          await client.query('ROLLBACK')
-          if (!RETRIED_CODES.includes((error as { code: string }).code)) throw error
+    transaction: (body) =>
+      pool.use(async (connection) => {
+        const client = clients[connection] as Client
+        for (;;) {
+          try {
+            await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
+            await body(((name) => tables[connection]?.get(name) as unknown) as Tables)
+            return await client.query('COMMIT')
+          } catch (error) {
+            await client.query('ROLLBACK')
+            if (!RETRIED_CODES.includes((error as { code: string }).code)) throw error
+          }
         }
-      }
-    },
+      }),
     dump: async (table) => (await first.query(`SELECT * FROM ${table}`)).rows,
     close: () => Promise.all(clients.map((client) => client.end())).then(() => server.stop()),
   }

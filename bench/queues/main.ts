@@ -34,13 +34,15 @@ import {
 /** The delay is measured at a rate that every queue sustains. */
 const DELAY_JOBS = 100
 const DELAY_INTERVAL_MS = 10
+const WARM_UP_MS = 3_000
+const BACKLOG_MS = 2_000
 const FILL_BATCH = 1_000
 const TEXT = 'v'.repeat(100)
 
 const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '10' },
     only: { type: 'string' },
     backlogs: { type: 'string' },
     profile: { type: 'string' },
@@ -103,7 +105,7 @@ async function cycleJobs(queue: Queue<Payload>, server: MeasuredServer): Promise
   let jobs = 0
   const startUs = server.cpuUs()
   const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
-  await sleep(measureMs)
+  await sleep(BACKLOG_MS)
   await worker.stop()
   return (server.cpuUs() - startUs) / jobs
 }
@@ -160,7 +162,7 @@ try {
         driver,
         server,
         `${name}${round}`,
-        round === 1 ? measureMs : measureMs / 5,
+        round === 1 ? WARM_UP_MS : WARM_UP_MS / 3,
       )
       console.error(`round ${round}, ${name}: ${Math.round(samples[name].perSecond)} jobs/s`)
     }
@@ -173,7 +175,7 @@ try {
     backlogs: values.only === undefined ? await measureBacklogs() : [],
   }
   const isSmoke =
-    (values.only ?? values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 9_000
+    (values.only ?? values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 30_000
   console.log(`${renderQueues(run)}\n${targetTable(queueTargets(run))}`)
   console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'queues', run)}`)
 } finally {

@@ -1,7 +1,7 @@
 /** The results of the queue benchmark as tables and as targets. */
-import { DASH, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../markdown.ts'
 import type { RunRecord } from '../results.ts'
-import { summarize } from '../rounds.ts'
+import { type Summary, summarize } from '../rounds.ts'
 import type { Target } from '../targets.ts'
 
 export const TITLES = {
@@ -28,10 +28,10 @@ function samplesOf({ rounds }: QueueRun, name: QueueName): Sample[] {
   return rounds.flatMap((round) => round[name] ?? [])
 }
 
-function rateRatio(run: QueueRun, name: QueueName, against: QueueName): number | null {
+function rateRatio(run: QueueRun, name: QueueName, against: QueueName): Summary | null {
   const [ours, theirs] = [samplesOf(run, name), samplesOf(run, against)]
   if (ours.length === 0 || theirs.length === 0) return null
-  return summarize(ours.map(({ perSecond }, round) => perSecond / (theirs[round] as Sample).perSecond)).median
+  return summarize(ours.map(({ perSecond }, round) => perSecond / (theirs[round] as Sample).perSecond))
 }
 
 export function renderQueues(run: QueueRun): string {
@@ -43,7 +43,7 @@ export function renderQueues(run: QueueRun): string {
     return [
       TITLES[name],
       median('perSecond'),
-      ratio === null ? DASH : `${short(ratio)}×`,
+      ratio === null ? DASH : ratioSpread(ratio),
       median('serverUs'),
       `${median('delayMs')} / ${median('delayP99Ms')}`,
     ]
@@ -67,13 +67,13 @@ export function queueTargets(run: QueueRun): readonly Target[] {
   const [smallest, largest] = [run.backlogs[0], run.backlogs.at(-1)]
   const growth = (figure: keyof Backlog): number | null =>
     smallest === undefined || largest === undefined ? null : largest[figure] / smallest[figure]
-  const against = (name: QueueName): number | null => rateRatio(run, 'holdfast', name)
+  const against = (name: QueueName): number | null => rateRatio(run, 'holdfast', name)?.median ?? null
   const postgres = (['graphile', 'boss', 'bossNotify'] as const).flatMap((name) => against(name) ?? [])
   return [
     {
       what: 'Exactly-once jobs/s ÷ BullMQ on Redis',
       bound: ['≥', 1],
-      measured: rateRatio(run, 'exactlyOnce', 'bullRedis'),
+      measured: rateRatio(run, 'exactlyOnce', 'bullRedis')?.median ?? null,
     },
     { what: 'Jobs/s ÷ BullMQ on Redis', bound: ['≥', 1], measured: against('bullRedis') },
     {

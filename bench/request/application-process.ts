@@ -5,10 +5,11 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type * as Holdfast from '../../src/index.ts'
+import { ConnectionPool } from '../application/connection-pool.ts'
 import { handoffCalls } from './handoffs.ts'
 import { holdfastStore } from './holdfast-store.ts'
 import type { SubjectName } from './report.ts'
-import { type CallName, type Calls, loadChat } from './workload.ts'
+import { CALLERS, type CallName, type Calls, loadChat } from './workload.ts'
 
 export type Setup = {
   readonly name: SubjectName
@@ -24,23 +25,25 @@ export type Task = {
   readonly callers: number
   readonly calls?: number
   readonly ms?: number
+  /** Repeats the task for each size of PostgreSQL's pool, and keeps the best. */
+  readonly tunesPool?: boolean
 }
-export type Done = { readonly calls: number; readonly ms: number }
+export type Done = { readonly calls: number; readonly ms: number; readonly poolSize?: number }
 
 const { name, root, location, users } = JSON.parse(process.argv[2] as string) as Setup
+const pool = new ConnectionPool(CALLERS)
 
 async function start(): Promise<Calls> {
   if (name === 'handoffs') return handoffCalls(location)
   if (name === 'postgres' || name === 'sqlite') {
     const { postgresStore, sqliteStore } = await import('./sql-stores.ts')
-    return loadChat(name === 'sqlite' ? sqliteStore(location) : await postgresStore(location), users)
+    return loadChat(name === 'sqlite' ? sqliteStore(location) : await postgresStore(location, pool), users)
   }
   const { open, connect } = (await import(join(root, 'src/index.ts'))) as typeof Holdfast
-  const { RELEASE_0_5 } = await import('../../tools/previous-release.ts')
   const db = await (name === 'connect'
     ? connect(location)
     : open({ dataDir: location, shared: name === 'shared' }))
-  return loadChat(await holdfastStore(db, !root.includes(RELEASE_0_5.commit.slice(0, 7))), users)
+  return loadChat(await holdfastStore(db), users)
 }
 
 async function run(task: Task): Promise<Done> {
@@ -50,14 +53,24 @@ async function run(task: Task): Promise<Done> {
   const work = async (caller: number): Promise<void> => {
     while (calls < (task.calls ?? 0) || performance.now() - startMs < (task.ms ?? 0)) {
       calls++
-      await call(Math.floor(Math.random() * Math.floor(users / task.callers)) * task.callers + caller, caller)
+      await call(Math.floor(Math.random() * Math.floor(users / task.callers)) * task.callers + caller)
     }
   }
   await Promise.all(Array.from({ length: task.callers }, (_, caller) => work(caller)))
   return { calls, ms: performance.now() - startMs }
 }
 
+async function tunePool(task: Task): Promise<Done> {
+  const poolSize = await pool.tune(task.callers, () =>
+    run(task).then(({ calls, ms }) => (1_000 * calls) / ms),
+  )
+  return { ...(await run(task)), poolSize }
+}
+
 process.on('disconnect', () => process.exit())
 const available = await start()
-process.on('message', (task: Task) => void run(task).then((result) => process.send?.(result)))
+process.on(
+  'message',
+  (task: Task) => void (task.tunesPool ? tunePool : run)(task).then((result) => process.send?.(result)),
+)
 process.send?.(Object.keys(available))

@@ -1,24 +1,24 @@
-/** The chat turn on a Holdfast handle, with calls that release 0.5.0 also has. */
-import assert from 'node:assert/strict'
+/** The chat turn on a Holdfast handle, with calls that release 0.6.0 also has. */
 import type { Database } from '../../src/index.ts'
 import { type ChatStore, DIMENSION, HITS, RECENT_MESSAGES } from './workload.ts'
 
-const hashTag = 'chat'
-const filter = 'owner == {owner}'
 const fields = ['body'] as const
 
-export async function holdfastStore(db: Database, hasCompoundIndexes: boolean): Promise<ChatStore> {
-  const users = await db.collections.create('users', { hashTag, schema: { name: 'string', sent: 'integer' } })
+export async function holdfastStore(db: Database): Promise<ChatStore> {
+  const users = await db.collections.create('users', {
+    id: 'string',
+    schema: { name: 'string', sent: 'integer' },
+  })
   const messages = await db.collections.create('messages', {
-    hashTag,
-    schema: { owner: 'integer', created: 'integer', body: 'string' },
-    indexes: hasCompoundIndexes ? [['owner', 'created']] : ['owner'],
+    id: 'string',
+    schema: { owner: 'string', created: 'integer', body: 'string' },
+    indexes: [['owner', 'created']],
   })
   const notes = await db.collections.create('notes', {
-    hashTag,
+    id: 'string',
     dimension: DIMENSION,
     metric: 'L2',
-    schema: { owner: 'integer', body: 'string' },
+    schema: { owner: 'string', body: 'string' },
     indexes: ['owner'],
   })
   return {
@@ -28,16 +28,13 @@ export async function holdfastStore(db: Database, hasCompoundIndexes: boolean): 
     },
     get: async (id) => (await users.get([id]))[0],
     recent: (owner) =>
-      messages.query({
-        filter,
-        values: { owner },
-        fields,
-        orderBy: { created: 'desc' },
-        limit: RECENT_MESSAGES,
-      }),
+      messages.query({ where: { owner }, fields, orderBy: { created: 'desc' }, limit: RECENT_MESSAGES }),
     search: async (owner, vector) =>
-      (await notes.search(vector, { filter, values: { owner }, fields, limit: HITS })).map(({ row }) => row),
-    commit: async (user, message) =>
-      assert((await db.atomic().upsertRows(users, [user]).upsertRows(messages, [message]).commit()).ok),
+      (await notes.search(vector, { where: { owner }, fields, limit: HITS })).map(({ row }) => row),
+    commit: ({ id, sent }, message) =>
+      db.transaction(async (tx) => {
+        await tx.collection(users).update([id], { sent })
+        await tx.collection(messages).insert([message])
+      }),
   }
 }

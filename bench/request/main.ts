@@ -20,6 +20,7 @@ import {
   type RequestRun,
   renderRequest,
   requestTargets,
+  SHORT_MS,
   SUBJECTS,
   type SubjectName,
 } from './report.ts'
@@ -43,7 +44,7 @@ const { values } = parseArgs({
     before: { type: 'string' },
     quick: { type: 'boolean', default: false },
     rounds: { type: 'string' },
-    seconds: { type: 'string', default: '1' },
+    seconds: { type: 'string' },
     'warm-up': { type: 'string' },
     top: { type: 'string' },
     profile: { type: 'string' },
@@ -58,7 +59,7 @@ const chosen = <Name extends string>(
 const names = chosen('--only', values.only, SUBJECTS)
 const loads = chosen('--loads', values.loads, LOADS)
 const rounds = numberOption('--rounds', values.rounds ?? (values.quick ? '1' : '3'))
-const measureMs = numberOption('--seconds', values.seconds) * 1_000
+const measureMs = numberOption('--seconds', values.seconds ?? (values.quick ? '1' : '10')) * 1_000
 const warmUpCalls = numberOption('--warm-up', values['warm-up'] ?? (values.quick ? '500' : '12000'))
 const top = numberOption('--top', values.top ?? '25')
 const callers = values.callers === undefined ? undefined : numberOption('--callers', values.callers)
@@ -78,6 +79,10 @@ async function prepare(name: SubjectName, label: string, root: string, results: 
     await subject.run({ ...taskOf(load), calls: isWarm ? warmUpCalls / 50 : warmUpCalls })
     isWarm ||= LOADS[load].call === 'turn'
     const cell: Cell = { perSecond: [], cpuUs: [] }
+    if (name === 'postgres' && taskOf(load).callers > 1) {
+      await settle(2_000)
+      cell.poolSize = (await subject.run({ ...taskOf(load), ms: SHORT_MS, tunesPool: true })).poolSize
+    }
     results[`${name}/${load}`] = cell
     measurements.push({ label: `${label}-${load}`, subject, load, cell })
   }
@@ -86,16 +91,16 @@ async function prepare(name: SubjectName, label: string, root: string, results: 
 /** The CPU time of a write includes the background work that follows it. */
 async function measure({ subject, load, cell }: Measurement): Promise<void> {
   // V8 discards optimized code while a subject waits for its turn.
-  await subject.run({ ...taskOf(load), ms: measureMs })
+  await subject.run({ ...taskOf(load), ms: SHORT_MS })
   const startUs = subject.cpuUs()
-  const { calls, ms } = await subject.run({ ...taskOf(load), ms: measureMs })
+  const { calls, ms } = await subject.run({ ...taskOf(load), ms: load === 'turns' ? measureMs : SHORT_MS })
   if (['turn', 'commit'].includes(LOADS[load].call)) await settle(200)
   cell.perSecond.push((1_000 * calls) / ms)
   cell.cpuUs.push((subject.cpuUs() - startUs) / calls)
 }
 
 async function profile({ label, subject, load }: Measurement, directory: string): Promise<void> {
-  const work = () => subject.run({ ...taskOf(load), ms: 3 * measureMs })
+  const work = () => subject.run({ ...taskOf(load), ms: 3 * SHORT_MS })
   const samples = await sampleThreads(subject.probed, work, join(directory, label))
   console.log(`${label}: self time, %\n${renderTally(samples, totalOf(samples) / 100, top)}\n`)
 }
@@ -129,7 +134,8 @@ try {
   const targets = requestTargets(run).filter(({ measured }) => measured !== null)
   console.log(`${renderRequest(run, before)}\n${targetTable(targets)}`)
   const isSmoke =
-    values.quick || (values.only ?? values.loads ?? values.callers ?? values['warm-up']) !== undefined
+    values.quick ||
+    (values.only ?? values.seconds ?? values.loads ?? values.callers ?? values['warm-up']) !== undefined
   console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'request', run)}`)
 } finally {
   await Promise.all(subjects.map((subject) => subject.stop()))

@@ -1,9 +1,9 @@
 /** The results of the request benchmark as tables and as targets. */
-import { DASH, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../markdown.ts'
 import type { RunRecord } from '../results.ts'
-import { summarize } from '../rounds.ts'
+import { type Summary, summarize } from '../rounds.ts'
 import type { Target } from '../targets.ts'
-import { LOADS, type LoadName } from './workload.ts'
+import { CALLERS, LOADS, type LoadName } from './workload.ts'
 
 export const SUBJECTS = {
   open: '`open()`',
@@ -16,8 +16,16 @@ export const SUBJECTS = {
 export type SubjectName = keyof typeof SUBJECTS
 export const HANDLES: readonly SubjectName[] = ['open', 'shared', 'connect']
 
+/** The duration of a round of every load but the concurrent turns, and of the warm-up before each round. */
+export const SHORT_MS = 1_000
+
 /** One value per round. */
-export type Cell = { readonly perSecond: number[]; readonly cpuUs: number[]; functionCalls?: number }
+export type Cell = {
+  readonly perSecond: number[]
+  readonly cpuUs: number[]
+  functionCalls?: number
+  poolSize?: number | undefined
+}
 export type Cells = Partial<Record<`${SubjectName}/${LoadName}`, Cell>>
 export type RequestRun = RunRecord & {
   readonly rounds: number
@@ -27,10 +35,10 @@ export type RequestRun = RunRecord & {
 
 const median = (values: readonly number[]): number => summarize(values).median
 
-function rateRatio(cells: Cells, load: LoadName, name: SubjectName, against: SubjectName): number | null {
+function rateRatio(cells: Cells, load: LoadName, name: SubjectName, against: SubjectName): Summary | null {
   const [ours, theirs] = [cells[`${name}/${load}`], cells[`${against}/${load}`]]
   if (ours === undefined || theirs === undefined) return null
-  return median(ours.perSecond.map((rate, round) => rate / (theirs.perSecond[round] as number)))
+  return summarize(ours.perSecond.map((rate, round) => rate / (theirs.perSecond[round] as number)))
 }
 
 /** With the cells of another build, a figure reads "before → after". */
@@ -54,16 +62,18 @@ export function renderRequest({ cells, rounds, measureMs }: RequestRun, before: 
   const rate: Show = (cell, load, name) => {
     const ratio = rateRatio({ ...cells, [`${name}/${load}`]: cell }, load, name, 'postgres')
     return (
-      short(median(cell.perSecond)) + (ratio === null || name === 'postgres' ? '' : ` (${short(ratio)}×)`)
+      short(median(cell.perSecond)) + (ratio === null || name === 'postgres' ? '' : `; ${ratioSpread(ratio)}`)
     )
   }
+  const poolSize = cells['postgres/turns']?.poolSize
   const all = Object.keys(LOADS) as LoadName[]
   return [
-    render('Turns/s (÷ PostgreSQL)', all.slice(0, 2), rate),
+    render('Turns/s; ÷ PostgreSQL (range)', all.slice(0, 2), rate),
     render('Mean latency, µs', all.slice(2), (cell) => short(1e6 / median(cell.perSecond))),
     render('CPU time of client and server, µs', all, (cell) => short(median(cell.cpuUs))),
     render('JavaScript function calls', all, (cell) => short(cell.functionCalls ?? null)),
-    `Medians of ${rounds} rounds of ${measureMs / 1_000} s.\n`,
+    `Medians of ${rounds} rounds, of ${measureMs / 1_000} s with ${CALLERS} callers and ${SHORT_MS / 1_000} s with one.`,
+    poolSize === undefined ? '\n' : ` PostgreSQL was fastest with a pool of ${poolSize}.\n`,
   ].join('')
 }
 
@@ -73,14 +83,14 @@ export function requestTargets({ cells }: RequestRun): readonly Target[] {
       (name): Target => ({
         what: `Chat turns/s with 32 callers, ${SUBJECTS[name]} ÷ PostgreSQL`,
         bound: ['≥', name === 'connect' ? 1 : 1.5],
-        measured: rateRatio(cells, 'turns', name, 'postgres'),
+        measured: rateRatio(cells, 'turns', name, 'postgres')?.median ?? null,
       }),
     ),
     ...(['get', 'commit'] as const).map(
       (load): Target => ({
         what: `${LOADS[load].title}: latency of \`open()\` ÷ empty handoffs`,
         bound: ['≤', 2],
-        measured: rateRatio(cells, load, 'handoffs', 'open'),
+        measured: rateRatio(cells, load, 'handoffs', 'open')?.median ?? null,
       }),
     ),
   ]

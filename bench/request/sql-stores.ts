@@ -1,6 +1,7 @@
 /** The chat turn on PostgreSQL and on SQLite. Both use prepared statements and sync their WAL before a commit returns. */
 import assert from 'node:assert/strict'
 import { DatabaseSync } from 'node:sqlite'
+import type { ConnectionPool } from '../application/connection-pool.ts'
 import { connectPostgres } from '../application/postgres-client.ts'
 import { encodeVector } from '../vectors/postgres-vector.ts'
 import {
@@ -14,21 +15,23 @@ import {
 } from './workload.ts'
 
 const TABLES = `
-  CREATE TABLE users (id integer PRIMARY KEY, name text, sent integer);
-  CREATE TABLE messages (id integer PRIMARY KEY, owner integer, created integer, body text);
+  CREATE TABLE users (id uuid PRIMARY KEY, name text, sent integer);
+  CREATE TABLE messages (id uuid PRIMARY KEY, owner uuid, created integer, body text);
   CREATE INDEX recent ON messages (owner, created)`
 /** An exact scan of one user's notes is faster than a filtered HNSW search. */
 const NOTES = `
-  CREATE TABLE notes (id integer PRIMARY KEY, owner integer, body text, vector vector(${DIMENSION}) STORAGE PLAIN);
+  CREATE TABLE notes (id uuid PRIMARY KEY, owner uuid, body text, vector vector(${DIMENSION}) STORAGE PLAIN);
   CREATE INDEX ON notes (owner)`
 const GET = 'SELECT id, name, sent FROM users WHERE id = $1'
 const RECENT = `SELECT id, body FROM messages WHERE owner = $1 ORDER BY created DESC LIMIT ${RECENT_MESSAGES}`
 const SEARCH = `SELECT id, body FROM notes WHERE owner = $1 ORDER BY vector <-> $2 LIMIT ${HITS}`
 /** One statement, so the commit takes one round trip. */
-const COMMIT = `WITH updated AS (UPDATE users SET name = $5, sent = $3 WHERE id = $2) INSERT INTO messages VALUES ($1, $2, $3, $4)`
+const COMMIT = `WITH updated AS (UPDATE users SET sent = $3 WHERE id = $2) INSERT INTO messages VALUES ($1, $2, $3, $4)`
 
-export async function postgresStore(url: string): Promise<ChatStore> {
-  const { first, query } = await connectPostgres(url, CALLERS)
+export async function postgresStore(url: string, pool: ConnectionPool): Promise<ChatStore> {
+  const { first, query: queryOn } = await connectPostgres(url, CALLERS)
+  const query = (text: string, values: unknown[]): ReturnType<typeof queryOn> =>
+    pool.use((connection) => queryOn(connection, text, values))
   const insert = (table: string, rows: readonly object[]): Promise<unknown> => {
     const values: unknown[] = []
     const tuples = rows.map(
@@ -37,7 +40,7 @@ export async function postgresStore(url: string): Promise<ChatStore> {
           .map((value) => `$${values.push(value)}`)
           .join()})`,
     )
-    return query(0, `INSERT INTO ${table} VALUES ${tuples.join()}`, values)
+    return query(`INSERT INTO ${table} VALUES ${tuples.join()}`, values)
   }
   return {
     load: async (data) => {
@@ -52,18 +55,19 @@ export async function postgresStore(url: string): Promise<ChatStore> {
       }
       for (const statement of ['VACUUM ANALYZE', 'CHECKPOINT']) await first.query(statement)
     },
-    get: async (id, caller) => (await query(caller, GET, [id])).rows[0] as User,
-    recent: async (owner, caller) => (await query(caller, RECENT, [owner])).rows as Text[],
-    search: async (owner, vector, caller) =>
-      (await query(caller, SEARCH, [owner, encodeVector(vector)])).rows as Text[],
-    commit: async ({ name }, { id, owner, created, body }, caller) =>
-      assert.equal((await query(caller, COMMIT, [id, owner, created, body, name])).rowCount, 1),
+    get: async (id) => (await query(GET, [id])).rows[0] as User,
+    recent: async (owner) => (await query(RECENT, [owner])).rows as Text[],
+    search: async (owner, vector) => (await query(SEARCH, [owner, encodeVector(vector)])).rows as Text[],
+    commit: async (_user, { id, owner, created, body }) =>
+      assert.equal((await query(COMMIT, [id, owner, created, body])).rowCount, 1),
   }
 }
 
 export function sqliteStore(path: string): ChatStore {
   const db = new DatabaseSync(path)
-  db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144; ${TABLES}`)
+  db.exec(
+    `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144; ${TABLES.replaceAll('uuid', 'text')}`,
+  )
   const [get, recent] = [db.prepare(GET), db.prepare(RECENT)]
   const [begin, commit] = [db.prepare('BEGIN'), db.prepare('COMMIT')]
   const putUser = db.prepare('REPLACE INTO users VALUES ($id, $name, $sent)')

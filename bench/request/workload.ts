@@ -1,5 +1,6 @@
 /** A chat turn: read the user and the last 20 messages, search the user's 100 notes, and commit a message with the user's row. */
 import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
 import { createSimRandom } from '../../sim/world/random.ts'
 
 export const DIMENSION = 384
@@ -8,7 +9,6 @@ export const HITS = 5
 export const CALLERS = 32
 const NOTES_PER_USER = 100
 const INITIAL_MESSAGES = 100
-const MESSAGES_PER_USER_MAX = 1_000_000
 const TEXT = 'Each message and each note has two hundred bytes. '.repeat(4)
 
 export const LOADS = {
@@ -21,37 +21,36 @@ export const LOADS = {
 } as const
 export type LoadName = keyof typeof LOADS
 export type CallName = (typeof LOADS)[LoadName]['call']
-/** No two callers use one `user` at a time. `caller` selects a connection. */
-export type Calls = Partial<Record<CallName, (user: number, caller: number) => Promise<unknown>>>
+/** No two callers use one `user` at a time. */
+export type Calls = Partial<Record<CallName, (user: number) => Promise<unknown>>>
 
-export type User = { readonly id: number; readonly name: string; readonly sent: number }
+export type User = { readonly id: string; readonly name: string; readonly sent: number }
 export type Message = {
-  readonly id: number
-  readonly owner: number
+  readonly id: string
+  readonly owner: string
   readonly created: number
   readonly body: string
 }
 export type Note = {
-  readonly id: number
-  readonly owner: number
+  readonly id: string
+  readonly owner: string
   readonly body: string
   readonly vector: Float32Array
 }
 export type UserData = { readonly user: User; readonly messages: Message[]; readonly notes: Note[] }
-export type Text = { readonly id: number; readonly body: string }
+export type Text = { readonly id: string; readonly body: string }
 
 export type ChatStore = {
   load(data: readonly UserData[]): Promise<void>
-  get(user: number, caller: number): Promise<User | undefined>
-  recent(user: number, caller: number): Promise<readonly Text[]>
-  search?(user: number, vector: Float32Array, caller: number): Promise<readonly Text[]>
+  get(user: string): Promise<User | undefined>
+  recent(user: string): Promise<readonly Text[]>
+  search?(user: string, vector: Float32Array): Promise<readonly Text[]>
   /** Writes both rows atomically, and resolves after the sync. */
-  commit(user: User, message: Message, caller: number): Promise<void>
+  commit(user: User, message: Message): Promise<void>
 }
 
-const userOf = (id: number, sent: number): User => ({ id, name: `user${id}`, sent })
-const messageOf = (owner: number, created: number): Message => ({
-  id: owner * MESSAGES_PER_USER_MAX + created,
+const messageOf = (owner: string, created: number): Message => ({
+  id: randomUUID(),
   owner,
   created,
   body: TEXT,
@@ -60,43 +59,47 @@ const messageOf = (owner: number, created: number): Message => ({
 /** Loads the store. Each call checks its result against the commits so far, so a stale read or a lost write fails the run. */
 export async function loadChat(store: ChatStore, users: number): Promise<Calls> {
   const random = createSimRandom('request')
-  const data = Array.from({ length: users }, (_user, owner) => ({
-    user: userOf(owner, INITIAL_MESSAGES),
-    messages: Array.from({ length: INITIAL_MESSAGES }, (_, at) => messageOf(owner, at + 1)),
-    notes: Array.from({ length: NOTES_PER_USER }, (_, at) => ({
-      id: owner * NOTES_PER_USER + at,
+  const data = Array.from({ length: users }, (_user, number) => {
+    const owner: string = randomUUID()
+    const messages = Array.from({ length: INITIAL_MESSAGES }, (_, at) => messageOf(owner, at + 1))
+    const notes = Array.from({ length: NOTES_PER_USER }, () => ({
+      id: randomUUID(),
       owner,
       body: TEXT,
       vector: new Float32Array(DIMENSION).map(() => random.next() - 0.5),
-    })),
-  }))
+    }))
+    const user = { id: owner, name: `user${number}`, sent: INITIAL_MESSAGES }
+    return { user, messages, notes, newest: messages.at(-1) as Message }
+  })
   await store.load(data)
   const stateOf = (user: number): (typeof data)[number] => data[user] ?? assert.fail(`no user ${user}`)
-  const check = (rows: readonly Text[] | undefined, length: number, firstId: number): void => {
+  const check = (rows: readonly Text[] | undefined, length: number, firstId: string): void => {
     assert.equal(rows?.length, length)
     assert.equal(rows[0]?.id, firstId)
     assert.equal(rows.at(-1)?.body, TEXT)
   }
   const steps = {
-    get: async (user, caller) => assert.equal((await store.get(user, caller))?.sent, stateOf(user).user.sent),
-    recent: async (user, caller) =>
-      check(await store.recent(user, caller), RECENT_MESSAGES, messageOf(user, stateOf(user).user.sent).id),
-    search: async (user, caller) => {
-      const { id, vector } = stateOf(user).notes[Math.floor(random.next() * NOTES_PER_USER)] as Note
-      check(await store.search?.(user, vector, caller), HITS, id)
+    get: async (user) =>
+      assert.equal((await store.get(stateOf(user).user.id))?.sent, stateOf(user).user.sent),
+    recent: async (user) =>
+      check(await store.recent(stateOf(user).user.id), RECENT_MESSAGES, stateOf(user).newest.id),
+    search: async (user) => {
+      const { id, owner, vector } = stateOf(user).notes[Math.floor(random.next() * NOTES_PER_USER)] as Note
+      check(await store.search?.(owner, vector), HITS, id)
     },
-    commit: (user, caller) => {
+    commit: (user) => {
       const state = stateOf(user)
-      state.user = userOf(user, state.user.sent + 1)
-      return store.commit(state.user, messageOf(user, state.user.sent), caller)
+      state.user = { ...state.user, sent: state.user.sent + 1 }
+      state.newest = messageOf(state.user.id, state.user.sent)
+      return store.commit(state.user, state.newest)
     },
   } satisfies Calls
   if (store.search === undefined) return { get: steps.get, recent: steps.recent, commit: steps.commit }
   const inOrder = Object.values(steps)
   return {
     ...steps,
-    turn: async (user, caller) => {
-      for (const step of inOrder) await step(user, caller)
+    turn: async (user) => {
+      for (const step of inOrder) await step(user)
     },
   }
 }

@@ -66,7 +66,7 @@ export const DATA_SETS = {
     hasFilter: true,
     isFilterOnly: true,
   },
-  text: { title: 'Text', source: 'wordnet', rows: TEXT_ROWS, dimension: TEXT_DIMENSION, hasFilter: false },
+  text: { title: 'Text', source: 'wordnet', rows: TEXT_ROWS, dimension: TEXT_DIMENSION, hasFilter: true },
   '10k': { ...clustered, title: 'Clustered 10k', rows: 10_000 },
   '100k': { ...clustered, title: 'Clustered 100k', rows: 100_000 },
   '1m': { ...clustered, title: 'Clustered 1M', rows: CLUSTERED_ROWS },

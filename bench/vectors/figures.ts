@@ -1,6 +1,6 @@
 /** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
 import type { RunRecord } from '../results.ts'
-import { summarize } from '../rounds.ts'
+import { type Summary, summarize } from '../rounds.ts'
 import type { DataSetName } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
 import type { StoreName } from './stores.ts'
@@ -99,19 +99,19 @@ export function medianOf(
   return values.length === 0 ? null : summarize(values).median
 }
 
-/** The median of the ratios within each round. */
+/** Summarises the ratios within each round. */
 export function ratioOf(
   runs: readonly VectorRun[],
   store: StoreName,
   peer: StoreName,
   scope: Scope,
   measure: Measure,
-): number | null {
+): Summary | null {
   const run = runWith(runs, store, peer)
   const ours = samples(figuresOf(run, store), scope, measure)
   const theirs = samples(figuresOf(run, peer), scope, measure)
   const ratios = ours.slice(0, theirs.length).map((value, round) => value / (theirs[round] as number))
-  return ratios.length === 0 ? null : summarize(ratios).median
+  return ratios.length === 0 ? null : summarize(ratios)
 }
 
 function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measure): readonly number[] {

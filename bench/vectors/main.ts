@@ -47,6 +47,7 @@ const { values, positionals } = parseArgs({
     only: { type: 'string', default: STORE_NAMES.join(',') },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1' },
+    'headline-seconds': { type: 'string' },
     timeout: { type: 'string', default: '900' },
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
@@ -57,6 +58,7 @@ const { values, positionals } = parseArgs({
 const only = choose('--only', values.only, STORE_NAMES)
 const rounds = numberOption('--rounds', values.rounds)
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
+const headlineMs = numberOption('--headline-seconds', values['headline-seconds'] ?? values.seconds) * 1_000
 const timeoutSeconds = numberOption('--timeout', values.timeout)
 const results = values.results ?? (values.rows === undefined ? RESULTS : SMOKE_RESULTS)
 
@@ -176,7 +178,8 @@ async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): 
   const { sweep: points, target, rounds: measured } = figures[scope] ?? assert.fail()
   const { effort } = points.find(({ recall }) => recall >= target) ?? assert.fail()
   const searches = { effort, isFiltered: scope === 'filtered', measureMs, searchesMin: 1 }
-  const one = (await store.search({ ...searches, clients: 1 })).cost
+  const oneMs = ['library', 'zvec'].includes(store.name) ? headlineMs : measureMs
+  const one = (await store.search({ ...searches, measureMs: oneMs, clients: 1 })).cost
   const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
   measured.push({ one, eight })
   figures.memoryMib = store.memoryMib()

@@ -52,7 +52,7 @@ describe('vector ratios', () => {
   it('are medians of ratios within a round, and never combine two runs', () => {
     const together = run({ holdfast: store([10, 20, 30]), pgvector: store([10, 40, 10]) })
     const alone = run({ holdfast: store([1, 1, 1]) })
-    assert.equal(ratioOf([together, alone], 'holdfast', 'pgvector', 'all', 'cpuUs'), 1)
+    assert.equal(ratioOf([together, alone], 'holdfast', 'pgvector', 'all', 'cpuUs')?.median, 1)
     assert.equal(
       ratioOf([run({ pgvector: store([5]) }), alone], 'holdfast', 'pgvector', 'all', 'cpuUs'),
       null,

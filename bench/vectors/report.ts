@@ -1,5 +1,5 @@
 /** The vector tables of the performance page: Holdfast's figures, and under each its ratio to every peer. */
-import { DASH, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../markdown.ts'
 import { DATA_SET_NAMES, DATA_SETS, type DataSet, rawMib } from './data-set.ts'
 import {
   defaultsOf,
@@ -116,6 +116,7 @@ function ratioCell({ runs, scope }: Column, store: StoreName, peer: StoreName, m
   const ratio = ratioOf(runs, store, peer, scope, measure)
   if (ratio === null)
     return (measure === 'buildSeconds' && scope === 'all' ? failureOf(runs, peer) : null) ?? DASH
-  const isLoss = MEASURES[measure].isHigherBetter ? ratio < 1 : ratio > 1
-  return isLoss ? `**${short(ratio)}×**` : `${short(ratio)}×`
+  const isLoss = MEASURES[measure].isHigherBetter ? ratio.median < 1 : ratio.median > 1
+  const text = measure === 'rateOne' ? ratioSpread(ratio) : `${short(ratio.median)}×`
+  return isLoss ? `**${text}**` : text
 }

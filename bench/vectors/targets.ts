@@ -32,6 +32,14 @@ const CONNECT = {
   dataSets: ['fashion-mnist'],
 } as const satisfies Comparison
 
+const OPEN = {
+  ...CONNECT,
+  what: '`open()`: searches/s ÷ zvec',
+  stores: ['library', 'zvec'],
+  bound: ['≥', 1.5],
+  dataSets: ['text'],
+} as const satisfies Comparison
+
 const COMPARISONS: readonly Comparison[] = [
   CONNECT,
   { ...CONNECT, what: '`connect()`: filtered searches/s ÷ pgvector', scope: 'filtered' },
@@ -44,14 +52,9 @@ const COMPARISONS: readonly Comparison[] = [
     bound: ['≤', 0.7],
     dataSets: ['fashion-mnist', '10k', '100k'],
   },
-  {
-    what: '`open()`: searches/s ÷ zvec',
-    stores: ['library', 'zvec'],
-    scope: 'all',
-    measure: 'rateOne',
-    bound: ['≥', 1],
-    dataSets: ['fashion-mnist', 'text', '10k', '100k', '1m'],
-  },
+  { ...OPEN, bound: ['≥', 1], dataSets: ['fashion-mnist', '10k', '100k', '1m'] },
+  OPEN,
+  { ...OPEN, what: '`open()`: filtered searches/s ÷ zvec', scope: 'filtered' },
 ]
 
 export function vectorTargets(results: VectorResults): readonly Target[] {
@@ -80,7 +83,7 @@ function compare(
   return {
     what: `${what}, ${DATA_SETS[name].title}${note}`,
     bound,
-    measured: ratioOf(runs, store, peer, scope, measure),
+    measured: ratioOf(runs, store, peer, scope, measure)?.median ?? null,
     ...(failure === null ? {} : { failure }),
   }
 }

@@ -1,5 +1,6 @@
-/** LanceDB: HNSW with scalar quantisation in one partition, exact rescoring, and a B-tree for the filter. Rows arrive as Arrow tables. */
+/** LanceDB: HNSW with Holdfast's graph parameters and scalar quantisation in one partition, exact rescoring, and a B-tree for the filter. Rows arrive as Arrow tables. */
 import assert from 'node:assert/strict'
+import { settingsFor } from '../../../src/env/nearest-index.ts'
 import { type Batch, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { requirePeer, type StoreDriver } from '../store.ts'
 
@@ -47,12 +48,15 @@ const arrow = requirePeer('apache-arrow') as Arrow
 export const lancedb: StoreDriver = {
   build: async ({ data, directory }, timed) => {
     const connection = await connect(directory)
+    const { connectivity: m, expansionAdd: efConstruction } = settingsFor(data.dimension)
     await timed(async () => {
       const batches = readBatches(data)
       const table = await connection.createTable('items', tableOf(batches.next().value as Batch))
       for (const batch of batches) await table.add(tableOf(batch))
       await table.optimize()
-      await table.createIndex('vector', { config: Index.hnswSq({ distanceType: 'l2', numPartitions: 1 }) })
+      await table.createIndex('vector', {
+        config: Index.hnswSq({ distanceType: 'l2', numPartitions: 1, m, efConstruction }),
+      })
       if (data.hasFilter) await table.createIndex('share', { config: Index.btree() })
     })
     connection.close()

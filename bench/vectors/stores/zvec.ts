@@ -1,6 +1,7 @@
-/** zvec: HNSW with its defaults (M 50, efConstruction 500), an inverted index for the filter, and `optimize` after the inserts. */
+/** zvec: HNSW with Holdfast's graph parameters, an inverted index for the filter, and `optimize` after the inserts. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
+import { settingsFor } from '../../../src/env/nearest-index.ts'
 import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { requirePeer, type StoreDriver } from '../store.ts'
 
@@ -58,6 +59,7 @@ export const zvec: StoreDriver = {
 
 function schemaOf({ dimension, hasFilter }: DataSet): object {
   const { ZVecCollectionSchema, ZVecDataType, ZVecIndexType, ZVecMetricType } = library
+  const { connectivity: m, expansionAdd: efConstruction } = settingsFor(dimension)
   const index = hasFilter ? { indexParams: { indexType: ZVecIndexType['INVERT'] } } : {}
   return new ZVecCollectionSchema({
     name: 'items',
@@ -65,7 +67,7 @@ function schemaOf({ dimension, hasFilter }: DataSet): object {
       name: 'vector',
       dataType: ZVecDataType['VECTOR_FP32'],
       dimension,
-      indexParams: { indexType: ZVecIndexType['HNSW'], metricType: ZVecMetricType['L2'] },
+      indexParams: { indexType: ZVecIndexType['HNSW'], metricType: ZVecMetricType['L2'], m, efConstruction },
     },
     fields: [{ name: 'share', dataType: ZVecDataType['INT32'], ...index }],
   })
