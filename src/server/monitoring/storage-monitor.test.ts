@@ -23,7 +23,15 @@ const clock: Clock = {
 
 /** On 60 MiB the slack is 3 MiB, the WAL's share 5 MiB, the reserve 3.75 MiB and the resume margin 1.5 MiB. */
 async function fixture(totalMib = 60) {
-  const now = { freeMib: totalMib, inodes: 1e6, memoryMib: 1_000, dataMib: 0, temporaryMib: 0 }
+  const now = {
+    freeMib: totalMib,
+    inodes: 1e6,
+    memoryMib: 1_000,
+    dataMib: 0,
+    temporaryMib: 0,
+    walMib: 0,
+    appliedMib: 0,
+  }
   const sim = createSimDisk({ random: createSimRandom(1) })
   const disk = sim.disk()
   disk.freeSpace = async () => ({
@@ -51,8 +59,8 @@ async function fixture(totalMib = 60) {
     },
     {
       minFreeBytes: 256 * MIB,
-      walBytes: () => 0,
-      appliedBytes: () => 0,
+      walBytes: () => now.walMib * MIB,
+      appliedBytes: () => now.appliedMib * MIB,
       backlogBytes: () => 0,
       memory: () => ({ limitBytes: 2_048 * MIB, availableBytes: now.memoryMib * MIB, isCgroup: true }),
       onChecked: () => {},
@@ -118,4 +126,16 @@ test('a failed statfs is logged as error 2001, and the last measurement stays in
   disk.freeSpace = () => Promise.reject(Object.assign(new Error('statfs failed'), { code: 'EIO' }))
   assert.equal(await check({ inodes: 1e6 }), shortage)
   assert.equal(errors.all().find(({ code }) => code === 2001)?.count, 1)
+})
+
+test('on a large disk, a new node writes its reserve once its writes outgrow the WAL', async () => {
+  const { monitor, check } = await fixture(100_000)
+  for (const [appliedMib, reserveMib] of [
+    [1, 0],
+    [3, 64],
+  ] as const) {
+    await check({ walMib: 7.5, appliedMib })
+    await check({})
+    assert.equal(monitor.budget.latest?.reserveBytes, reserveMib * MIB)
+  }
 })

@@ -30,6 +30,8 @@ const SUFFICIENT_BYTES = 4_096 * MIB
 const RESERVE_DELAY_MS = 60_000
 /** Until then, a start on a full disk has only the preallocated WAL segment to release, which suffices for this many engines. */
 const UNRESERVED_ENGINES_MAX = 2
+/** That segment covers the flush of about this share of the WAL's size. Commands such as COPY write far more than they log. */
+const UNRESERVED_WAL_SHARE = 1 / 3
 /**
  * The peak disk usage per written byte. While a write is being stored, it also has copies in the node's WAL and in the
  * engine's WAL.
@@ -162,6 +164,7 @@ export class DiskBudget {
     space: { freeBytes, totalBytes },
     reserveBytes,
     engines,
+    appliedBytes,
   }: Measurement): Promise<void> {
     const { clock, disk, logger } = this.#world
     if (disk.isTemporary === true) return
@@ -176,6 +179,7 @@ export class DiskBudget {
     const isDue =
       this.isTight ||
       engines.size > UNRESERVED_ENGINES_MAX ||
+      appliedBytes > UNRESERVED_WAL_SHARE * this.#sources.walBytes() ||
       clock.monotonicMs() - this.#createdMs >= RESERVE_DELAY_MS
     if (isDue && reserveBytes < targetBytes && freeBytes - (targetBytes - reserveBytes) >= fullBytes)
       await this.#reserve.resize(targetBytes)
