@@ -1,13 +1,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createSimLog } from '../../../../sim/world/logger.ts'
 import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
 import { makeColumn, makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
 import type { Column } from '../../../collections/column.ts'
 import { encodeRecordBatch, extractBatch } from '../../../collections/record-batch.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { shardId, u64Bytes } from '../../../collections/shard/shard-records.ts'
 import { finish, type Task } from '../../../collections/task.ts'
 import type { Graph } from '../view-messages.ts'
+import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
 
 const SHARD = shardId({ collection: 5, number: 0 })
@@ -17,6 +21,12 @@ const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const VECTOR = makeField(101, 'vector', DataType.floatVector, { dimension: DIMENSION })
 const META = makeField(102, 'meta', DataType.json)
 const AUTOMATIC: Graph = { field: VECTOR, metric: 'L2', isAutomatic: true }
+const DEFINITION = {
+  schema: { fields: [KEY, VECTOR, META] },
+  graphs: [AUTOMATIC],
+  diskFields: [VECTOR.id],
+  lifeSeconds: null,
+}
 const EXACT = { bounds: { radius: null, rangeFilter: null } }
 
 const random = createSimRandom(1)
@@ -32,10 +42,14 @@ function vectorsOf(ids: readonly number[], clusterRows: number): Uint8Array {
   return new Uint8Array(values.buffer)
 }
 
-function createShard({ rows = ROWS, clusterRows = 50, hasMemory = (): boolean => true } = {}) {
-  const host = new ViewHost(null, null, null, hasMemory)
-  const definition = { schema: { fields: [KEY, VECTOR, META] }, graphs: [AUTOMATIC], lifeSeconds: null }
-  host.open(SHARD, definition)
+function createShard({
+  rows = ROWS,
+  clusterRows = 50,
+  hasMemory = (): boolean => true,
+  files = null as SpillFiles | null,
+} = {}) {
+  const host = new ViewHost(null, null, files, hasMemory)
+  host.open(SHARD, DEFINITION)
   let sequence = 0
   const write = (kind: 'rows' | 'deletion', from: number, count: number): void => {
     const ids = Array.from({ length: count }, (_, at) => from + at)
@@ -92,7 +106,7 @@ function createShard({ rows = ROWS, clusterRows = 50, hasMemory = (): boolean =>
     write,
     planOf,
     usesCodes,
-    index: (graphs: Graph[]) => host.change(SHARD, { ...definition, graphs }),
+    index: (graphs: Graph[]) => host.change(SHARD, { ...DEFINITION, graphs }),
   }
 }
 
@@ -177,4 +191,20 @@ test('a build runs in short steps between searches, and ends when its codes are 
     finish(steps)
     assert.equal(host.memory.heldBytes, bytes)
   }
+})
+
+test('codes serve vectors on disk, and a build that meets corruption marks the view and frees them', (t) => {
+  const files = new SpillFiles(() => new MemorySpillFile(), createSimLog(createScheduler()).logger('node'))
+  const { host, usesCodes } = createShard({ files })
+  const { heldBytes } = host.memory
+  assert.deepEqual([usesCodes(), usesCodes()], [false, true])
+  host.reclaimMemory(0)
+  const scheduled: Task<void>[] = []
+  host.maintenance.runWith((steps) => scheduled.push(steps))
+  usesCodes()
+  const steps = scheduled.pop() ?? assert.fail()
+  steps.next()
+  t.mock.method(MemorySpillFile.prototype, 'read', (into: Uint8Array) => into.fill(0))
+  finish(steps)
+  assert.deepEqual([host.status('corrupt').length, host.memory.heldBytes], [1, heldBytes])
 })
