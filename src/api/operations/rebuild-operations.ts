@@ -201,6 +201,11 @@ function inheritedUnique(source: Collection, schema: Schema, { shardBy, unique }
     .filter((names) => {
       if (!fits(() => parseUnique(schema, names))) return false
       if (shardBy === undefined || names.includes(shardBy)) return true
+      // A replacement that includes the ID would constrain nothing.
+      if (shardBy === 'id')
+        throw invalidArgument(
+          `shardBy: 'id' cannot enforce the unique constraint (${names.join(', ')}) of '${source.name}'; shard by one of its fields, or drop it first`,
+        )
       const ids = parseUnique(schema, names)
       if (declared.some((one) => one.length === ids.length + 1 && ids.every((id) => one.includes(id))))
         return false

@@ -2,6 +2,7 @@
 import { type OutputFields } from '../../collections/request/output-fields.ts'
 import { DataType, type Field, type Schema } from '../../collections/schema.ts'
 import {
+  COMPOSITE_KEY_NAME,
   compositeKey,
   hasCompositeKey,
   idFieldOf,
@@ -10,7 +11,7 @@ import {
 } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import type { Id, RowKey } from '../value-types.ts'
+import type { Explanation, Id, RowKey } from '../value-types.ts'
 import { isInt64 } from './row-encoding.ts'
 
 /** The stored primary keys of the rows that a call names. */
@@ -47,6 +48,16 @@ export function visibleOutput(schema: Schema, output: OutputFields): OutputField
     ...output,
     fields: [...new Set([...ordered, ...output.fields])].filter(({ isPrimaryKey }) => !isPrimaryKey),
   }
+}
+
+/** Reports the composite key as the ID, whose order it has. */
+export function visiblePlan(schema: Schema, plan: Explanation): Explanation {
+  if (!hasCompositeKey(schema)) return plan
+  const key = new RegExp(`\\b${COMPOSITE_KEY_NAME}\\b`)
+  const rename = (names: readonly string[]): string[] => [
+    ...new Set(names.map((name) => name.replace(key, idFieldOf(schema).name))),
+  ]
+  return { ...plan, indexes: rename(plan.indexes), unindexed: rename(plan.unindexed) }
 }
 
 /** Guesses the value that a read names from its unchecked keys or options. A wrong guess only delays the read. */

@@ -34,7 +34,7 @@ import type { ExplainOptions } from '../schema-types.ts'
 import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../value-types.ts'
 import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'
 import { encodeVector } from './row-encoding.ts'
-import { visibleOutput } from './row-keys.ts'
+import { visibleOutput, visiblePlan } from './row-keys.ts'
 import { ORDERED_QUERY_OPTIONS, planQuery } from './row-operations.ts'
 import type { ServiceClient } from './service-client.ts'
 
@@ -85,7 +85,7 @@ export function searchOperations(caller: ServiceClient): SearchOperations {
           isSearch
             ? search(call, collection, options.search, keysOnly)
             : queryRows(call, collection, planQuery(collection, keysOnly)),
-        ),
+        ).then((plan) => visiblePlan(collection.schema, plan)),
       )
     },
   }

@@ -1,10 +1,10 @@
 /** The scalar indexes that the views of a collection keep, besides that of the primary key. */
 import { isIndexable } from '../scalar-index/key-column.ts'
 import type { ScalarIndexDefinition } from '../scalar-index/scalar-index.ts'
-import { DataType } from '../schema.ts'
+import { DataType, primaryKeyOf, type Schema } from '../schema.ts'
 import { isKeyField } from '../sharding.ts'
 import type { Collection } from './collections.ts'
-import { compoundIndexesOf } from './compound-indexes.ts'
+import { compoundIndexesOf, type IndexColumn } from './compound-indexes.ts'
 import { pathWithin } from './json-index-path.ts'
 import { expiryFieldOf } from './row-life.ts'
 
@@ -24,7 +24,10 @@ export function scalarIndexesOf(
       .map((path) => ({ field: field.id, path }))
   })
   const compound = compoundIndexesOf(collection).flatMap(({ columns }) => {
-    const [first, ...rest] = columns.map(({ field, path }) => ({ field: field.id, path }))
+    const [first, ...rest] = storedColumns(collection.schema, columns).map(({ field, path }) => ({
+      field: field.id,
+      path,
+    }))
     return first === undefined ? [] : { ...first, rest }
   })
   const unique = (collection.constraints?.unique ?? []).flatMap(({ fields }) => {
@@ -32,4 +35,15 @@ export function scalarIndexesOf(
     return first === undefined ? [] : { ...first, ...(rest.length > 0 && { rest }) }
   })
   return [...single, ...compound, ...unique]
+}
+
+/**
+ * Reads of a sharded table order ties by its composite key, so that key replaces a final ID. An index of only the shard key and
+ * the ID is unchanged, because it serves lookups by both.
+ */
+function storedColumns(schema: Schema, columns: readonly IndexColumn[]): readonly IndexColumn[] {
+  if (columns.at(-1)?.field.isRowId !== true || columns.every(({ field }) => isKeyField(field)))
+    return columns
+  const key = primaryKeyOf(schema)
+  return columns.some(({ field }) => field === key) ? columns : columns.with(-1, { field: key, path: [] })
 }

@@ -17,6 +17,7 @@ import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
 import { toWideJson } from '../../base/wide-json.ts'
 import { delay } from '../../client/client-env.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
 import { signalOf } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
@@ -209,7 +210,7 @@ async function transformRows(
     // An ID may change between a number and its digits, which keeps the IDs distinct.
     if (row === null || (row['id'] !== id && String(row['id']) !== String(id)))
       throw invalidArgument(
-        `the transform must return an object and keep the ID, but did not for the row with ID ${id}`,
+        `the transform must return an object and keep the ID, but did not for the row with ${describeRow(plan, stored)}`,
       )
     for (const name of declared)
       if (row[name] === undefined && Object.hasOwn(stored, name)) row[name] = stored[name]
@@ -232,6 +233,14 @@ async function refuseCollisions(
     throw invalidArgument(`rows with different values of '${plan.shardBy}' would get the same key`)
 }
 
+/** Tenants may share an ID, so the ID alone does not name a row of a sharded table. */
+function describeRow({ shardBy = 'id' }: RebuildPlan, row: Row = {}): string {
+  const id = `ID ${String(row['id'])}`
+  return shardBy === 'id' || row[shardBy] === undefined
+    ? id
+    : `${id} of ${shardBy} ${showValue(row[shardBy])}`
+}
+
 /** Bisects a refused batch, to name the invalid row or to fit the node's memory. */
 async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
   try {
@@ -246,7 +255,7 @@ async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
       await writeRows(copy, rows.slice(0, rows.length >> 1))
       return writeRows(copy, rows.slice(rows.length >> 1))
     }
-    const message = `cannot rebuild '${copy.plan.source}' at ID ${String(rows[0]?.['id'])}: ${error.message.replace(/\brow 0\b/, 'the row')}`
+    const message = `cannot rebuild '${copy.plan.source}' at ${describeRow(copy.plan, rows[0])}: ${error.message.replace(/\brow 0\b/, 'the row')}`
     const hint = 'The collection is unchanged. Correct the row, or convert it in the transform.'
     throw new HoldfastError({ code: error.code, message, hint })
   }
