@@ -126,6 +126,8 @@ test('an application grows from open() to two groups', async (t) => {
       assert.equal((await process.exited).code, 0, process.err())
       await shell.run([line])
     }
+    // This waits until the last node, which is in the group of n5, has loaded its rows.
+    await shell.run(commandsOf('Restart without an outage'), 'n5')
     await stage('rolling restart')
     await checkShares()
   })
