@@ -75,7 +75,7 @@ export function groupsCard(state: DashboardState): ComponentChildren {
           ? [
               {
                 title: 'Buckets',
-                isNumeric: true,
+                isNumeric: true as const,
                 cell: ({ buckets }: GroupView) => formatCount(buckets?.length),
               },
             ]

@@ -7,7 +7,7 @@ import type { RowsView } from '../../src/dashboard/data-types.ts'
 import { startCliNode } from './cli-node.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 
-const TENANTS = ['acme', 'a/b%2F', 'Zürich', '', ...'cdefghijklmnop']
+const TENANTS = ['acme', 'a/b%2F', 'Zürich', '', ...'cdefghijklmnop'.split('')]
 const NOTES = {
   shardBy: 'tenant',
   dimension: 2,
@@ -85,7 +85,7 @@ test('the commands and the browser name a row by its tenant and ID', async (t) =
   const browse = async (kind: string, query: Record<string, string>): Promise<RowsView> =>
     (
       await fetch(
-        `http://127.0.0.1:${http.port}/data/api/${kind}?${new URLSearchParams({ collection: 'notes', ...query })}`,
+        `http://127.0.0.1:${http.port}/data/api/${kind}?${new URLSearchParams({ collection: 'notes', ...query }).toString()}`,
       )
     ).json() as Promise<RowsView>
   for (const order of [{}, { sort: 'n' }, { sort: 'id', order: 'desc' }]) {
