@@ -38,6 +38,9 @@ export const MEMORY_LIMIT_EXCEEDED: ErrorReply = error(
   ),
 )
 
+/** Background commands cannot be refused for lack of memory, so their batches must fit on any replica. */
+export const BACKGROUND_BATCH_BYTES_MAX: number = 4 * 1024 * 1024
+
 export type MemoryLimits = { readonly readBytesMax: number; readonly writeBytesMax: number }
 
 export function memoryLimits(memoryBytesMax: number): MemoryLimits {

@@ -26,7 +26,7 @@ import type { ShardExecutor } from '../base/shard.ts'
 import type { AtomicCommand, ClientCommand, KvCommand, TransactionCommand } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { commandSlot } from './command-keys.ts'
-import { type KvLimits, memoryLimits } from './command-limits.ts'
+import { BACKGROUND_BATCH_BYTES_MAX, type KvLimits, memoryLimits } from './command-limits.ts'
 import { kvCommands } from './command-table.ts'
 import { executeAtomic } from './execute-atomic.ts'
 import { executeStaged } from './execute-transaction.ts'
@@ -66,8 +66,6 @@ export type KvMachineOptions = {
 }
 
 const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
-/** Background commands cannot be refused for lack of memory, so their batches must fit on any replica. */
-const BACKGROUND_BATCH_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * A transaction with at least this many commands runs in steps. A shorter one runs in a single step, unless one of its

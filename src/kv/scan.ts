@@ -9,6 +9,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { KeyRange, KeyValue } from '../base/machine.ts'
+import { BACKGROUND_BATCH_BYTES_MAX } from './command-limits.ts'
 import { INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX_ERROR } from './errors.ts'
 import { matchesEverything, matchesGlob, slotOfPattern } from './glob.ts'
 import { parseInteger } from './integers.ts'
@@ -67,8 +68,14 @@ export function scanKeys(
   const [from, to] = [Math.max(cursor, first), Math.min(end, last)]
   const after = end >= last ? 0 : Math.max(end, first)
   if (from >= to) return [String(after), []]
-  const page = readPositions(transaction, options.count, positionOfKeyRecord, (limit) =>
-    keyRecordRange(from, to, limit, transaction.database),
+  // Every node scans for queues in the background, and must leave the memory to its clients.
+  const isDiscovery = options.type === 'queue' && transaction.walks !== 'none'
+  const page = readPositions(
+    transaction,
+    options.count,
+    positionOfKeyRecord,
+    (limit) => keyRecordRange(from, to, limit, transaction.database),
+    isDiscovery ? BACKGROUND_BATCH_BYTES_MAX : undefined,
   )
   if (page === undefined) return undefined
   const keys = page.records.filter((record) => isWanted(transaction, record, options)).map(keyOf)
@@ -156,8 +163,9 @@ export function readPositions(
   count: number,
   positionOf: (recordKey: ByteString) => number,
   rangeOf: (limit: number) => KeyRange,
+  pageBytes: number = Number.POSITIVE_INFINITY,
 ): { readonly records: readonly KeyValue[]; readonly next: number | null } | undefined {
-  let bytesMax = transaction.limits.batchBytesMax
+  let bytesMax = Math.min(pageBytes, transaction.limits.batchBytesMax)
   for (let limit = count + 1; ; limit *= 2, bytesMax *= 2) {
     assert(limit <= SAME_HASH_MAX, 'too many keys have the same hash')
     const part = transaction.part({ ...rangeOf(limit), bytesMax })

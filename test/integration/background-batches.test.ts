@@ -82,3 +82,12 @@ test('the emptied prefixes of all ranges of moved slots are remembered, so that 
     assert.equal(empty.beginOf(from, to), from)
   }
 })
+
+test('the scan that discovers queues reads small pages', () => {
+  const client = createKvClient({ isCold: true })
+  for (let at = 0; at < COUNT; at++) client.call('set', `k${at}`, VALUE)
+  const cursors = ['0']
+  do cursors.unshift((client.call('scan', cursors[0] ?? '', 'type', 'queue', 'count', '500') as [string])[0])
+  while (cursors[0] !== '0')
+  assert.equal(cursors.length - 1, 4)
+})

@@ -36,7 +36,7 @@ function createWorld(values: readonly string[], hold: MemoryLease['hold'] = () =
     records,
     fetched,
     keys: records.map(({ key }) => key),
-    open: (reader = engine) => memory.open().guard(reader),
+    open: (reader = engine, onSlow?: () => void) => memory.open(false, onSlow).guard(reader),
   }
 }
 
@@ -69,6 +69,22 @@ test('reads that wait for memory fetch no more than two large values between the
   wait = null
   resolve()
   for (const values of await Promise.all(reads)) assert.equal(values.length, 16)
+})
+
+test('a read is reported as slow once, if it waits for memory or reads among large values', async (t) => {
+  for (const [value, waitCount, expected] of [
+    ['v'.repeat(100_000), 0, 0],
+    ['v'.repeat(100_000), 2, 1],
+    [LARGE, 0, 1],
+  ] as const) {
+    let waits = 0
+    const { engine, keys, open } = createWorld(Array<string>(4).fill(value), (_, bytes) =>
+      bytes > 0 && waits++ < waitCount ? Promise.resolve() : null,
+    )
+    const onSlow = t.mock.fn()
+    await open(engine, onSlow).getMany(keys)
+    assert.equal(onSlow.mock.callCount(), expected)
+  }
 })
 
 type Binding = { iteratorOpen(): void; iteratorRead(handle: unknown, count: number): void }

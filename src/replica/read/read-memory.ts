@@ -32,9 +32,13 @@ export class ReadMemory {
     this.#leases = leases
   }
 
-  /** `omitsValues`: see `Machine.omitsValues`. */
-  open(omitsValues = false): ReadLease {
-    return new ReadLease(this.#leases.open(omitsValues ? MEMORY_COSTS.keyNames : MEMORY_COSTS.keys), this)
+  /** `omitsValues`: see `Machine.omitsValues`. `onSlow` is called once, when the read waits for memory or for its turn among large values. */
+  open(omitsValues = false, onSlow: (() => void) | null = null): ReadLease {
+    return new ReadLease(
+      this.#leases.open(omitsValues ? MEMORY_COSTS.keyNames : MEMORY_COSTS.keys),
+      this,
+      onSlow,
+    )
   }
 
   /** The size of the cached values that a read may use now without a lease. */
@@ -78,8 +82,10 @@ export class ReadLease {
   readonly #parts = new Set<ByteString>()
   readonly #batchSize: GrowingBatchSize
   #flushCount = 0
+  #onSlow: (() => void) | null
 
-  constructor(lease: MemoryLease, memory: ReadMemory) {
+  constructor(lease: MemoryLease, memory: ReadMemory, onSlow: (() => void) | null) {
+    this.#onSlow = onSlow
     this.#lease = lease
     this.#memory = memory
     this.#batchSize = new GrowingBatchSize(memory.expectedBytes)
@@ -142,6 +148,7 @@ export class ReadLease {
     hasWaited = false,
   ): Promise<readonly Found[]> {
     const memory = this.#memory
+    if (memory.expectedBytes > STEP_BYTES) this.#reportSlow()
     const outcome = await memory.inTurn(async () => {
       const expected =
         hasWaited || memory.expectedBytes <= STEP_BYTES ? null : this.#hold(part, memory.expectedBytes)
@@ -158,7 +165,14 @@ export class ReadLease {
         void this.#lease.hold(part, bytes)
       return { found }
     })
-    return outcome.found ?? outcome.wait.then(() => this.#step(part, read, sizeOf, true))
+    if (outcome.found !== undefined) return outcome.found
+    this.#reportSlow()
+    return outcome.wait.then(() => this.#step(part, read, sizeOf, true))
+  }
+
+  #reportSlow(): void {
+    this.#onSlow?.()
+    this.#onSlow = null
   }
 
   #hold(part: ByteString, bytes: number): Promise<void> | null {

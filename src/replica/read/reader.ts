@@ -382,7 +382,11 @@ export class Reader<Command, Reply> {
       return
     }
     this.#rangeReads += 1
-    const lease = this.#memory.open(this.#machine.omitsValues?.(read.command))
+    // A timeout would start a second attempt, which competes with this one for the same memory.
+    const lease = this.#memory.open(this.#machine.omitsValues?.(read.command), () => {
+      read.responder.begun?.()
+      this.#lanes.suspendTimeouts(read)
+    })
     await this.#fetchAndRun(read, clockMs, lease)
     lease.release()
     this.#rangeReads -= 1

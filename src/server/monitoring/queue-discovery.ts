@@ -3,6 +3,7 @@
  *
  * Failure model: a page that cannot be read is read again later.
  */
+import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -15,6 +16,7 @@ const PAGE_KEYS = 500
 /** The pause after a page, relative to the time that it took. The scan then uses at most 5 % of a core. */
 const PAUSE_FACTOR = 19
 const PAUSE_MS_MAX = 5_000
+const RETRY_MS_MAX = 60_000
 
 export class QueueDiscovery {
   readonly #clock: Clock
@@ -22,6 +24,7 @@ export class QueueDiscovery {
   readonly #keys: KeySession
   readonly #onQueue: (key: ByteString, db: number) => void
   #timer: Timer | null = null
+  #failures = 0
   #isRequested = false
   #isStopped = false
 
@@ -57,7 +60,10 @@ export class QueueDiscovery {
     const reply = await this.#keys.execute(
       internalCommand(['scan', cursor, 'type', 'queue', 'count', String(PAGE_KEYS)], db),
     )
-    if (isError(reply)) return this.#schedule(PAUSE_MS_MAX, db, cursor)
+    // A forwarded read that has timed out may still be running.
+    if (isError(reply))
+      return this.#schedule(backoff(PAUSE_MS_MAX, RETRY_MS_MAX, this.#failures++), db, cursor)
+    this.#failures = 0
     const [next, keys] = reply as [string, ByteString[]]
     for (const key of keys) this.#onQueue(key, db)
     const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * (this.#clock.monotonicMs() - startMs))
