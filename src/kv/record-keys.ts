@@ -399,10 +399,6 @@ export function companionRangesOfSlots(first: number, last: number, limit: numbe
   return rangesOfSlots(COMPANION_PREFIXES, first, last, limit)
 }
 
-export function isShardRange({ from }: KeyRange): boolean {
-  return from.startsWith(SHARD_PREFIX)
-}
-
 function rangesOfSlots(
   prefixes: readonly ByteString[],
   first: number,

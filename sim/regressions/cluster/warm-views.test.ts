@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { slotOfShard } from '../../../src/base/buckets.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { sleep } from '../../../src/env/clock.ts'
+import { slotOf } from '../../../src/kv/slot.ts'
 import { findStopBlockers } from '../../../src/server/diagnosis/stop-blockers.ts'
 import { startScenarioOn } from '../../cluster/scenario.ts'
 import { createSimCluster } from '../../cluster/sim-cluster.ts'
@@ -59,8 +60,10 @@ async function start(seed: number, nodes: number) {
     }
   }
   const hasMoved = () => statusOf(holdersOf(2)[0] as SimNode).groups.at(-1)?.slots.length === 1
-  return { cluster, short, run, open, rows, holdersOf, move, untilMoved, hasMoved }
+  return { cluster, connect, slot, short, run, open, rows, holdersOf, move, untilMoved, hasMoved }
 }
+
+const copiedOn = (node: SimNode) => node.running?.status().migrations?.[0]?.progress?.copiedBytes ?? 0
 
 /** Keeps the next loads of these processes indexing until the returned function is called. */
 function delayIndexes(nodes: readonly SimNode[]): () => void {
@@ -133,7 +136,6 @@ test('a new leader copies only the records that the target lacks or has in an ol
       rows.insert(Array.from({ length: 20 }, (_, at) => ({ ...rowOf(100 * batch + at, 0), padding }))),
     )
   const finish = delayIndexes(holdersOf(2))
-  const copiedOn = (node: SimNode) => node.running?.status().migrations?.[0]?.progress?.copiedBytes ?? 0
   await move(2)
   await cluster.run(2_000)
   const driver = cluster.nodes.find((node) => copiedOn(node) > 12e6) ?? assert.fail('nothing was copied')
@@ -149,6 +151,29 @@ test('a new leader copies only the records that the target lacks or has in an ol
   await untilMoved()
   assert.ok(hasMoved())
   assert.equal(await run(rows.count()), ROWS + 199)
+})
+
+test('a new leader copies only the changed page of a large key slot', async () => {
+  const { cluster, connect, slot, run, holdersOf, move, untilMoved, hasMoved } = await start(6, 6)
+  let tag = 0
+  while (slotOf(String(tag)) !== Number(slot)) tag++
+  const { keys } = await run(connect())
+  for (let at = 0; at < 26; at++) await run(keys.set(`{${tag}}${at}`, 'x'.repeat(500_000)))
+  const finish = delayIndexes(holdersOf(2))
+  await move(2)
+  await cluster.run(2_000)
+  const driver = cluster.nodes.find((node) => copiedOn(node) > 13e6) ?? assert.fail('nothing was copied')
+  await run(keys.set(`{${tag}}0`, 'changed'))
+  driver.crash('reset', false)
+  await cluster.run(4_000)
+  const copiedBytes = Math.max(...cluster.nodes.map(copiedOn))
+  assert.ok(copiedBytes > 1e6 && copiedBytes < 5e6, `${copiedBytes} bytes were copied again`)
+  driver.start()
+  finish()
+  await cluster.run(2_000)
+  await untilMoved()
+  assert.ok(hasMoved())
+  assert.equal(await run(keys.get(`{${tag}}0`)), 'changed')
 })
 
 test('a node that has both groups keeps its view through a slot move', async (t) => {

@@ -1,6 +1,6 @@
 /**
- * Finds the shard records that an earlier attempt of a slot move has already copied. Slot hashes do not cover shards, so a replica
- * of the target hashes its records page by page. Otherwise every leader change would restart the copy of a large collection.
+ * Finds the records that an earlier attempt of a slot move has already copied. Slot hashes cover neither shards nor part of a slot,
+ * so a replica of the target hashes its records page by page. Otherwise every leader change would restart the copy of a large slot.
  *
  * Failure model: a range counts as missing unless a replica has confirmed it in the state at which the current epoch began.
  */

@@ -133,7 +133,9 @@ export class MoveService {
             isFrozen(source.store.scope, first),
           )
         },
-        inTurn: (copyPage) => this.#pageCopies.run([String(to)], copyPage),
+        // Clients are waiting for frozen slots.
+        inTurn: (copyPage) =>
+          isPastFreeze(source, move) ? copyPage() : this.#pageCopies.run([String(to)], copyPage),
         slotsOf: (group) => allSlotsOf(this.#options.catalog()?.groups.find((one) => one.group === group)),
         isCancelled: () => this.#isCancelled(number),
         missing: async (epoch, range) => this.#options.copied?.missing(move, epoch, range) ?? [range],

@@ -20,7 +20,6 @@ import type { KeyCounts } from '../../kv/key-counts.ts'
 import {
   companionRangesOfSlots,
   dataRangesOfSlots,
-  isShardRange,
   keyCountKey,
   moveProgressKey,
   readU64,
@@ -183,20 +182,15 @@ export class SlotMover {
       this.#epoch,
     )
     const data = dataOf(differing, await this.#usedDatabases())
-    await this.#copyRanges(sender, changed, [...data, ...(await this.#companionRanges())])
+    const ranges = [...data, ...companionRangesOfSlots(this.move.first, this.move.last, 1)]
+    const missing = await Promise.all(ranges.map((range) => this.#world.missing(this.#epoch, range)))
+    await this.#copyRanges(sender, changed, missing.flat())
     await this.#warmTarget(sender, changed)
     for (let round = 0; round < ROUNDS_MAX && changed.count > CHANGES_LEFT_MAX; round++)
       await this.#sendChanges(sender, changed)
     await this.#step(this.move.from, { kind: 'freezeSlots', move: number })
     await this.#sendChanges(sender, changed)
     return this.#takeOver(sender)
-  }
-
-  async #companionRanges(): Promise<readonly KeyRange[]> {
-    const ranges = companionRangesOfSlots(this.move.first, this.move.last, 1).map(async (range) =>
-      isShardRange(range) ? this.#world.missing(this.#epoch, range) : [range],
-    )
-    return (await Promise.all(ranges)).flat()
   }
 
   /** Keeps the target's records current while it loads its views. Frozen slots cannot wait. */
