@@ -3,6 +3,7 @@
  * after they stop. The rows are recomputed from the records independently of the product.
  */
 import assert from 'node:assert/strict'
+import { isBucketed } from '../../src/base/buckets.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
 import { COLLECTIONS_KEY, decodeCollections } from '../../src/collections/catalog/catalog-records.ts'
 import type { Rows } from '../../src/collections/column.ts'
@@ -42,6 +43,7 @@ export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows
   const found = new Map<ByteString, string>()
   for (const { host, views } of nodes) {
     for (const { shard } of await views.status()) {
+      if (!hasSerials(shard)) continue
       const reply = await views.ask(shard, ALL_ROWS, 0)
       assert(reply.kind === 'rows')
       const rows = describeRows(reply.rows)
@@ -75,7 +77,7 @@ export function compareRecords(
         throw new Error(`${name} has rows of ${nameOf(shard)}, which does not exist`)
       if (stored.has(shard))
         throw new Error(`${name} has rows of ${nameOf(shard)}, and so does another group`)
-      stored.set(shard, foldBatches(shard, batches))
+      stored.set(shard, hasSerials(shard) ? foldBatches(shard, batches) : '')
     }
   }
   for (const [shard, rows] of views) {
@@ -137,6 +139,11 @@ function foldBatches(shard: ByteString, batches: readonly PlainBatch[]): string 
     .sort(([left], [right]) => Number(left - right))
     .map(([key, { serial }]) => `${key}:${serial}`)
     .join(' ')
+}
+
+/** The workload of sharded tables has another schema, and checks its rows itself. */
+function hasSerials(shard: ByteString): boolean {
+  return !isBucketed(parseShardId(shard).collection)
 }
 
 function describeRows(rows: Rows): string {

@@ -13,6 +13,7 @@ import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 type Placement = {
   pinReason: string | null
   moves: unknown[]
+  bucketMoves?: unknown[]
   changes: unknown[]
   groups: { slots: unknown; buckets?: unknown[] }[]
 }
@@ -34,7 +35,8 @@ async function prepare({ cluster, connect, wait }: ConnectScenario) {
     const reply = await client.call('HOLDFAST.PLACEMENT', ...command.split(' '))
     if (reply.kind !== 'bulk') throw new Error(JSON.stringify(reply))
     const placement = JSON.parse(reply.text) as Placement
-    return placement.moves.length + placement.changes.length === 0 ? placement : place('SHOW')
+    const { moves, bucketMoves = [], changes } = placement
+    return moves.length + bucketMoves.length + changes.length === 0 ? placement : place('SHOW')
   }
   return { db, place, client, running: cluster.nodes[0]?.running ?? assert.fail() }
 }
