@@ -99,7 +99,7 @@ type Written = {
 
 export type Preview = {
   readonly collection: number
-  /** Of a sharded table. The client checks that all its statements have one value, and so does the commit. */
+  /** The shard key values that the statement can reach. The client and the node each check that a transaction has only one. */
   readonly shardValues?: ShardValues
   readonly observed: Observed
   readonly result?: unknown
