@@ -6,7 +6,7 @@
  *   --effort  multiplies each simulation's budget, after which a mutant counts as a survivor
  *   --judges  runs only these simulations: raft, log, rot (WAL corruption), scrub, moves, snapshots, commits, interference, rows, fields, migrations, buckets, transactions, library, cluster;
  *             with --quick, only the mutants that they last killed
- *   --quick   tries the seed in sim/mutants/kills.json, then the mutant's directed test, then a short search
+ *   --quick   tries the mutant's directed test, then the seed in sim/mutants/kills.json, then a short search
  *   --directed  runs only the directed tests (sim/mutants/directed-tests.ts)
  *   --write   saves each killing seed to sim/mutants/kills.json at once; other entries stay
  */
@@ -158,12 +158,12 @@ function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt
     ...attempt,
     budget: { ...attempt.budget, cpuSeconds: QUICK_CPU_SECONDS },
   }))
-  // Without a recorded kill, skip the directed test. It only stands in for a stale seed: random simulation must kill this mutant
+  // Without a recorded kill, skip the directed test. It only stands in for a recorded seed: random simulation must kill this mutant
   // at least once.
   if (kill === undefined) return few
   return [
-    { simulation: kill.simulation, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
     ...directedAttempts(mutant),
+    { simulation: kill.simulation, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
     ...few,
   ]
 }
