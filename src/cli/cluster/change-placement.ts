@@ -332,12 +332,15 @@ async function askAny(targets: readonly NodeTarget[], timeoutMs?: number): Promi
   return null
 }
 
-/** Checks the result of `MOVE first last group`, and of bucket moves. Other changes have nothing to check. */
+/** Checks the result of a move or a rebalance. Other changes have nothing to check. */
 function isChangeApplied(
   [kind, ...numbers]: readonly string[],
-  { bucketMoves = [] }: Placement,
+  { moves = [], bucketMoves = [] }: Placement,
   placement: Placement,
 ): boolean {
+  const isAbandoned = (move: Move): boolean =>
+    !move.isCancelled && !hasSlots(placement, move.to, move.first, move.last)
+  if (kind === 'REBALANCE' && moves.some(isAbandoned)) return false
   if (kind === 'MOVEBUCKETS' || kind === 'REBALANCE')
     return bucketMoves.every(
       ({ bucket, to, isCancelled }) => isCancelled || ownerOfBucket(placement, bucket as number) === to,
