@@ -1,10 +1,11 @@
 /** Builds dist/. Plain JavaScript, as prepare.js is. It uses no shell and no program on the PATH, so that it works on Windows. */
 import { execFileSync } from 'node:child_process'
-import { chmod, cp, readFile, rm, writeFile } from 'node:fs/promises'
+import { chmod, cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { build } from 'esbuild'
 
 const inRoot = (file) => path.join(import.meta.dirname, '..', file)
+const COMPILER = inRoot('node_modules/typescript/bin/tsc')
 /** The entry points that a start loads. Each runs on a thread of its own, so they share no state. */
 const THREADS = [
   'cli/process.js',
@@ -80,12 +81,22 @@ module.exports =
 `
 }
 
+/** The compiler writes a declaration file for every module, but applications can reach only those that an entry point imports. */
+async function removeInternalDeclarations() {
+  const roots = ENTRIES.map((entry) => inRoot(entry.types))
+  const args = [COMPILER, '--ignoreConfig', '--listFilesOnly', '--module', 'nodenext', ...roots]
+  const listed = execFileSync(process.execPath, args, { encoding: 'utf8' }).split(/\r?\n/)
+  const reachable = new Set(listed.map((file) => path.resolve(file)))
+  if (!roots.every((root) => reachable.has(root))) throw new Error('tsc did not list the entry points')
+  for (const name of await readdir(inRoot('dist'), { recursive: true })) {
+    const file = inRoot(`dist/${name}`)
+    if (name.endsWith('.d.ts') && !reachable.has(file)) await rm(file)
+  }
+}
+
 await rm(inRoot('dist'), { recursive: true, force: true })
-execFileSync(
-  process.execPath,
-  [inRoot('node_modules/typescript/bin/tsc'), '-p', inRoot('tsconfig.build.json')],
-  { stdio: 'inherit' },
-)
+execFileSync(process.execPath, [COMPILER, '-p', inRoot('tsconfig.build.json')], { stdio: 'inherit' })
+await removeInternalDeclarations()
 for (const entry of THREADS.map((file) => inRoot(`dist/${file}`))) await bundle([entry], path.dirname(entry))
 const library = ENTRIES.map((entry) => entry.default).filter((file) => !UNBUNDLED.test(file))
 await bundle(library.map(inRoot), inRoot('dist'), UNBUNDLED)
