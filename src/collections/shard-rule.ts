@@ -8,12 +8,12 @@ import { BUCKET_JOURNAL, bucketOf, type ShardValues, shardKeyOf } from './shardi
 import { showValue } from './values/bad-value.ts'
 
 type Access = { readonly collection: Collection; readonly shardValues: ShardValues }
+type Scope = { readonly hasKeys?: boolean; readonly byBucket?: boolean }
 
 /** Null if one transaction may make these accesses. `byBucket` accepts different values of one bucket. */
 export function crossShardError(
   accesses: readonly Access[],
-  hasKeys: boolean,
-  byBucket: boolean = accesses[0]?.collection.name === BUCKET_JOURNAL,
+  { hasKeys = false, byBucket = accesses[0]?.collection.name === BUCKET_JOURNAL }: Scope = {},
 ): StorageError | null {
   const sharded = accesses.find(({ collection }) => shardKeyOf(collection.schema) !== null)
   if (sharded === undefined) return null

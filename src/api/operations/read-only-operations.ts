@@ -60,7 +60,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
         requireLoaded(collection)
         if (!Array.isArray(args)) throw invalidArgument('the arguments of a read must be an array')
         const shardValues = valuesOfRead(collection.schema, operation, args)
-        const error = crossShardError([{ collection, shardValues }], false)
+        const error = crossShardError([{ collection, shardValues }])
         if (error !== null) throw error
         if (shardValues?.length === 0) return null
         const token = {
@@ -125,7 +125,7 @@ function requireCovered(
     collection: first,
     shardValues: typeof token.shardValue === 'string' ? [token.shardValue] : null,
   }
-  const error = crossShardError([opened, { collection, shardValues }], false)
+  const error = crossShardError([opened, { collection, shardValues }])
   if (error !== null) throw error
 }
 

@@ -319,7 +319,7 @@ function checkedValues(
   shardValues: ShardValues,
 ): Pick<Preview, 'shardValues'> | null {
   if (shardKeyOf(collection.schema) === null) return null
-  const error = crossShardError([{ collection, shardValues }], false, true)
+  const error = crossShardError([{ collection, shardValues }], { byBucket: true })
   if (error !== null) throw error
   return { shardValues }
 }

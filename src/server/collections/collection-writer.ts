@@ -33,7 +33,7 @@ import { type ShardResult, ShardWriter, type ShardWriterSources } from './shard-
 import type { ShardWrite } from './write-batcher.ts'
 
 /** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
-export type RowChange =
+export type ShardChange =
   | { readonly kind: 'upsert'; readonly rows: Rows; readonly partition: number | readonly number[] }
   /** `rows` holds only primary keys. */
   | { readonly kind: 'delete'; readonly rows: Rows }
@@ -166,7 +166,7 @@ function hasBatches({ batches }: ShardWrite): boolean {
   return batches.length > 0
 }
 
-export function batchesOfChange(collection: Collection, change: RowChange): readonly RecordBatch[] {
+export function batchesOfChange(collection: Collection, change: ShardChange): readonly RecordBatch[] {
   return change.kind === 'delete'
     ? deletionsOf(change.rows)
     : batchesOfPartitions(collection, change.rows, change.partition)

@@ -394,11 +394,11 @@ function obeysShardRule(
   { checks, commands, members, isGroup, listMembers }: CommitRequest,
   { statements }: Resolved,
 ): boolean {
-  const error = crossShardError(statements, checks.length + commands.length > 0)
+  const error = crossShardError(statements, { hasKeys: checks.length + commands.length > 0 })
   if (error === null) return true
   if (members !== undefined)
     return [...Map.groupBy(statements, ({ request }) => request.member?.at ?? 0)].every(
-      ([at, own]) => crossShardError(own, members.commands[at]?.length !== 0) === null,
+      ([at, own]) => crossShardError(own, { hasKeys: members.commands[at]?.length !== 0 }) === null,
     )
   if (isGroup !== true) throw error
   const collections = new Map(
@@ -412,7 +412,7 @@ function obeysShardRule(
       ({ commands: own, names, rows = [] }) =>
         crossShardError(
           names.map((name, at) => accessByRows(collections.get(name) as Collection, rows[at] ?? [])),
-          own.length > 0,
+          { hasKeys: own.length > 0 },
         ) === null,
     )
   )

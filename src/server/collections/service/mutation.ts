@@ -9,7 +9,7 @@ import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
 import type { ShardValues } from '../../../collections/sharding.ts'
-import type { RowChange } from '../collection-writer.ts'
+import type { ShardChange } from '../collection-writer.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from './call.ts'
 import type { RequestContent } from './request-tags.ts'
@@ -30,7 +30,7 @@ export type Effect = {
 
 /** `assigned`: the fields that get new values, if not all. */
 export type ShardPlan = {
-  readonly change: RowChange
+  readonly change: ShardChange
   readonly effect: Effect
   readonly assigned?: readonly number[]
 }

@@ -23,7 +23,7 @@ import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf, type Watch, type Watches } from '../../../collections/shard/watches.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
 import { NO_ROW } from '../../../collections/view/key-index.ts'
-import { batchesOfChange, type RowChange } from '../collection-writer.ts'
+import { batchesOfChange, type ShardChange } from '../collection-writer.ts'
 import { mergeRows } from '../merge-replies.ts'
 import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
 import type { ShardWrite } from '../write-batcher.ts'
@@ -85,7 +85,7 @@ export class ShardDraft {
   }
 
   /** `assigned` defaults to all fields. */
-  stage(change: RowChange, assigned?: readonly number[]): void {
+  stage(change: ShardChange, assigned?: readonly number[]): void {
     this.staged.add(change)
     this.#stagedBytes += rowsBytes(change.rows)
     if (change.kind === 'upsert')

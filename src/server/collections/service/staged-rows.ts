@@ -24,19 +24,19 @@ import { narrow } from '../../../collections/values/exact-json.ts'
 import { joinBytes } from '../../../collections/values/joined-bytes.ts'
 import { makeFiller } from '../../../collections/values/spread-column.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
-import type { RowChange } from '../collection-writer.ts'
+import type { ShardChange } from '../collection-writer.ts'
 import { unexpiredRows } from '../view/expired-rows.ts'
 import { type Expiry, PARTITION_FIELD } from '../view-messages.ts'
 import { JOINED_BYTES_MAX } from '../write-batcher.ts'
 
 /** An Int64 is a bigint only beyond the safe integers, so that equal keys are equal in a Map. */
 export type Key = ScalarValue
-type Place = { readonly change: RowChange; readonly row: number }
+type Place = { readonly change: ShardChange; readonly row: number }
 
 export class StagedRows {
   readonly #schema: Schema
   readonly #expiry: Expiry | null
-  readonly #changes: RowChange[] = []
+  readonly #changes: ShardChange[] = []
   /** The last change of each key in the first `#indexed` changes. A write that reads nothing never builds it. */
   readonly #places = new Map<Key, Place>()
   #values = new WatchIndex<Key>()
@@ -47,7 +47,7 @@ export class StagedRows {
     this.#schema = schema
   }
 
-  add(change: RowChange): void {
+  add(change: ShardChange): void {
     if (change.rows.count > 0) this.#changes.push(change)
   }
 
@@ -96,12 +96,12 @@ export class StagedRows {
   }
 
   /** The changes in order. If they were read, rows that a later change replaces are omitted. */
-  changes(): readonly RowChange[] {
+  changes(): readonly ShardChange[] {
     const changes = this.#indexed === 0 ? this.#changes : this.#lastVersions()
     return changes.length > 1 ? joinSmallChanges(changes) : changes
   }
 
-  #lastVersions(): readonly RowChange[] {
+  #lastVersions(): readonly ShardChange[] {
     return this.#group(this.keys()).map(([change, rows]) => {
       if (rows.length === change.rows.count) return change
       const kept = gatherRows(change.rows, rows)
@@ -124,7 +124,7 @@ export class StagedRows {
 
   #gather(keys: readonly Key[], fields: readonly number[]): Rows {
     const wanted = this.#schema.fields.filter(({ id, isPrimaryKey }) => isPrimaryKey || fields.includes(id))
-    const select = (change: RowChange & { readonly kind: 'upsert' }, rows: Uint32Array): Rows => {
+    const select = (change: ShardChange & { readonly kind: 'upsert' }, rows: Uint32Array): Rows => {
       const columns = new Map(gatherRows(withFields(change.rows, wanted), rows).columns)
       if (fields.includes(PARTITION_FIELD)) {
         const values = Float64Array.from(partitionsOf(change, rows))
@@ -156,7 +156,7 @@ export class StagedRows {
     return keysOf(this.#schema, finish(view.query(query)))
   }
 
-  #group(keys: readonly Key[]): (readonly [RowChange, Uint32Array])[] {
+  #group(keys: readonly Key[]): (readonly [ShardChange, Uint32Array])[] {
     const places = keys.map((key) => this.#index().get(key) ?? assert.fail('the key is not staged'))
     return [...Map.groupBy(places, ({ change }) => change)].map(([change, own]) => [
       change,
@@ -166,7 +166,7 @@ export class StagedRows {
 
   #index(): ReadonlyMap<Key, Place> {
     for (; this.#indexed < this.#changes.length; this.#indexed++) {
-      const change = this.#changes[this.#indexed] as RowChange
+      const change = this.#changes[this.#indexed] as ShardChange
       const keys = keysOf(this.#schema, change.rows)
       for (const [row, key] of keys.entries()) this.#places.set(key, { change, row })
       if (change.kind === 'upsert')
@@ -179,8 +179,8 @@ export class StagedRows {
 }
 
 /** Each change becomes a record, which every replica stores, applies and compacts separately. */
-function joinSmallChanges(changes: readonly RowChange[]): readonly RowChange[] {
-  const runs: [RowChange, ...RowChange[]][] = []
+function joinSmallChanges(changes: readonly ShardChange[]): readonly ShardChange[] {
+  const runs: [ShardChange, ...ShardChange[]][] = []
   let lastShape: string | null = null
   for (const change of changes) {
     const partition = change.kind === 'delete' ? change.kind : change.partition
@@ -193,7 +193,7 @@ function joinSmallChanges(changes: readonly RowChange[]): readonly RowChange[] {
   return runs.map((run) => ({ ...run[0], rows: joinRows(run.map(({ rows }) => rows)) }))
 }
 
-function partitionsOf({ partition }: RowChange & { readonly kind: 'upsert' }, rows: Uint32Array): number[] {
+function partitionsOf({ partition }: ShardChange & { readonly kind: 'upsert' }, rows: Uint32Array): number[] {
   return Array.from(rows, (row) => (typeof partition === 'number' ? partition : (partition[row] as number)))
 }
 

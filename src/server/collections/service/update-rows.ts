@@ -15,7 +15,7 @@ import { rowsBytes } from '../../../collections/rows-codec.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { isKeyField } from '../../../collections/sharding.ts'
 import { DECODED_BYTES_MAX } from '../../../collections/values/assemble-rows.ts'
-import type { RowChange } from '../collection-writer.ts'
+import type { ShardChange } from '../collection-writer.ts'
 import { PARTITION_FIELD } from '../view-messages.ts'
 import { partitionOf } from './call.ts'
 import { mergeObjects, storedFields, storedPartitions } from './complete-rows.ts'
@@ -122,7 +122,7 @@ export function changeRows(
   stored: Rows,
   changes: Rows,
   increments: readonly FieldIncrement[],
-): RowChange {
+): ShardChange {
   const { count } = stored
   const positions = consecutiveRows(0, count)
   const columns = new Map(
