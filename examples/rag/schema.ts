@@ -1,7 +1,7 @@
 /** The collections of the application, and the migrations that bring a database of any age to their current schema. */
 import type { Database, Migration } from 'holdfast'
 
-/** The hash tag keeps the collections in one group with the keys `{rag}:…`, however the cluster grows. */
+/** A new application needs neither `hashTag` nor braces in its keys. They appear here because existing databases of the example have them. */
 const DOCUMENTS_V1 = {
   id: 'string',
   hashTag: 'rag',
