@@ -6,20 +6,27 @@ import { test } from 'node:test'
 import { startThree } from '../counting-clients.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 
+const HANG_TIMEOUT_MS = 300_000
+
 test('a dead node is detected and healthy after a restart; slots move to another group and back', async (t) => {
   const [first, , third] = await startThree(t, 2)
   const holdfast = async (...words: readonly string[]) => {
     const done = await runHoldfast(t, [...words, '--data-dir', first.data])
     return { ...done, said: done.out + done.err }
   }
-  while ((await holdfast('doctor')).code !== 0);
+  const untilHealthy = async () => {
+    const endMs = performance.now() + HANG_TIMEOUT_MS
+    for (let report = await holdfast('doctor'); report.code !== 0; report = await holdfast('doctor'))
+      assert(performance.now() < endMs, report.said)
+  }
+  await untilHealthy()
   third.process.kill('SIGKILL')
   await third.process.exited
   const found = await holdfast('doctor')
   assert.equal(found.code, 2)
   assert.match(found.out, /node n3: unreachable.*\n.*restart it/)
   await startNodeProcess(t, third.data, third.flags)
-  while ((await holdfast('doctor')).code !== 0);
+  await untilHealthy()
 
   const moved = await holdfast('cluster', 'move', '0-1999', '2', '--wait')
   assert.match(moved.said, / 1 +n\d +6192 +2000-8191\n +2 +n\d +10192 /)
