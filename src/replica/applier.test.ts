@@ -122,6 +122,46 @@ test('uncached data, fetched in rounds, gives the same replies and state as cach
   )
 })
 
+const BACKLOG_ENTRIES = 300
+
+/** Applies a backlog in which each entry reads one key and `ranges` ranges. Returns the number of keys in each engine read. */
+async function applyBacklog(ranges: number, limits: Parameters<typeof emptyStore>[1]): Promise<number[]> {
+  const gated = createGatedEngine(await openEngine(), false)
+  const reads: number[] = []
+  const getMany: Engine['getMany'] = (keys) => {
+    reads.push(keys.length)
+    return gated.engine.getMany(keys)
+  }
+  const world = makeWorld({ ...gated.engine, getMany }, limits)
+  const commandsOf = (at: number): TinyCommand[] => [
+    { kind: 'append', key: `k${at}`, value: 'x' },
+    ...Array.from({ length: ranges }, (_, range) => ({
+      kind: 'list' as const,
+      prefix: `p${at}:${range}`,
+      limit: 1,
+    })),
+  ]
+  world.applier.enqueue(
+    Array.from({ length: BACKLOG_ENTRIES }, (_, at) => commandEntry(at + 1, commandsOf(at))),
+  )
+  for (let step = 0; step < 50 * BACKLOG_ENTRIES && world.applier.queuedEntries > 0; step++)
+    await gated.release()
+  assert.equal(world.applied.length, BACKLOG_ENTRIES)
+  return reads
+}
+
+test('look-ahead serves a backlog with few engine reads', async () => {
+  const reads = await applyBacklog(0, { cacheBytes: 2 ** 20, flushRecords: 1_000 })
+  assert.ok(reads.length < BACKLOG_ENTRIES / 10, `${reads.length} engine reads`)
+})
+
+for (const ranges of [0, 1, 3])
+  test(`look-ahead backs off if flushes discard its keys, with ${ranges} range reads between keys`, async () => {
+    const reads = await applyBacklog(ranges, { cacheBytes: 0, flushRecords: 1 })
+    const keys = reads.reduce((sum, count) => sum + count)
+    assert.ok(keys < 10 * BACKLOG_ENTRIES, `${keys} keys were fetched`)
+  })
+
 /** The overlay is full after each command, so entries are flushed in parts and a crash can fall between two parts. */
 test('after a restart, the rest of a partly flushed entry is applied exactly once', async () => {
   let parts = 0
