@@ -1,174 +1,19 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Group } from '../../replica/group.ts'
-import type { Failure, Responder } from '../../replica/outcome.ts'
-import { GroupRouter, OPEN_OPERATIONS_MAX } from './group-router.ts'
-import type { Operation } from './operation.ts'
+import {
+  A,
+  ATTEMPT_MS,
+  B,
+  GROUP,
+  RouterFixture,
+  SELF,
+  TIMEOUT_MS,
+} from '../../../test/support/router-fixture.ts'
+import { OPEN_OPERATIONS_MAX } from './group-router.ts'
 import { WriteLane } from './write-lane.ts'
 
-const GROUP = makeGroupId(1)
-const SELF = makeReplicaId(1)
-const A = makeReplicaId(2)
-const B = makeReplicaId(3)
-const TIMEOUT_MS = 10_000
-const ATTEMPT_MS = 1_000
-
-type Asked = { readonly command: string; readonly responder: Responder<string> }
-type Sent = {
-  readonly operation: Operation<string, string>
-  readonly attempt: number
-  readonly to: ReplicaId
-}
-
-/** A router whose replica, peers and clock are controlled by the test. */
-class Hands {
-  nowMs = 0
-  leader: ReplicaId | null = null
-  term = 1
-  voters: readonly ReplicaId[] = [SELF, A, B]
-  health: { kind: 'healthy' } | { kind: 'failed'; reason: string; error: null } = { kind: 'healthy' }
-  hasEnded = false
-  hasReplica = true
-  logFailure: Error | null = null
-  readonly connected = new Set<ReplicaId>([A, B])
-  readonly proposed: Asked[] = []
-  readonly queried: Asked[] = []
-  readonly sent: Sent[] = []
-  /** Proposals are still pending, not yet in the log. */
-  isWaitingForLog = false
-  /** The replica follows the leader closely. */
-  isClose = false
-  readonly followed: Sent[] = []
-  readonly released: [string, string | null][] = []
-  readonly ends: string[] = []
-  #timers: { readonly atMs: number; readonly run: () => void; isCancelled: boolean }[] = []
-  #tags = 0
-
-  readonly clock = {
-    wallMs: () => this.nowMs,
-    monotonicMs: () => this.nowMs,
-    setTimer: (delayMs, run) => {
-      const timer = { atMs: this.nowMs + delayMs, run, isCancelled: false }
-      this.#timers.push(timer)
-      return {
-        cancel: () => {
-          timer.isCancelled = true
-        },
-      }
-    },
-    endOfTurn: (run) => run(),
-  } satisfies Clock
-
-  readonly group = {
-    get health() {
-      return hands().health
-    },
-    get isLeader() {
-      return hands().leader === SELF
-    },
-    get isRunning() {
-      return hands().health.kind === 'healthy'
-    },
-    get servesReads() {
-      return hands().health.kind === 'healthy'
-    },
-    get isSoleVoter() {
-      return hands().voters.length === 1
-    },
-    raft: {
-      get leader() {
-        return hands().leader
-      },
-      get term() {
-        return hands().term
-      },
-    },
-    propose: (command: string, _bytes: number, responder: Responder<string>) =>
-      this.proposed.push({ command, responder }),
-    withdraw: <One>(responders: ReadonlySet<One>) => (this.isWaitingForLog ? responders : new Set<One>()),
-    query: (command: string, responder: Responder<string>) => this.queried.push({ command, responder }),
-    follows: () => this.isClose,
-    get readsPromptly() {
-      return hands().leader !== null
-    },
-  }
-
-  readonly router: GroupRouter<string, string>
-
-  constructor() {
-    hands = () => this
-    this.router = new GroupRouter<string, string>({
-      clock: this.clock,
-      random: { next: () => 0.5, u32: () => 7 },
-      transport: { isConnected: (peer) => this.connected.has(peer) },
-      self: SELF,
-      forwarder: {
-        send: (operation) =>
-          this.sent.push({ operation, attempt: operation.attempt, to: operation.sentTo as ReplicaId }),
-      },
-      proposals: {
-        send: (operation) =>
-          this.followed.push({ operation, attempt: operation.attempt, to: operation.sentTo as ReplicaId }),
-      },
-      localGroup: () => (this.hasReplica ? (this.group as unknown as Group<string, string>) : null),
-      candidates: () => [A, B],
-      logFailure: () => this.logFailure,
-      gate: { clusterVersion: () => 1, refusal: () => null },
-      tagForRetry: (command) => (command.includes('#') ? command : `${command}#${++this.#tags}`),
-      endedReply: () => (this.hasEnded ? 'moved' : null),
-      isElsewhere: () => false,
-      mayBeStale: () => true,
-      releaseTag: (command, reply) => this.released.push([command, reply]),
-      operationTimeoutMs: TIMEOUT_MS,
-      attemptTimeoutMs: ATTEMPT_MS,
-    })
-  }
-
-  submit(command: string, isWrite: boolean, lane: WriteLane | null = null, isOnce = false): void {
-    this.router.submit(
-      { group: GROUP, isWrite, command, bytes: 10, lane, isOnce },
-      {
-        reply: (reply) => this.ends.push(`${command}=${reply}`),
-        fail: (failure) => this.ends.push(`${command}!${failure.kind}`),
-      },
-    )
-  }
-
-  lead(leader: ReplicaId | null, term = this.term + 1): void {
-    this.leader = leader
-    this.term = term
-    this.router.leaderChanged(GROUP)
-  }
-
-  pass(ms: number): void {
-    const endMs = this.nowMs + ms
-    for (;;) {
-      const due = this.#timers.filter((timer) => !timer.isCancelled && timer.atMs <= endMs)
-      const next = due.sort((left, right) => left.atMs - right.atMs)[0]
-      if (next === undefined) break
-      this.#timers = this.#timers.filter((timer) => timer !== next)
-      this.nowMs = Math.max(this.nowMs, next.atMs)
-      next.run()
-    }
-    this.nowMs = endMs
-  }
-
-  fail(sent: Sent | undefined, failure: Failure): void {
-    assert.ok(sent !== undefined)
-    sent.operation.failSent(sent.attempt, failure)
-  }
-
-  get sentCommands(): string[] {
-    return this.sent.map(({ operation, to }) => `${operation.command.split('#')[0]}>${to}`)
-  }
-}
-
-let hands: () => Hands
-
 test('a leader executes its own commands, without a session tag', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(SELF)
   at.submit('w', true)
   at.submit('r', false)
@@ -180,7 +25,7 @@ test('a leader executes its own commands, without a session tag', () => {
 })
 
 test('a follower forwards writes with a session tag and reads its own state', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.submit('r', false)
@@ -192,7 +37,7 @@ test('a follower forwards writes with a session tag and reads its own state', ()
 })
 
 test('an up-to-date follower sends writes without a dedup tag, and retries only those that its log shows as lost', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.isClose = true
   at.lead(A)
   at.submit('w', true)
@@ -211,7 +56,7 @@ test('an up-to-date follower sends writes without a dedup tag, and retries only 
 })
 
 test('an untagged write fails as unknown if the local log cannot reveal its outcome', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.isClose = true
   at.lead(A)
   at.submit('w', true)
@@ -222,7 +67,7 @@ test('an untagged write fails as unknown if the local log cannot reveal its outc
 })
 
 test('a tagged write keeps its tag, and an untagged one may get a tag on retry', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.isClose = true
@@ -236,7 +81,7 @@ test('a tagged write keeps its tag, and an untagged one may get a tag on retry',
 })
 
 test('streamed and forwarded writes of one connection do not overtake each other', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const lane = new WriteLane()
   at.isClose = true
   at.lead(A)
@@ -251,7 +96,7 @@ test('streamed and forwarded writes of one connection do not overtake each other
 })
 
 test('operations wait without a leader and proceed as soon as there is one', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.submit('w', true)
   at.submit('r', false)
   at.pass(200)
@@ -262,7 +107,7 @@ test('operations wait without a leader and proceed as soon as there is one', () 
 })
 
 test('a waiting read is served locally when this node becomes the leader', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.submit('r', false)
   at.pass(50)
   at.lead(SELF)
@@ -273,7 +118,7 @@ test('a waiting read is served locally when this node becomes the leader', () =>
 })
 
 test('a local proposal with an unknown outcome is never retried', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(SELF)
   at.submit('w', true)
   at.proposed[0]?.responder.fail({ kind: 'unknown' })
@@ -283,7 +128,7 @@ test('a local proposal with an unknown outcome is never retried', () => {
 })
 
 test('a local proposal that is known not to have committed is retried', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(SELF)
   at.submit('w', true)
   at.proposed[0]?.responder.fail({ kind: 'notCommitted' })
@@ -292,7 +137,7 @@ test('a local proposal that is known not to have committed is retried', () => {
 })
 
 test('a write sent to a deposed leader is resent to the new one with the same tag', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.lead(B)
@@ -305,7 +150,7 @@ test('a write sent to a deposed leader is resent to the new one with the same ta
 })
 
 test('at the deadline, a pending write fails as overloaded and a logged one as unknown', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(SELF)
   at.submit('w', true)
   at.pass(TIMEOUT_MS + ATTEMPT_MS)
@@ -316,7 +161,7 @@ test('at the deadline, a pending write fails as overloaded and a logged one as u
 })
 
 test('a write that an earlier attempt sent fails as unknown, even if the last attempt was not sent', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.connected.clear()
@@ -326,7 +171,7 @@ test('a write that an earlier attempt sent fails as unknown, even if the last at
 })
 
 test('a write to an unresponsive leader is retried after the attempt timeout', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.pass(ATTEMPT_MS + 200)
@@ -335,7 +180,7 @@ test('a write to an unresponsive leader is retried after the attempt timeout', (
 })
 
 test('an unanswered write is retried with growing delays', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   const repeatSeconds: number[] = []
@@ -347,8 +192,26 @@ test('an unanswered write is retried with growing delays', () => {
   assert.deepEqual(repeatSeconds, [1, 3, 7])
 })
 
+for (const kind of ['write', 'read'])
+  test(`a forwarded ${kind} is resent only once the leader stops answering earlier ones`, () => {
+    const at = new RouterFixture()
+    at.hasReplica = false
+    at.router.hear(GROUP, 1, A)
+    for (let number = 0; number < 10; number++) at.submit(`c${number}`, kind === 'write')
+    for (const { operation } of at.sent.slice(0, 8)) {
+      at.pass(0.8 * ATTEMPT_MS)
+      operation.reply('done')
+    }
+    at.pass(0.8 * ATTEMPT_MS)
+    assert.equal(at.sent.length, 10)
+    // A reply to a later operation does not postpone the retry.
+    at.sent[9]?.operation.reply('done')
+    at.pass(0.4 * ATTEMPT_MS)
+    assert.deepEqual(at.sentCommands.slice(10), [`c8>${B}`])
+  })
+
 test('a read of the local replica that stalls is sent to the leader', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('r', false)
   at.pass(ATTEMPT_MS + 200)
@@ -358,7 +221,7 @@ test('a read of the local replica that stalls is sent to the leader', () => {
 })
 
 test('an operation is not attempted after its caller was told that it failed', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.connected.clear()
   at.submit('w', true)
   at.pass(TIMEOUT_MS + 100)
@@ -369,7 +232,7 @@ test('an operation is not attempted after its caller was told that it failed', (
 })
 
 test('the writes of one connection stay in order across failures', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const lane = new WriteLane()
   at.lead(A)
   at.connected.delete(A)
@@ -389,7 +252,7 @@ test('the writes of one connection stay in order across failures', () => {
 })
 
 test('a new leader receives all pending writes of a connection in order', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const lane = new WriteLane()
   at.lead(A)
   for (const name of ['w1', 'w2', 'w3']) at.submit(name, true, lane)
@@ -398,7 +261,7 @@ test('a new leader receives all pending writes of a connection in order', () => 
 })
 
 test("a pending local proposal blocks forwarding of the connection's later writes", () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const lane = new WriteLane()
   at.lead(SELF)
   at.submit('w1', true, lane)
@@ -412,7 +275,7 @@ test("a pending local proposal blocks forwarding of the connection's later write
 })
 
 test('a node without a replica discovers the leader and remembers it', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.hasReplica = false
   const lane = new WriteLane()
   at.submit('w1', true, lane)
@@ -426,7 +289,7 @@ test('a node without a replica discovers the leader and remembers it', () => {
 })
 
 test('an unreachable cached leader is forgotten, and other nodes are asked', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.hasReplica = false
   at.router.hear(GROUP, 4, A)
   at.connected.delete(A)
@@ -436,7 +299,7 @@ test('an unreachable cached leader is forgotten, and other nodes are asked', () 
 })
 
 test('a replica without a leader asks other nodes after a delay', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.submit('w', true)
   at.pass(450)
   assert.equal(at.sent.length, 0)
@@ -449,7 +312,7 @@ test('a replica without a leader asks other nodes after a delay', () => {
 })
 
 test('a failed sole voter returns its error at once', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.voters = [SELF]
   at.logFailure = new Error('no space')
   at.submit('w', true)
@@ -462,7 +325,7 @@ test('a failed sole voter returns its error at once', () => {
 })
 
 test('operations over the limit are rejected, and finished ones no longer count', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   for (let count = 0; count < OPEN_OPERATIONS_MAX; count++) at.submit('w', true)
   assert.equal(at.router.openOperations, OPEN_OPERATIONS_MAX)
   at.submit('x', true)
@@ -472,7 +335,7 @@ test('operations over the limit are rejected, and finished ones no longer count'
 })
 
 test('a resubmitted tagged write fails as unknown, even if it is rejected at once', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const again = (command: string): void =>
     at.router.submit(
       { group: GROUP, isWrite: true, command, bytes: 10, lane: null, isTagged: true },
@@ -489,7 +352,7 @@ test('a resubmitted tagged write fails as unknown, even if it is rejected at onc
 })
 
 test('an overload rejection is not retried', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(SELF)
   at.submit('w', true)
   at.proposed[0]?.responder.fail({ kind: 'overloaded' })
@@ -497,7 +360,7 @@ test('an overload rejection is not retried', () => {
 })
 
 test('an overload rejection after an attempt with a lost reply fails as unknown', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true)
   at.lead(B)
@@ -506,7 +369,7 @@ test('an overload rejection after an attempt with a lost reply fails as unknown'
 })
 
 test('an at-most-once write is retried after a rejection, but not after a slow reply or an unknown outcome', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.lead(A)
   at.submit('w', true, null, true)
   at.pass(3 * ATTEMPT_MS)
@@ -519,7 +382,7 @@ test('an at-most-once write is retried after a rejection, but not after a slow r
 })
 
 test('a cached leader that never answers an at-most-once write is forgotten', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.hasReplica = false
   at.router.hear(GROUP, 5, A)
   at.submit('w', true, null, true)
@@ -528,12 +391,12 @@ test('a cached leader that never answers an at-most-once write is forgotten', ()
 })
 
 test('stopping the router fails all operations, as unknown if they may have executed', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.submit('w', true)
   at.router.stop()
   at.submit('late', true)
   assert.deepEqual(at.ends, ['w!stopping', 'late!stopping'])
-  const leading = new Hands()
+  const leading = new RouterFixture()
   leading.lead(SELF)
   leading.submit('w', true)
   leading.submit('r', false)
@@ -542,7 +405,7 @@ test('stopping the router fails all operations, as unknown if they may have exec
 })
 
 test('operations for a removed group get a moved reply and keep their session tag', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   at.hasReplica = false
   at.submit('w', true)
   at.submit('r', false)
@@ -559,7 +422,7 @@ test('a write waiting for a compaction and the writes behind it get a longer but
     [25_000, ['pexpire=OK', 'del=OK']],
     [70_000, ['pexpire!unhealthy', 'del!unhealthy']],
   ] as const) {
-    const h = new Hands()
+    const h = new RouterFixture()
     h.lead(SELF)
     h.group.propose = (_command, _bytes, responder) => {
       h.clock.setTimer(0, () => {
@@ -578,7 +441,7 @@ test('a write waiting for a compaction and the writes behind it get a longer but
 })
 
 test('new writes on a connection do not postpone the retry of its first write', () => {
-  const at = new Hands()
+  const at = new RouterFixture()
   const lane = new WriteLane()
   at.lead(A)
   at.submit('first', true, lane)

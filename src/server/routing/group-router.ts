@@ -507,14 +507,17 @@ export class GroupRouter<Command, Reply> {
   }
 
   #sweep(): void {
-    const nowMs = this.#options.clock.monotonicMs()
+    const { clock, attemptTimeoutMs } = this.#options
+    const nowMs = clock.monotonicMs()
+    this.#progress.sweep(this.#open.first, nowMs)
     const sent = this.#sent.filter(isPresent)
-    const isOver = ({ operation, untilMs }: Sent<Command, Reply>) => untilMs <= nowMs && !operation.isLong
+    // Do not resend while the leader's queue advances: each duplicate would lengthen the queue and cause further timeouts.
+    const isOver = ({ operation: { isLong, state, queueAdvancedMs }, untilMs }: Sent<Command, Reply>) =>
+      untilMs <= nowMs && !isLong && !(state === 'sent' && nowMs - queueAdvancedMs < attemptTimeoutMs)
     this.#sent = sent.filter((entry) => !isOver(entry))
     for (const entry of sent) {
       if (isOver(entry) && isPresent(entry)) this.#onUnknown(entry.operation)
     }
-    this.#progress.sweep(this.#open.first, nowMs)
     const due = this.#openUntil(({ deadlineMs }) => deadlineMs <= nowMs)
     extendCompactionWaits(due, nowMs, this.#options.operationTimeoutMs)
     this.#expire(

@@ -99,6 +99,8 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   awaitsCompaction = false
   /** The extended deadline, which applies if it is later than the original one (group-router.ts, slow-progress.ts). */
   extendedUntilMs = 0
+  /** When the group last answered an operation that was submitted before this one (slow-progress.ts). */
+  queueAdvancedMs = Number.NEGATIVE_INFINITY
   isDone = false
 
   constructor(

@@ -43,8 +43,10 @@ export class SlowProgress<Command, Reply> {
       const { group } = next
       if (!applied.has(group)) applied.set(group, this.#applyProgressOf(group))
       const hasApplied = (applied.get(group) ?? 0) > (this.#applied.get(group) ?? Number.POSITIVE_INFINITY)
-      if (next.serial > (this.#answered.get(group) ?? next.serial)) next.extendTo(renewedMs)
-      else if (hasApplied && isQueued(next))
+      if (next.serial > (this.#answered.get(group) ?? next.serial)) {
+        next.queueAdvancedMs = nowMs
+        next.extendTo(renewedMs)
+      } else if (hasApplied && isQueued(next))
         next.extendTo(Math.min(renewedMs, next.deadlineMs + LOG_PROGRESS_MS_MAX))
     }
     this.#answered.clear()
