@@ -1,3 +1,4 @@
+/** A router whose replica, peers and clock are controlled by the test. */
 import assert from 'node:assert/strict'
 import { makeGroupId, makeReplicaId, type ReplicaId } from '../../src/base/ids.ts'
 import type { Clock } from '../../src/env/clock.ts'
@@ -5,7 +6,7 @@ import type { Group } from '../../src/replica/group.ts'
 import type { Failure, Responder } from '../../src/replica/outcome.ts'
 import { GroupRouter } from '../../src/server/routing/group-router.ts'
 import type { Operation } from '../../src/server/routing/operation.ts'
-import { WriteLane } from '../../src/server/routing/write-lane.ts'
+import type { WriteLane } from '../../src/server/routing/write-lane.ts'
 
 export const GROUP = makeGroupId(1)
 export const SELF = makeReplicaId(1)
@@ -21,7 +22,6 @@ type Sent = {
   readonly to: ReplicaId
 }
 
-/** A router whose replica, peers and clock are controlled by the test. */
 export class RouterFixture {
   nowMs = 0
   leader: ReplicaId | null = null
