@@ -45,12 +45,19 @@ export const RELEASE_0_6: PreviousRelease = {
   clusterVersion: 6,
   extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
+export const RELEASE_0_7: PreviousRelease = {
+  name: '0.7.0',
+  commit: 'ded370a1aeb31c9f1fe69bb4ab4e2fbf52c2b7ec',
+  clusterVersion: 7,
+  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+}
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
   RELEASE_0_3,
   RELEASE_0_4,
   RELEASE_0_5,
   RELEASE_0_6,
+  RELEASE_0_7,
 ]
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
