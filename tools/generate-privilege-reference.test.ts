@@ -9,7 +9,7 @@ import { PAGE, renderPrivilegesPage } from './generate-privilege-reference.ts'
 test('every method has a declared privilege', () => {
   assert.deepEqual(
     [...METHOD_PRIVILEGES.keys()].toSorted(),
-    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows'].toSorted(),
+    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows', 'ChangeField'].toSorted(),
   )
 })
 

@@ -66,16 +66,13 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
       caller.run(
         'AlterCollectionField',
         name,
-        authorized(
-          'Delete',
-          altering((call, found) => dropField(call, found, checked(field))),
-        ),
+        altering('Delete', (call, found) => dropField(call, found, checked(field))),
       ),
     renameField: (name, from, to) =>
       caller.run(
         'AlterCollectionField',
         name,
-        altering((call, found) => renameField(call, found, checked(from), checked(to))),
+        altering('ChangeField', (call, found) => renameField(call, found, checked(from), checked(to))),
       ),
     alterField(name, field, changes) {
       checkOptions('alterField()', changes, ['optional', 'default'])
@@ -84,7 +81,7 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
       return caller.run(
         'AlterCollectionField',
         name,
-        altering((call, found) => alterField(call, found, checked(field), changes)),
+        altering('ChangeField', (call, found) => alterField(call, found, checked(field), changes)),
       )
     },
     setExpiry: (name, field) =>
@@ -118,11 +115,12 @@ function checked(field: unknown): string {
   return field
 }
 
-function altering<Result>(action: Action<Collection, Result>): Action<OfCollection, Result> {
-  return async (call, target) => {
+/** `AlterCollectionField` checks only a privilege on the database. A change of a field reaches the rows, so it needs that of `method` too. */
+function altering<Result>(method: string, action: Action<Collection, Result>): Action<OfCollection, Result> {
+  return authorized(method, async (call, target) => {
     requireSchemaChanges(call, 'a schema change')
     return action(call, await describedCollection(call, target))
-  }
+  })
 }
 
 /** Null if the field was dropped. */

@@ -122,23 +122,24 @@ function mayPointAlias(subject: Subject, { db_name, collection_name, alias }: Of
   )
 }
 
-/** Whether the user may set these properties. A TTL deletes rows, so it also requires Delete or DropCollection. */
-function mayAlter(
-  subject: Subject,
-  {
-    db_name,
-    collection_name,
-    properties = [],
-  }: OfCollection & { readonly properties?: readonly { readonly key: string }[] },
-): boolean {
+function mayWrite(subject: Subject, { db_name, collection_name }: OfCollection): boolean {
+  return (['Insert', 'Upsert', 'Delete'] as const).some((one) => has(subject, one, db_name, collection_name))
+}
+
+type Alteration = OfCollection & {
+  readonly properties?: readonly { readonly key: string }[]
+  readonly delete_keys?: readonly string[]
+}
+
+/** Whether the user may change these properties. A TTL decides which rows exist, so it also requires a privilege on them. */
+function mayAlter(subject: Subject, request: Alteration): boolean {
+  const { db_name, collection_name, properties = [], delete_keys = [] } = request
   const { rights } = subject
   const { database, collection } = resolve(subject, db_name, collection_name)
-  return (
-    rights.allows('CreateCollection', database) &&
-    (properties.every(({ key }) => key !== LIFE_PROPERTY && key !== EXPIRY_FIELD_PROPERTY) ||
-      rights.allows('Delete', database, collection) ||
-      rights.allows('DropCollection', database))
-  )
+  const isTtl = (key: string): boolean => key === LIFE_PROPERTY || key === EXPIRY_FIELD_PROPERTY
+  if (!rights.allows('CreateCollection', database)) return false
+  if (rights.allows('Delete', database, collection) || rights.allows('DropCollection', database)) return true
+  return !properties.some(({ key }) => isTtl(key)) && (!delete_keys.some(isTtl) || mayWrite(subject, request))
 }
 
 function mayRename(
@@ -212,7 +213,11 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
   DescribeDatabase: onDatabase('DescribeDatabase'),
   'CreateCollection AlterCollectionField': onDatabase('CreateCollection'),
   AlterCollection: forwarding(
-    custom('CreateCollection', mayAlter, 'To set a TTL, also `Delete` or `DropCollection`'),
+    custom(
+      'CreateCollection',
+      mayAlter,
+      'To set a TTL, also `Delete` or `DropCollection`. To remove it, one of those, `Insert` or `Upsert`',
+    ),
   ),
   'DropCollection TruncateCollection': onDatabase('DropCollection'),
   RenameCollection: custom(
@@ -275,6 +280,7 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
       has(subject, 'Upsert', db_name, name) && has(subject, 'Query', db_name, name),
     'Also needs `Query`. Only `update()` of the library calls it',
   ),
+  ChangeField: custom('Upsert', mayWrite, 'Or `Insert` or `Delete`. Only the library calls it'),
   Delete: onCollection('Delete'),
   Query: onCollection('Query'),
   'Search HybridSearch': onCollection('Search'),

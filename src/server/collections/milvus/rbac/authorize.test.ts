@@ -53,7 +53,7 @@ const echo: Method<unknown> = async (_call, request) => request as object
 test('every method declares its privilege', () => {
   assert.deepEqual(
     [...METHOD_PRIVILEGES.keys()].sort(),
-    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows'].sort(),
+    [...METHODS.keys(), ...EXTENSION_METHODS.keys(), 'UpdateRows', 'ChangeField'].sort(),
   )
 })
 
