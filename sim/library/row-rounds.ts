@@ -29,9 +29,9 @@ const CALLERS = 6
 const CALLS_PER_CALLER = 3
 const REBUILD_CALLS_MAX = 40
 const ADDED_FIELDS_MAX = 40
-const LONGS = [0n, -1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n, -(2n ** 63n)]
-const DOUBLES = [0, 0.1, -1.5, 2 ** 53, 2 ** 63, 2 ** 64, Number.MIN_VALUE, -Number.MAX_VALUE]
-const DATES = [
+export const LONGS = [0n, -1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n, -(2n ** 63n)]
+export const DOUBLES = [0, 0.1, -1.5, 2 ** 53, 2 ** 63, 2 ** 64, Number.MIN_VALUE, -Number.MAX_VALUE]
+export const DATES = [
   '0001-01-01',
   '1969-12-31T23:59:59.999Z',
   '1970-01-01',
@@ -44,9 +44,9 @@ const VALUES: Readonly<Record<string, readonly Value[]>> = {
   double: DOUBLES,
   date: DATES.map((text) => new Date(text)),
 }
-const IDS = [0, 1, -1, Number.MAX_SAFE_INTEGER, ...LONGS.slice(2)]
+export const IDS = [0, 1, -1, Number.MAX_SAFE_INTEGER, ...LONGS.slice(2)]
 /** No row has these IDs, but each wraps or rounds to one of `IDS`. */
-const IMPOSSIBLE_IDS = [2n ** 64n - 1n, 2n ** 64n + 1n, 2 ** 63, 0.5]
+export const IMPOSSIBLE_IDS = [2n ** 64n - 1n, 2n ** 64n + 1n, 2 ** 63, 0.5]
 
 export class RowRounds {
   readonly #random: SimRandom

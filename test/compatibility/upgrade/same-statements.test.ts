@@ -1,0 +1,168 @@
+/**
+ * Runs the same random statements in every call form on a node of this build and on one of release 0.7.0, and compares the results,
+ * the error codes and the stored rows. `SEED` is the first seed, `SEEDS` their number, and `STEPS` the length of each run.
+ */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { inspect, isDeepStrictEqual } from 'node:util'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import * as current from '../../../src/index.ts'
+import { numberOption } from '../../../tools/number-option.ts'
+import { importFromRelease, RELEASE_0_7 } from '../../../tools/previous-release.ts'
+import { temporaryDirectory } from '../../integration/holdfast-process.ts'
+import { FORMS, METHODS, StatementGenerator, type Step } from './random-statements.ts'
+import { Failure, type Outcome, StatementRunner } from './statement-runner.ts'
+import { createTables, SCHEMA_CHANGES, TABLES, type Table } from './statement-tables.ts'
+
+const DEFAULT_STEPS = 200
+const SEED = numberOption('SEED', process.env['SEED'] ?? '1')
+const SEEDS = numberOption('SEEDS', process.env['SEEDS'] ?? '1')
+const STEPS = numberOption('STEPS', process.env['STEPS'] ?? String(DEFAULT_STEPS))
+const SCHEMA_CHANGE_INTERVAL = 45
+const SKIPPED = 'skipped after a fault of 0.7.0'
+
+const released = (await importFromRelease(RELEASE_0_7, 'src/index.ts')) as typeof current
+
+/** The clients of this build's node and of the released node. Each step draws a pair. */
+const CLIENT_PAIRS = [
+  ['open()', 'open()'],
+  ['open()', 'open()'],
+  ['current connect()', 'released connect()'],
+  ['current connect()', 'released connect()'],
+  ['released connect()', 'released connect()'],
+  ['released connect()', 'current connect()'],
+] as const
+type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
+type Side = { readonly runner: StatementRunner; readonly lenient: Clients; readonly strict: Clients }
+
+async function startSide(
+  stack: AsyncDisposableStack,
+  library: typeof current,
+  dataDir: string,
+): Promise<Side> {
+  const openClients = async (strict: boolean): Promise<Clients> => {
+    const options = {
+      strict,
+      onLog: (entry: current.LogEntry) => entry.level === 'error' && console.error(entry),
+    }
+    const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...options }))
+    const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
+    return {
+      'open()': db,
+      'current connect()': stack.use(await current.connect(url, options)),
+      'released connect()': stack.use(await released.connect(url, options)),
+    }
+  }
+  const side = {
+    runner: new StatementRunner(),
+    lenient: await openClients(false),
+    strict: await openClients(true),
+  }
+  await createTables(side.lenient['open()'])
+  return side
+}
+
+const show = (value: unknown): string =>
+  inspect(value, {
+    depth: null,
+    breakLength: Infinity,
+    compact: true,
+    maxArrayLength: 16,
+    maxStringLength: 40,
+  })
+
+function describe({ form, writesKey, callers }: Step, [ours, theirs]: readonly Outcome[][]): string {
+  const pair = (actual: unknown, expected: unknown): string =>
+    isDeepStrictEqual(actual, expected)
+      ? `    both: ${show(actual)}`
+      : `  ! this build: ${show(actual)}\n  ! 0.7.0:      ${show(expected)}`
+  const lines = callers.flatMap((statements, caller) => [
+    `caller ${caller}:`,
+    ...statements.flatMap(({ number, table, isTyped, method, args }, at) => [
+      `  #${number} ${table.name}.${method}(${args.map(show).join(', ')}), ${isTyped ? `typed with ${Object.keys(table.options.schema).join()}` : 'untyped'}`,
+      pair(ours?.[caller]?.results[at], theirs?.[caller]?.results[at]),
+    ]),
+    `  end\n${pair(ours?.[caller]?.end, theirs?.[caller]?.end)}`,
+  ])
+  return [`${form}${writesKey ? ', with a key' : ''}`, ...lines].join('\n')
+}
+
+async function compareRows(sides: readonly Side[], table: Table, context: () => string): Promise<void> {
+  const [ours = [], theirs = []] = await Promise.all(
+    sides.map(({ runner, lenient }) => runner.rowsOf(lenient['open()'], table)),
+  )
+  for (let at = 0; at < Math.max(ours.length, theirs.length); at++)
+    if (!isDeepStrictEqual(ours[at], theirs[at]))
+      assert.fail(
+        `row ${at} of ${table.name} differs\nthis build: ${show(ours[at])}\n0.7.0:      ${show(theirs[at])}\n${context()}`,
+      )
+}
+
+/** The error codes, and the form, table and method of each statement that found or wrote a row. */
+function coverageOf({ form, callers }: Step, outcomes: readonly Outcome[]): string[] {
+  return outcomes.flatMap(({ results, end }, caller) =>
+    [...results, end].flatMap((result, at) => {
+      if (result instanceof Failure) return [result.isPartitionFault ? SKIPPED : result.code]
+      const statement = callers[caller]?.[at]
+      const hasRows = Array.isArray(result) ? result.length > 0 : Boolean(result)
+      return statement !== undefined && hasRows ? [form, statement.table.name, statement.method] : []
+    }),
+  )
+}
+
+for (let seed = SEED; seed < SEED + SEEDS; seed++)
+  test(`random statements give the results of release 0.7.0 (SEED=${seed})`, async (t) => {
+    await using stack = new AsyncDisposableStack()
+    const sides: Side[] = []
+    for (const library of [current, released])
+      sides.push(await startSide(stack, library, await temporaryDirectory(t)))
+    const catalogs = sides.map(({ lenient }) => lenient['open()'].collections)
+    const random = createSimRandom(seed)
+    const generator = new StatementGenerator(random.fork('statements'))
+    const tables = [...TABLES]
+    const covered: Record<string, number> = {}
+    for (let number = 1; number <= STEPS; number++) {
+      const change =
+        number % SCHEMA_CHANGE_INTERVAL === 0
+          ? SCHEMA_CHANGES[number / SCHEMA_CHANGE_INTERVAL - 1]
+          : undefined
+      if (change !== undefined) {
+        await Promise.all(catalogs.map((collections) => change.apply(collections)))
+        tables.push(change.after)
+      }
+      const step = generator.step(tables)
+      const clients = random.pick(CLIENT_PAIRS)
+      const policy = random.pick(['lenient', 'strict'] as const)
+      const outcomes = await Promise.all(
+        sides.map((side, at) => side.runner.run(side[policy][clients[at as 0 | 1]], step)),
+      )
+      const context = (): string =>
+        `SEED=${seed} STEPS=${number}: ${policy} ${clients[0]} on this build, ${clients[1]} on 0.7.0\n${describe(step, outcomes)}`
+      const coverage = coverageOf(step, outcomes[1] as Outcome[])
+      if (coverage.includes(SKIPPED))
+        await Promise.all(sides.map(({ runner, lenient }) => runner.clear(lenient['open()'], step)))
+      else if (!isDeepStrictEqual(outcomes[0], outcomes[1])) assert.fail(`the results differ\n${context()}`)
+      for (const table of new Set(step.callers.flat().map((statement) => statement.table)))
+        await compareRows(sides, table, context)
+      for (const name of coverage) covered[name] = (covered[name] ?? 0) + 1
+    }
+    for (const table of TABLES) {
+      for (const method of ['release', 'load'] as const)
+        await Promise.all(catalogs.map((collections) => collections.get(table.name)[method]()))
+      await compareRows(sides, table, () => `SEED=${seed} STEPS=${STEPS}: after the views were reloaded`)
+    }
+    t.diagnostic(inspect(covered, { sorted: true, breakLength: Infinity }))
+    // Two nodes that refused everything would also agree.
+    const required = [
+      ...Object.keys(FORMS),
+      ...METHODS,
+      ...TABLES.map(({ name }) => name),
+      'uniqueViolation',
+      'parameterInvalid',
+    ]
+    if (STEPS >= DEFAULT_STEPS)
+      assert.deepEqual(
+        required.filter((name) => !(name in covered)),
+        [],
+      )
+  })

@@ -1,0 +1,161 @@
+/** Runs steps on one node, and returns outcomes that can be compared with another node's: errors as codes, generated IDs as names. */
+import { inspect } from 'node:util'
+import { isPlainObject } from '../../../src/api/arguments.ts'
+import { isIncrement } from '../../../src/api/increment.ts'
+import type { Collection, Database, Row, Transaction } from '../../../src/index.ts'
+import { FORMS, generatedName, type Statement, type Step } from './random-statements.ts'
+import type { Table } from './statement-tables.ts'
+
+/** The result of each statement, and that of their commit. A failed commit or transaction has no `results`. */
+export type Outcome = { readonly results: readonly unknown[]; readonly end?: unknown }
+
+export class Failure {
+  readonly code: string
+  /** Printed, but not compared. */
+  readonly #message: string
+
+  constructor(error: unknown) {
+    const { code, name, message } = error as Error & { readonly code?: string }
+    this.code = code ?? name
+    this.#message = message
+  }
+
+  /** 0.7.0 fails an assertion in some commits that read their own rows of a collection with named partitions. */
+  get isPartitionFault(): boolean {
+    return this.code === 'internalError' && this.#message.includes('the rows lack field 2')
+  }
+
+  [inspect.custom](): string {
+    return `${this.code}: ${this.#message.slice(0, 300)}`
+  }
+}
+
+const ABSENT_ID = -99
+const ROWS_MAX = 16_384
+
+const toFailure = (error: unknown): Failure => new Failure(error)
+
+const handleOf = ({ collections }: Database, { table, isTyped }: Statement): Collection =>
+  isTyped
+    ? (collections.get(table.name, table.options as never) as unknown as Collection)
+    : collections.get(table.name)
+
+const invoke = (target: object, method: string, args: readonly unknown[]): unknown =>
+  Reflect.apply(Reflect.get(target, method) as () => unknown, target, args)
+
+function sorted<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[] {
+  return items.toSorted((left, right) => keyOf(left).localeCompare(keyOf(right)))
+}
+
+async function inOrder(
+  statements: readonly Statement[],
+  call: (statement: Statement) => Promise<unknown>,
+): Promise<unknown[]> {
+  const results: unknown[] = []
+  for (const statement of statements) results.push(await call(statement))
+  return results
+}
+
+export class StatementRunner {
+  readonly #nameById = new Map<unknown, string>()
+  readonly #idByName = new Map<string, unknown>()
+
+  async run(db: Database, { form, writesKey, callers }: Step): Promise<Outcome[]> {
+    const { run, rows } = FORMS[form]
+    const runCaller = async (statements: readonly Statement[], key: string | null): Promise<Outcome> => {
+      if (run === 'commit') return this.#commit(db, statements, key)
+      if (run === 'calls')
+        return {
+          results: await inOrder(statements, (one) => this.#call(handleOf(db, one), one).catch(toFailure)),
+        }
+      const callback = async (tx: Transaction): Promise<Outcome> => {
+        const call = (one: Statement) => this.#call(tx.collection(handleOf(db, one)), one)
+        const caught = (one: Statement) => call(one).catch(toFailure)
+        const results = await (run === 'pipelined'
+          ? Promise.all(statements.map(caught))
+          : inOrder(statements, run === 'transaction' ? call : caught))
+        const outcome = {
+          results,
+          end: key === null || run === 'readOnly' ? null : await tx.keys.increment(key),
+        }
+        if (run === 'aborted') throw Object.assign(new Error('aborted'), { outcome })
+        return outcome
+      }
+      return db.transaction(callback, (run === 'readOnly' ? { readOnly: true } : {}) as object)
+    }
+    const outcomes = await Promise.all(
+      callers.map((statements, caller) =>
+        runCaller(statements, writesKey ? `counter:${rows === 'shared' ? 0 : caller}` : null).catch(
+          (error: unknown) =>
+            (error as { outcome?: Outcome }).outcome ?? { results: [], end: toFailure(error) },
+        ),
+      ),
+    )
+    return rows === 'hot'
+      ? sorted(outcomes, ({ results }) => inspect(results.at(-1), { sorted: true }))
+      : outcomes
+  }
+
+  /** Deletes everything that the step may have written. */
+  async clear(db: Database, { callers }: Step): Promise<void> {
+    for (const { table } of callers.flat())
+      await db.collections.get(table.name).delete({ where: { id: { notIn: [] } } })
+    await db.keys.command('flushdb')
+  }
+
+  async rowsOf(db: Database, table: Table): Promise<Row[]> {
+    const rows = await db.collections.get(table.name).query({ limit: ROWS_MAX })
+    return this.#renamed(table, rows, true) as Row[]
+  }
+
+  async #call(handle: object, statement: Statement): Promise<unknown> {
+    return this.#resultOf(statement, await invoke(handle, statement.method, this.#argumentsOf(statement)))
+  }
+
+  async #commit(db: Database, statements: readonly Statement[], key: string | null): Promise<Outcome> {
+    const commit = db.atomic()
+    for (const one of statements)
+      invoke(commit, `${one.method}Rows`, [handleOf(db, one), ...this.#argumentsOf(one)])
+    if (key !== null) commit.command('incr', key)
+    const result = await commit.commit()
+    if (!result.ok) return { results: [], end: result }
+    const pending: Record<string, unknown[]> = {
+      insert: [...(result.inserted ?? [])],
+      update: [...(result.updated ?? [])],
+    }
+    return {
+      results: statements.map((one) => this.#resultOf(one, pending[one.method]?.shift())),
+      end: { ...result, inserted: result.inserted?.length },
+    }
+  }
+
+  #argumentsOf({ table, args }: Statement): readonly unknown[] {
+    const resolve = (value: unknown): unknown => {
+      if (Array.isArray(value)) return value.map(resolve)
+      if (isPlainObject(value) && !isIncrement(value))
+        return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, resolve(item)]))
+      if (typeof value !== 'string' || !value.startsWith('#')) return value
+      const id = this.#idByName.get(value)
+      return this.#nameById.get(id) === value ? id : ABSENT_ID
+    }
+    return table.options.id === 'auto' ? args.map(resolve) : args
+  }
+
+  #resultOf({ number, table, method }: Statement, result: unknown): unknown {
+    if (table.options.id === 'auto' && method === 'insert')
+      for (const [position, item] of (result as unknown[]).entries()) {
+        const id = isPlainObject(item) ? item['id'] : item
+        this.#nameById.set(id, generatedName(number, position))
+        this.#idByName.set(generatedName(number, position), id)
+      }
+    return this.#renamed(table, result, method === 'update' || method === 'delete')
+  }
+
+  #renamed(table: Table, result: unknown, isInIdOrder: boolean): unknown {
+    if (table.options.id !== 'auto' || typeof result === 'number') return result
+    const rename = (item: unknown): unknown =>
+      isPlainObject(item) ? { ...item, id: rename(item['id']) } : (this.#nameById.get(item) ?? item)
+    if (!Array.isArray(result)) return rename(result)
+    return isInIdOrder ? sorted(result.map(rename), (row) => String((row as Row)['id'])) : result.map(rename)
+  }
+}
