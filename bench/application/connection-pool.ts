@@ -29,11 +29,11 @@ export class ConnectionPool {
   }
 
   /** Keeps the size with the highest rate, and returns it. Sizes are tried upwards and then downwards, so that a drift favours none. */
-  async tune(callers: number, measureRate: () => Promise<number>): Promise<number> {
+  async tune(callers: number, measureRate: (size: number) => Promise<number>): Promise<number> {
     const trials = [...SIZES.filter((size) => size < callers), callers].map((size) => ({ size, rate: 0 }))
     for (const trial of [...trials, ...trials.toReversed()]) {
       this.resize(trial.size)
-      trial.rate += (await measureRate()) / 2
+      trial.rate += (await measureRate(trial.size)) / 2
     }
     const best = trials.reduce((left, right) => (right.rate > left.rate ? right : left))
     const rates = trials.map(({ size, rate }) => `${size}: ${Math.round(rate)}/s`)

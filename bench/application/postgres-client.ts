@@ -60,7 +60,7 @@ export async function connectPostgres(url: string, callers: number): Promise<Con
   // Otherwise PostgreSQL plans the key range again for each call.
   await Promise.all(clients.map((client) => client.query('SET plan_cache_mode = force_generic_plan')))
   const first = clients[0] as Client
-  await first.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
+  await first.query('CREATE EXTENSION IF NOT EXISTS vector; CREATE EXTENSION IF NOT EXISTS pg_prewarm')
   const names = new Map<string, string>()
   const query: Connections['query'] = (caller, text, values) => {
     if (!names.has(text)) names.set(text, `s${names.size}`)

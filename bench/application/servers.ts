@@ -36,10 +36,11 @@ export async function holdfastServer(
   profiles?: string,
   program?: string,
   variables?: Readonly<Record<string, string>>,
-): Promise<MeasuredServer> {
+): Promise<MeasuredServer & { readonly milvusAddress: string }> {
   const node = new BenchNode(temporaryDirectory(), profiles, program, variables)
-  await node.start()
+  const milvusAddress = await node.start()
   return {
+    milvusAddress,
     url: `holdfast://${node.redisAddress}`,
     pid: node.pid,
     cpuUs: () => cpuMicroseconds([node.pid]),

@@ -1,28 +1,27 @@
 /**
  * A TPC-C-like workload on one Holdfast node and on PostgreSQL, followed by consistency checks. It is not a TPC-C result: the
  * tables are smaller, the keys are single integers, and there is no think time. The stores alternate, and ratios are taken
- * within a round against the last store. Needs bench/application/setup.sh.
+ * within a round. Needs bench/application/setup.sh.
  *
- *   node bench/order-entry/main.ts [--stores holdfast,0.6.0,postgres] [--callers 1,8,32] [--rounds 3] [--seconds 10]
- *     [--warm-up 3000] [--warehouses 4] [--items 10000] [--customers 300] [--counts | --profile DIRECTORY]
+ *   node bench/order-entry/main.ts [--stores holdfast,0.7.0,postgres] [--callers 1,8,32] [--rounds 3] [--seconds 10]
+ *     [--warm-up 3000] [--warehouses 4] [--items 10000] [--customers 300] [--counts [--top 25] | --profile DIRECTORY]
  *
- * `--warm-up` is a number of transactions, and `--customers` is per district. `--counts` adds the node's work per transaction.
+ * `--warm-up` is a number of transactions, and `--customers` is per district. `--counts` adds the function calls per transaction
+ * of each thread, and lists the `--top` functions.
  */
 import { parseArgs } from 'node:util'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { ratioSpread } from '../markdown.ts'
-import { summarize } from '../rounds.ts'
+import { type Figures, RATE, renderRounds, roundFigures } from '../round-ratios.ts'
 import { checkConsistency } from './consistency.ts'
+import { renderCounts } from './counts.ts'
 import { holdfastStore, postgresStore, type Store } from './stores.ts'
 import { type Contents, initialRows, TABLE_NAMES } from './tables.ts'
 import { drawTransaction, type Kind, UNKNOWN_ITEM } from './workload.ts'
 
-type Figures = Record<string, number>
-
-const RATE = 'Per second'
+const COUNTED_TRANSACTIONS = 400
 const TRIAL_MS = 1_000
 const WARM_UP_CALLERS = 8
 
@@ -37,6 +36,7 @@ const { values } = parseArgs({
     warehouses: text('4'),
     items: text('10000'),
     customers: text('300'),
+    top: text('25'),
     counts: { type: 'boolean' },
     profile: { type: 'string' },
   },
@@ -55,7 +55,6 @@ async function measure(
   seed: string,
   isDone: (elapsedMs: number, ended: number) => boolean,
 ): Promise<Figures> {
-  const before: Figures = (await store.counts?.()) ?? {}
   const [random, serverUs, client, startMs] = [
     createSimRandom(seed),
     store.server.cpuUs(),
@@ -80,17 +79,13 @@ async function measure(
     }
   }
   await Promise.all(Array.from({ length: callers }, loop))
-  const [{ length }, { user, system }] = [latenciesMs, process.cpuUsage(client)]
-  const figures: Figures = {
-    [RATE]: (1_000 * length) / (performance.now() - startMs),
-    'Server CPU time (ms)': (store.server.cpuUs() - serverUs) / length / 1_000,
-    'Client CPU time (ms)': (user + system) / length / 1_000,
-    'p99 (ms)': latenciesMs.sort((left, right) => left - right)[Math.floor(0.99 * length)] as number,
-    Attempts: attempts / length,
+  const { user, system } = process.cpuUsage(client)
+  const used = {
+    elapsedMs: performance.now() - startMs,
+    serverUs: store.server.cpuUs() - serverUs,
+    clientUs: user + system,
   }
-  for (const [name, count] of Object.entries<number>((await store.counts?.()) ?? {}))
-    figures[name] = (count - (before[name] as number)) / length
-  return figures
+  return { ...roundFigures(latenciesMs, used), Attempts: attempts / latenciesMs.length }
 }
 
 async function compare(stores: readonly Store[], callers: number): Promise<void> {
@@ -105,24 +100,23 @@ async function compare(stores: readonly Store[], callers: number): Promise<void>
       )
       return figures[RATE] as number
     })
-  const results = stores.map((): Figures[] => [])
+  const results = stores.map(({ name }) => ({ name, rounds: [] as Figures[] }))
   for (let round = 0; round < rounds; round++)
     for (const [at, store] of stores.entries())
-      results[at]?.push(
+      results[at]?.rounds.push(
         await measure(store, callers, `${callers} ${round}`, (elapsedMs) => elapsedMs >= durationMs),
       )
-  const names = [...new Set(results.flat().flatMap(Object.keys))]
-  if (callers === callerCounts[0])
-    console.log(`| Callers | Store | Ratio | ${names.join(' | ')} |\n|${'---|'.repeat(3 + names.length)}`)
-  for (const [at, own] of results.entries()) {
-    const ratio = summarize(
-      own.map((one, round) => Number(one[RATE]) / Number(results.at(-1)?.[round]?.[RATE])),
-    )
-    const cells = names.map(
-      (name) => Number(summarize(own.map((one) => Number(one[name]))).median.toPrecision(3)) || '',
-    )
-    console.log(`| ${callers} | ${stores[at]?.name} | ${ratioSpread(ratio)} | ${cells.join(' | ')} |`)
+  console.log(renderRounds(`Callers: ${callers}`, results))
+}
+
+/** Every store runs the same transactions. */
+async function printCounts(store: Store, callers: number): Promise<void> {
+  const work = async (): Promise<number> => {
+    let started = 0
+    await measure(store, callers, `${callers} counts`, () => started++ >= COUNTED_TRANSACTIONS)
+    return COUNTED_TRANSACTIONS
   }
+  console.log(await renderCounts(`${store.name}, callers: ${callers}`, store.server.pid, option('top'), work))
 }
 
 function start(name: string): Promise<Store> {
@@ -142,6 +136,8 @@ try {
   }
   for (const callers of callerCounts) await compare([...committed.keys()], callers)
   for (const [store, kinds] of committed) {
+    if (values.counts && store.pool === undefined)
+      for (const callers of callerCounts) await printCounts(store, callers)
     const tables: Record<string, unknown> = {}
     for (const table of TABLE_NAMES) tables[table] = await store.dump(table)
     checkConsistency(store.name, initial, tables as Contents, kinds)

@@ -5,14 +5,8 @@ import { pathToFileURL } from 'node:url'
 import { isIncrement } from '../../src/api/increment.ts'
 import type * as Library from '../../src/connect.ts'
 import { ConnectionPool } from '../application/connection-pool.ts'
-import {
-  holdfastServer,
-  type MeasuredServer,
-  postgresServer,
-  requirePeer,
-  temporaryDirectory,
-} from '../application/servers.ts'
-import { type Counts, countingVariables, readCounts } from './counts.ts'
+import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from '../application/servers.ts'
+import { probeEnvironment } from '../thread-profiles.ts'
 import { INDEXES, SCHEMAS, TABLE_NAMES, type TableName } from './tables.ts'
 import type { Body, Selection, Table, Tables } from './workload.ts'
 
@@ -26,7 +20,6 @@ export type Store = {
   /** Retries until the transaction commits, or its body throws. */
   transaction(body: Body): Promise<unknown>
   dump(table: TableName): Promise<Row[]>
-  counts?(): Promise<Counts>
   close(): Promise<unknown>
 }
 
@@ -61,11 +54,10 @@ export async function holdfastStore(
   options: { readonly profile?: string; readonly counts?: boolean },
 ): Promise<Store> {
   const { connect } = (await import(pathToFileURL(join(checkout, 'src/connect.ts')).href)) as typeof Library
-  const file = join(temporaryDirectory(), 'counts.json')
   const server = await holdfastServer(
     options.profile,
     join(checkout, 'src/cli/main.js'),
-    options.counts ? countingVariables(checkout, file) : {},
+    options.counts ? probeEnvironment() : {},
   )
   const db = await connect(server.url, { deadlineMs: 120_000 })
   const handles = new Map<TableName, { readonly name: string }>()
@@ -90,7 +82,6 @@ export async function holdfastStore(
       for await (const row of db.collections.get(table).scan()) rows.push(row)
       return rows
     },
-    ...(options.counts && { counts: () => readCounts(file) }),
     close: () => db.close().then(() => server.stop()),
   }
 }

@@ -1,0 +1,32 @@
+/** A child process that takes its setup as a JSON argument, sends one message when it is ready, and then answers one task at a time. */
+import assert from 'node:assert/strict'
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { endProcess } from '../../test/support/end-process.ts'
+
+export type TaskProcess<Task, Done> = {
+  readonly pid: number
+  readonly firstMessage: unknown
+  /** Rejects if the process exits. */
+  readonly run: (task: Task) => Promise<Done>
+  stop(): Promise<unknown>
+}
+
+export async function startTaskProcess<Task extends object, Done>(
+  path: string,
+  setup: { readonly name: string },
+  variables: Readonly<Record<string, string>> = {},
+): Promise<TaskProcess<Task, Done>> {
+  const child = fork(path, [JSON.stringify(setup)], { env: { ...process.env, ...variables } })
+  const exited = once(child, 'exit').then(() => assert.fail(`the application process ${setup.name} exited`))
+  const reply = async (): Promise<unknown> => (await Promise.race([once(child, 'message'), exited]))[0]
+  return {
+    pid: child.pid as number,
+    firstMessage: await reply(),
+    run: (task) => {
+      child.send(task)
+      return reply() as Promise<Done>
+    },
+    stop: () => endProcess(child),
+  }
+}
