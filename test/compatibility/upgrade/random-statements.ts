@@ -133,7 +133,16 @@ export class StatementGenerator {
         this.#draw(random.pick(own), random.pick(methods), position),
       ),
     )
+    if (run !== 'commit' && run !== 'calls' && random.chance(0.7))
+      for (const [caller, own] of scopes.entries())
+        callers[caller]?.push(...own.map((scope) => this.#readBack(scope)))
     return { form, writesKey: random.chance(isSharded ? 0.02 : 0.25), callers }
+  }
+
+  /** Reads every row that a transaction may have written by key. */
+  #readBack({ table, ids, tenants }: Scope): Statement {
+    const keys = ids.map((id) => (table.options.shardBy === 'tenant' ? { id, tenant: tenants[0] } : id))
+    return this.#statement(table, 'get', [keys])
   }
 
   #scopes(form: Form, tables: readonly Table[], caller: number): Scope[] {
