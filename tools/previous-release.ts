@@ -64,6 +64,11 @@ export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
 const FETCH_TIMEOUT_MS = 120_000
 
+/** Includes `first`. */
+export function releasesSince(first: PreviousRelease): readonly PreviousRelease[] {
+  return PREVIOUS_RELEASES.slice(PREVIOUS_RELEASES.indexOf(first))
+}
+
 /** The entry point, to be run with Node. Installs the release on first use. */
 export function entryPointOf(release: PreviousRelease): string {
   return join(directoryOf(release), 'src/cli/main.js')

@@ -1,7 +1,7 @@
 /**
  * Compares this checkout with the previous release on ordinary calls, with and without a memory limit. Needs root and cgroup v1.
  *
- *   node bench/releases/main.ts [--before 0.6.0] [--limit-mib 512] [--rounds 3]
+ *   node bench/releases/main.ts [--before 0.7.0] [--limit-mib 512] [--rounds 3]
  *
  * Exits with 1 if this checkout does not finish. A dash marks the calls that a release did not reach.
  */

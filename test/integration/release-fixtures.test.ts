@@ -82,7 +82,7 @@ for (const [name, contents] of Object.entries(ARCHIVES))
     await contents.check(data)
   })
 
-for (const fixture of ['format-4', 'format-5', 'format-6'])
+for (const fixture of ['format-4', 'format-5', 'format-6', 'format-7'])
   test(`${fixture}: the snapshot is restored and the export is imported`, async (t) => {
     const data = await extract(t, fixture, 'data')
     await startNodeProcess(t, data)

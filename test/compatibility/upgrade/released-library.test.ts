@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as current from '../../../src/index.ts'
-import { importFromRelease, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6 } from '../../../tools/previous-release.ts'
+import { importFromRelease, RELEASE_0_4, releasesSince } from '../../../tools/previous-release.ts'
 import type * as Suite from '../../integration/api/suite.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
-for (const earlier of [RELEASE_0_4, RELEASE_0_5, RELEASE_0_6]) {
+for (const earlier of releasesSince(RELEASE_0_4)) {
   const previous = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
   const { runSuite } = (await importFromRelease(earlier, 'test/integration/api/suite.ts')) as typeof Suite
 

@@ -8,7 +8,12 @@ import { createInterface } from 'node:readline'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
 import { open } from '../../../src/index.ts'
-import { checkoutOf, RELEASE_0_6 } from '../../../tools/previous-release.ts'
+import {
+  checkoutOf,
+  type PreviousRelease,
+  RELEASE_0_6,
+  releasesSince,
+} from '../../../tools/previous-release.ts'
 import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { until } from './upgrade-cluster.ts'
 
@@ -18,8 +23,8 @@ const PROGRAM = `
   for await (const _ of process.stdin) console.log(String(await db.keys.command('INCR', 'n')))
   await db.close()`
 
-async function startReleased(t: TestContext, dataDir: string) {
-  const child = spawn(process.execPath, ['-e', PROGRAM, checkoutOf(RELEASE_0_6.name), dataDir], {
+async function startReleased(t: TestContext, release: PreviousRelease, dataDir: string) {
+  const child = spawn(process.execPath, ['-e', PROGRAM, checkoutOf(release.name), dataDir], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   t.after(() => child.kill('SIGKILL'))
@@ -41,27 +46,31 @@ async function versionOf(t: TestContext, dataDir: string): Promise<number> {
   return Number(/cluster version (\d+)/.exec(out)?.[1])
 }
 
-for (const first of ['newer', 'older'])
-  test(`an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
-    const dataDir = await temporaryDirectory(t)
-    const [owner, older] = [await startReleased(t, dataDir), await startReleased(t, dataDir)]
-    await using db = await open({ dataDir, shared: true, onLog: () => {} })
-    // Suspend the older process until this one has won the election.
-    older.child.kill('SIGSTOP')
-    await owner.close()
-    await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
-    older.child.kill('SIGCONT')
-    assert.equal(await older.increment(), '3')
-    assert.equal(await versionOf(t, dataDir), RELEASE_0_6.clusterVersion)
-    if (first === 'older') {
+for (const release of releasesSince(RELEASE_0_6))
+  for (const first of ['newer', 'older'])
+    test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
+      const dataDir = await temporaryDirectory(t)
+      const [owner, older] = [
+        await startReleased(t, release, dataDir),
+        await startReleased(t, release, dataDir),
+      ]
+      await using db = await open({ dataDir, shared: true, onLog: () => {} })
+      // Suspend the older process until this one has won the election.
+      older.child.kill('SIGSTOP')
+      await owner.close()
+      await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
+      older.child.kill('SIGCONT')
+      assert.equal(await older.increment(), '3')
+      assert.equal(await versionOf(t, dataDir), release.clusterVersion)
+      if (first === 'older') {
+        await older.close()
+        await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
+        return
+      }
+      await db.close()
+      assert.equal(await older.increment(), '4')
       await older.close()
-      await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
-      return
-    }
-    await db.close()
-    assert.equal(await older.increment(), '4')
-    await older.close()
-    await using alone = await open({ dataDir, shared: true })
-    assert.equal(await alone.keys.get('n'), '4')
-    assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
-  })
+      await using alone = await open({ dataDir, shared: true })
+      assert.equal(await alone.keys.get('n'), '4')
+      assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
+    })
