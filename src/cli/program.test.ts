@@ -43,6 +43,19 @@ test('--version and --help print to standard output and succeed', async () => {
     assert.match(help.out, new RegExp(`\\n {2}${command} `))
 })
 
+test('a repeated flag warns only if it loses a value', async (t) => {
+  const missing = `${await temporaryFile(t, '')}.missing`
+  const warned = async (flags: string) =>
+    (
+      await run('import', `${missing}.csv`, '--collection=c', '--config', missing, ...flags.split(' '))
+    ).err.match(/(?<=warning: ).*(?= is repeated)/g)
+  assert.equal(await warned('--collection=c --ignore a --ignore b --rename a=x --rename b=y'), null)
+  assert.deepEqual(await warned('--collection=d --collection=e --rename a=x --rename a=y'), [
+    '--collection',
+    '--rename a',
+  ])
+})
+
 test('help, -h and --help print the same text for every command and subcommand', async () => {
   for (const path of [[], ['status'], ['backup'], ['backup', 'restore']]) {
     const expected = await run(...path, '--help')

@@ -22,6 +22,7 @@ import { addExportCommand } from './commands/export.ts'
 import { addImportCommand } from './commands/import.ts'
 import { addLogDumpCommand } from './commands/log-dump.ts'
 import { addQuarantineCommand } from './commands/quarantine.ts'
+import { watchRepeatedFlags } from './commands/repeated-flags.ts'
 import { addResumeCommand } from './commands/resume.ts'
 import { addSnapshotCommand } from './commands/snapshot.ts'
 import { addStartCommand } from './commands/start.ts'
@@ -96,6 +97,16 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   addQuarantineCommand(program, context, finish)
   for (const command of program.commands)
     command.copyInheritedSettings(program).helpOption('-h, --help', 'print this help')
-
+  // A node writes these warnings to its log, which may be JSON.
+  for (const command of program.commands)
+    if (command.name() !== 'start') warnOfRepeatedFlags(command, context)
   return program
+}
+
+function warnOfRepeatedFlags(command: Command, context: CommandContext): void {
+  const warnings = watchRepeatedFlags(command)
+  command.hook('preAction', () => {
+    for (const warning of warnings) context.writeError(`warning: ${warning}\n`)
+  })
+  for (const subcommand of command.commands) warnOfRepeatedFlags(subcommand, context)
 }

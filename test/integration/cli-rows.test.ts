@@ -7,6 +7,38 @@ import { startCliNode } from './cli-node.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 import { milvusAddress } from './milvus-client.ts'
 
+test('every --filter applies, and other repeated flags warn of a lost value', async (t) => {
+  const { db, run, directory } = await startCliNode(t)
+  const rows = await db.collections.create('t', { schema: { tenant: 'string', n: 'integer?' } })
+  await rows.insert([1, 2, 3, 4].map((id) => ({ id, tenant: id < 3 ? 'a' : 'b', n: id % 2 })))
+  const cli = (line: string, second = 'n == 7 or n == 1') =>
+    run([...line.split(' '), '--filter', 'tenant == "a"', '--filter', second])
+  const query = 'collections query t --fields=id'
+  assert.deepEqual((await cli(query)).out.match(/\d/g), ['1'])
+  assert.deepEqual((await cli(query, '')).out.match(/\d/g), ['1', '2'])
+  const exported = await cli(`export collection t --to ${join(directory, 't.csv')}`)
+  assert.match(exported.out, /t: 1 row/)
+  for (const [filter, message] of [
+    ['', /not empty/],
+    ['n == 1) or (n == 0', /cannot parse --filter number 2/],
+  ] as const) {
+    const { code, err } = await cli('collections delete t --yes', filter)
+    assert.equal(code, 1)
+    assert.match(err, message)
+  }
+  assert.deepEqual(await cli('collections update t --set n=5 --set n=7 --yes'), {
+    code: 0,
+    out: 'updated 1 row\n',
+    err: "warning: field 'n' is given several values; only --null or the last --set applies\n",
+  })
+  assert.deepEqual(await cli('collections delete t --database=x --database=default --yes --yes'), {
+    code: 0,
+    out: 'deleted 1 row\n',
+    err: 'warning: --database is repeated; only its last value applies\n',
+  })
+  assert.deepEqual(await rows.query({ fields: [], limit: 9 }), [{ id: 2 }, { id: 3 }, { id: 4 }])
+})
+
 test('rows are changed only after their count is confirmed', async (t) => {
   const { db, run } = await startCliNode(t)
   const users = await db.collections.create('users', {

@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
+import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import {
   ANY_PORTS,
   hasEndpoints,
@@ -116,4 +117,10 @@ test('the watchdog answers on its own port if one is configured', async (t) => {
   assert.deepEqual([response.status, await response.json()], [200, { status: 'alive' }])
   node.kill('SIGTERM')
   assert.deepEqual(await node.exited, { code: 0, signal: null })
+})
+
+test('a repeated flag is reported in the JSON log', async (t) => {
+  const node = await startNodeProcess(t, await temporaryDirectory(t), ['--node-id=a', '--node-id=b'])
+  await waitFor('the warning', () => node.err().includes('--node-id is repeated'))
+  assert.match(node.err(), /^\{.*--node-id is repeated/m)
 })

@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
 import { repeatable, withNodeFlags } from './node-flags.ts'
+import { withFilterFlag } from './repeated-flags.ts'
 
 export function addDataCommands(
   program: Command,
@@ -73,14 +74,13 @@ export function addDataCommands(
 }
 
 function withChangeFlags(command: Command): Command {
-  return command
-    .option('--filter <EXPRESSION>', 'select the rows with a Milvus filter instead of IDs')
-    .option('--yes', 'do not ask for confirmation')
+  return withFilterFlag(command, 'select the rows with a Milvus filter instead of IDs', {
+    refusesEmpty: true,
+  }).option('--yes', 'do not ask for confirmation')
 }
 
 function withRowFlags(command: Command, limit: string): Command {
-  return command
-    .option('--filter <EXPRESSION>', 'Milvus filter, such as "year >= 2020"')
+  return withFilterFlag(command, 'Milvus filter, such as "year >= 2020"')
     .option('--fields <NAMES>', "comma-separated fields, or '*' (default: all but the vectors)")
     .option('--limit <N>', 'maximum number of rows', limit)
 }

@@ -5,6 +5,7 @@ import type { CommandContext } from '../command-context.ts'
 import type { ExportFlags } from '../export/export-collection.ts'
 import type { SqliteExportFlags } from '../export/export-sqlite.ts'
 import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import { withFilterFlag } from './repeated-flags.ts'
 
 export function addExportCommand(
   program: Command,
@@ -12,7 +13,8 @@ export function addExportCommand(
   finish: (code: number) => void,
 ): void {
   const parent = program.command('export').summary('export data to files')
-  withOfflineFlag(withNodeFlags(parent.command('collection <NAME>')))
+  const collection = withOfflineFlag(withNodeFlags(parent.command('collection <NAME>')))
+  withFilterFlag(collection, 'export only the rows that match')
     .summary('export a collection as Parquet, JSON Lines, CSV or Arrow')
     .description(
       'Exports a collection in primary key order, with a manifest from which holdfast import recreates it. ' +
@@ -22,7 +24,6 @@ export function addExportCommand(
       '--to <PATH>',
       'a new .parquet, .jsonl, .csv or .arrow file, or an empty directory for Arrow files',
     )
-    .option('--filter <EXPRESSION>', 'export only the rows that match')
     .option(
       '--spreadsheet',
       'for CSV: add a byte order mark, and an apostrophe before text that could run as a formula',

@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander'
 import { OPTION_NAMES, type OptionName, specOf } from '../../runtime/options/option-table.ts'
 import type { CommandContext } from '../command-context.ts'
+import { watchRepeatedFlags } from './repeated-flags.ts'
 
 export function addStartCommand(
   program: Command,
@@ -17,9 +18,10 @@ export function addStartCommand(
     )
   for (const name of OPTION_NAMES)
     command.addOption(flagOf(name).helpGroup(`${specOf(name).section} options:`))
+  const warnings = watchRepeatedFlags(command)
   command.action(async (flags: Readonly<Record<string, string | true>>) => {
     const { runNode } = await import('../start/run-node.ts')
-    finish(await runNode(collectFlags(flags), context))
+    finish(await runNode(collectFlags(flags), warnings, context))
   })
 }
 

@@ -5,6 +5,7 @@
  */
 
 import { Buffer } from 'node:buffer'
+import { isDeepStrictEqual } from 'node:util'
 import type { Filter, Id, Row } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import type { FieldDescription } from '../../api/browse/describe-collection.ts'
@@ -30,11 +31,12 @@ export async function changeRows(
   call: CallOperation,
   name: string,
   flags: ChangeFlags,
-  { ask }: CommandContext,
+  context: CommandContext,
 ): Promise<View> {
+  const { ask } = context
   const { fields } = await call('browse.describe', name)
   const selection = selectionOf(fields, flags)
-  const changes = verb === 'update' ? changesOf(fields, flags) : null
+  const changes = verb === 'update' ? changesOf(fields, flags, context) : null
   const count = await call('count', name, selection)
   if (count === 0) return { json: { rows: 0 }, text: '', note: 'no rows match' }
   if (flags.yes !== true) {
@@ -68,7 +70,11 @@ function selectionOf(fields: readonly FieldDescription[], { ids, filter }: Chang
   }
 }
 
-function changesOf(fields: readonly FieldDescription[], { set = [], null: cleared = [] }: ChangeFlags): Row {
+function changesOf(
+  fields: readonly FieldDescription[],
+  { set = [], null: cleared = [] }: ChangeFlags,
+  context: CommandContext,
+): Row {
   if (set.length + cleared.length === 0) throw invalidArgument('pass --set FIELD=VALUE or --null FIELD')
   const isDynamic = fields.some(({ attributes }) => attributes.includes('dynamic fields'))
   const assigned = set.map((pair): [string, unknown] => {
@@ -85,7 +91,13 @@ function changesOf(fields: readonly FieldDescription[], { set = [], null: cleare
       )
     }
   })
-  return Object.fromEntries([...assigned, ...cleared.map((name) => [name, null] as const)])
+  const changes = Object.fromEntries([...assigned, ...cleared.map((name) => [name, null] as const)])
+  for (const [name, value] of assigned)
+    if (!isDeepStrictEqual(changes[name], value))
+      context.writeError(
+        `warning: field '${name}' is given several values; only --null or the last --set applies\n`,
+      )
+  return changes
 }
 
 function parseValue(type: string, text: string): unknown {

@@ -50,6 +50,7 @@ const START_GRACE_MS = 1_000
 /** Resolves with the process's exit code. */
 export async function runNode(
   flags: ReadonlyMap<OptionName, string>,
+  flagWarnings: Iterable<string>,
   context: CommandContext,
 ): Promise<number> {
   let resolved: ResolvedOptions
@@ -69,6 +70,7 @@ export async function runNode(
   const isPretty = logsText(resolved)
   const logger = createNodeLogger({ level: values['log-level'], isPretty })
   endOnUncaught(logger, context)
+  for (const warning of flagWarnings) logger.warning(warning)
   const run = { resolved: withRealDirectory(resolved), context, logger, isPretty, signals }
   const first = await serve(run, values['restore-on-corruption'])
   if (typeof first === 'number') return idleIfRemoved(run, first)
