@@ -125,14 +125,60 @@ test('a worker keeps its job through an outage that outlasts the lease', async (
   assert.deepEqual([attempts, errors, (await done(queue.stats())).completed], [[1], [], 1])
 })
 
-test('a queue drains on a full disk, and a refused commit uses no attempt', async () => {
-  const { cluster, db, queue, leader, done, errors, onError } = await begin({ capacityBytes: () => 2 ** 25 })
-  await done(Promise.all(['stores', 'returns', 'commits'].map((data) => queue.add(data, { maxAttempts: 1 }))))
-  await done(queue.schedule('tick', { cron: '* * * * * *', data: 'returns' }))
+async function fillDisk({ cluster, leader, done }: Awaited<ReturnType<typeof begin>>) {
   const disk = leader.disk.disk()
   const filler = await done(disk.open('filler', 'create'))
   await done(filler.truncate((await done(disk.freeSpace())).freeBytes - 2 ** 20))
   await cluster.run(5_000)
+  return filler
+}
+
+test('an application repeats its unchanged declarations on a full disk', async (t) => {
+  const scenario = await begin({ capacityBytes: () => 2 ** 25 })
+  const { db, queue, done } = scenario
+  const schema = { tenant: 'string', rank: 'integer?', until: 'date?' } as const
+  const nightly = { cron: '0 3 * * *', data: { text: 'größe' }, priority: -1, maxAttempts: 2, group: 'G' }
+  const declarations: Record<string, () => Promise<unknown>> = {
+    create: () =>
+      db.collections.create('t', {
+        schema,
+        dimension: 2,
+        unique: ['tenant'],
+        indexes: ['rank'],
+        defaults: { rank: 1 },
+      }),
+    'sharded create': () => db.collections.create('s', { schema, shardBy: 'tenant', analyzer: 'english' }),
+    createIndex: () => db.collections.get('t').createIndex('until'),
+    'unique createIndex': () => db.collections.get('t').createIndex(['tenant', 'rank'], { unique: true }),
+    addField: () => db.collections.addField('t', 'note', 'string?'),
+    alterField: () => db.collections.alterField('t', 'note', { default: 'none' }),
+    setExpiry: () => db.collections.setExpiry('t', 'until'),
+    setAlias: () => db.collections.setAlias('alias', 't'),
+    migrate: () => db.migrate([{ name: 'first', run: async () => {} }]),
+    configure: () => queue.configure({ concurrency: 2 }),
+    unschedule: () => queue.unschedule('former'),
+    // More than one page of schedules.
+    schedule: () =>
+      Promise.all(
+        Array.from({ length: 20 }, (_, at) => queue.schedule(`s${at}`, { cron: '0 3 * * *', data: at })),
+      ),
+    'schedule with options': () => queue.schedule('nightly', nightly),
+  }
+  for (const declare of Object.values(declarations)) await done(declare())
+  await fillDisk(scenario)
+  for (const [name, declare] of Object.entries(declarations))
+    await t.test(name, () => assert.doesNotReject(done(declare())))
+  for (const change of [{ cron: '0 4 * * *' }, { timeZone: 'Asia/Tokyo' }, { data: 1 }, { group: 'g' }])
+    await assert.rejects(done(queue.schedule('nightly', { ...nightly, ...change })), { code: 'diskFull' })
+  await assert.rejects(done(queue.schedule('new', nightly)), { code: 'diskFull' })
+})
+
+test('a queue drains on a full disk, and a refused commit uses no attempt', async () => {
+  const scenario = await begin({ capacityBytes: () => 2 ** 25 })
+  const { cluster, db, queue, done, errors, onError } = scenario
+  await done(Promise.all(['stores', 'returns', 'commits'].map((data) => queue.add(data, { maxAttempts: 1 }))))
+  await done(queue.schedule('tick', { cron: '* * * * * *', data: 'returns' }))
+  const filler = await fillDisk(scenario)
   await assert.rejects(done(queue.add('more')), { code: 'diskFull' })
   queue.work(
     async (job) => {

@@ -1,6 +1,7 @@
 /** `db.queues`: the handles of queues. */
 
 import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { JobState, Queue, Queues, ScheduleInfo, ScheduleOptions } from '../../api/queue-types.ts'
@@ -195,8 +196,17 @@ async function schedule(call: QueueCall, name: string, options: ScheduleOptions<
   // Use the cluster's time, because this host's clock may be wrong.
   const nextMs = await nextTickMs(cron, timeZone, (await readOutlook(call)).timeMs)
   if (nextMs === null) throw invalidArgument(`the cron pattern '${cron}' has no next time`)
-  await call('qschedule', name, cron, timeZone, nextMs, ...job).catch((error: unknown) => {
+  await call('qschedule', name, cron, timeZone, nextMs, ...job).catch(async (error: unknown) => {
+    // Applications declare their schedules at every start, and a node refuses the command before it compares them.
+    if (hasCode(error, 'diskFull') && (await hasSchedule(call, name, [cron, timeZone, ...job].map(String))))
+      return
     // A node of release 0.5 knows the command, but not its options.
     throw hasCode(error, 'ERR') && error.message.startsWith('wrong number') ? queueControlsMissing() : error
   })
+}
+
+async function hasSchedule(call: QueueCall, name: string, definition: readonly string[]): Promise<boolean> {
+  for await (const [stored, cron, timeZone, , data, options = []] of list<ScheduleReply>(call, 'schedules'))
+    if (stored === name) return isDeepStrictEqual([cron, timeZone, data, ...options], definition)
+  return false
 }
